@@ -106,11 +106,9 @@ SETTLE_QUEUE = "pgjobs.celery"
 
 #: The jobs that deliver outbox events.
 EVENT_JOBS = ("django_pgjobs.outbox.send", "django_pgjobs.outbox.asend")
-#: Keys of their metadata, as in the fragments ``max_age`` and ``is_customers_fault``.
+#: Keys of their ``context.meta``, as in the fragments ``max_age`` and ``is_customers_fault``.
 MAX_AGE = "pgjobs_max_age"
 FOR_CUSTOMER = "pgjobs_for_customer"
-#: A key of the meta of a webhook whose URL has its own circuit breaker.
-URL_DIGEST = "url_digest"
 
 #: A job that was in flight in this many lost processes is suspected of killing them.
 SUSPECT_AFTER = 2

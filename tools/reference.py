@@ -58,6 +58,7 @@ def render(page: Path) -> str:
             "settings": _settings,
             "signals": _signals,
             "tables": _tables,
+            "meta": _meta,
             "types": _types,
             "functions": _functions,
         }[part[2]]
@@ -193,8 +194,6 @@ def _settings(keys: list[str]) -> Iterator[str]:
     recommended = _recommended()
     for key in keys:
         field = module["PgJobsSettings"][key.lower()]
-        above = reversed(module.lines[: field.lineno - 1])
-        comment = [line.strip()[3:] for line in takewhile(lambda line: "#:" in line, above)]
         default = re.sub(
             r"dataclasses\.field\(default=(.*), repr=False\)", r"\1", str(field.value)
         )
@@ -203,8 +202,15 @@ def _settings(keys: list[str]) -> Iterator[str]:
         default = default.replace("'", '"')
         better = recommended.get(key.lower())
         values = f"`{better}` | `{default}`" if better else f"`{default}` | Same"
-        rows.append(f"| `{key}` | {values} | {_markdown(' '.join(reversed(comment)))} |")
+        rows.append(f"| `{key}` | {values} | {_comment_above(field)} |")
     yield "\n".join(rows)
+
+
+def _comment_above(attribute: Any) -> str:
+    """Return the ``#:`` comment of a field or a constant, as Markdown."""
+    above = reversed(attribute.module.lines[: attribute.lineno - 1])
+    comment = [line.strip()[3:] for line in takewhile(lambda line: "#:" in line, above)]
+    return _markdown(" ".join(reversed(comment)))
 
 
 def _recommended() -> dict[str, str]:
@@ -242,6 +248,15 @@ def _tables(first: list[str]) -> Iterator[str]:
             rows.append(f"| `{name}` | [{subject.title()}](#{subject}) | {_summary(comment)} |")
             sections += [f"### `{name}`", _sql_comment(comment), f"```sql\n{code.strip()}\n```"]
     yield from ["## Tables", "\n".join(rows), *sections]
+
+
+def _meta(_: list[str]) -> Iterator[str]:
+    """Tabulate the stored keys of a job's meta."""
+    rows = ["| Key | Meaning |", "|---|---|"]
+    for constant in _package()["schema.job_meta"].attributes.values():
+        if comment := _comment_above(constant):
+            rows.append(f"| `{constant.value[1:-1]}` | {comment} |")
+    yield "\n".join(rows)
 
 
 def _types(_: list[str]) -> Iterator[str]:

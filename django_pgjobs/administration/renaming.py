@@ -24,6 +24,7 @@ from ..producer.enqueueing import new_job
 from ..producer.keys.former_names import all_aliases
 from ..producer.options import EnqueueOptions
 from ..schema.gate_names import BATCH, DEBOUNCE, JOB, KEY
+from ..schema.job_meta import KEY_GATE
 from ..store.administer import RenamedJob
 from ..store.execute import JobId
 from ..store.redrives import find_taken_keys
@@ -85,7 +86,7 @@ def _renamed(
 ) -> RenamedJob:
     has_parents = (job.held_by or "").startswith((JOB, BATCH))
     # A debounced job has no row in job_places after a redrive.
-    shares_key |= (job.meta or {}).get("key_gate", "").startswith(DEBOUNCE)
+    shares_key |= (job.meta or {}).get(KEY_GATE, "").startswith(DEBOUNCE)
     if shares_key or target.key_policy or (has_parents and target.unique_by is not None):
         raise _Refused(SHARED_KEY)
     source = registry.load(job.job_name)

@@ -28,6 +28,7 @@ from ..producer.fast_path import fast_enqueue
 from ..producer.guards.mistakes import sync_only
 from ..producer.options import EnqueueOptions, as_stored
 from ..producer.routing import on_common_shard
+from ..schema.job_meta import RUN_AFTER
 from ..store.enqueue import InsertedJob, NewJob
 from .backport import send_signal, shared_exceptions
 from .jobs import define_job, run
@@ -126,7 +127,7 @@ class PgJobsBackend(BaseTaskBackend):
             queue=task.queue_name, priority=int(task.priority), at=task.run_after
         )
         run_after = task.run_after and task.run_after.isoformat()
-        return new_job(definition, options, arguments, {"run_after": run_after})
+        return new_job(definition, options, arguments, {RUN_AFTER: run_after})
 
     @shared_exceptions()
     def get_result(self, result_id: str) -> TaskResult[..., Any]:

@@ -24,6 +24,7 @@ from ..definitions.attempts.context import JobContext, claimed_meta
 from ..definitions.attempts.errors import class_path
 from ..definitions.attempts.results import decode_result
 from ..outcomes import Cancel
+from ..schema.job_meta import BEGAN_AT, ENQUEUED_AT, RUN_AFTER
 from ..shards import ask_for
 from ..states import JobStatus, Outcome
 from .tasks import changed, find_task
@@ -89,7 +90,7 @@ def new_result(
 def running_result(context: JobContext) -> TaskResult[..., Any]:
     """Return a task's result at the start of an attempt. May raise like :func:`find_result`."""
     task, meta = find_task(context.name), claimed_meta(context)
-    is_known = context.attempt == 1 and "enqueued_at" in meta and "args" in context.arguments
+    is_known = context.attempt == 1 and ENQUEUED_AT in meta and "args" in context.arguments
     if task is None or not is_known:
         # Only the database has earlier attempts, or the arguments after a child process died.
         return find_result(context.id)
@@ -97,9 +98,9 @@ def running_result(context: JobContext) -> TaskResult[..., Any]:
         _as_enqueued(task, context.priority, context.queue, meta),
         context.id,
         TaskResultStatus.RUNNING,
-        _instant(meta["enqueued_at"]),
+        _instant(meta[ENQUEUED_AT]),
         context.arguments,
-        attempts=[(context.worker_id, _instant(meta["began_at"]))],
+        attempts=[(context.worker_id, _instant(meta[BEGAN_AT]))],
     )
 
 
@@ -147,7 +148,7 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
 def _as_enqueued(
     task: Task[..., Any], priority: int, queue: str, meta: Mapping[str, Any]
 ) -> Task[..., Any]:
-    run_after = meta.get("run_after")
+    run_after = meta.get(RUN_AFTER)
     return changed(
         task,
         priority=priority,

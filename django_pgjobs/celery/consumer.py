@@ -6,7 +6,6 @@ an ordinary job: our workers retry it, and it can become dead and be redriven.
 
 from __future__ import annotations
 
-import json
 import threading
 from dataclasses import replace
 from datetime import datetime
@@ -24,6 +23,7 @@ from ..definitions.pools import THREADS
 from ..definitions.registry import registry
 from ..producer.fast_path import insert_one
 from ..producer.routing import on_common_shard
+from ..schema.job_meta import BEGAN_AT, ENQUEUED_AT, parse_meta
 from ..shards import on_shard
 from ..states import JobStatus
 from ..store.claim import ClaimedJob
@@ -108,7 +108,7 @@ def _adopt(job: NewJob, ending: Ending, worker_id: WorkerId, began_at: datetime)
 
 
 def _as_claimed(job: NewJob, job_id: JobId, now: datetime) -> ClaimedJob:
-    times = dict.fromkeys(("enqueued_at", "began_at"), now.isoformat())
+    times = dict.fromkeys((ENQUEUED_AT, BEGAN_AT), now.isoformat())
     return ClaimedJob(
         id=job_id,
         job_name=job.job_name,
@@ -122,7 +122,7 @@ def _as_claimed(job: NewJob, job_id: JobId, now: datetime) -> ClaimedJob:
         claims=1,
         payload=job.payload,
         payload_version=job.payload_version,
-        meta=job.meta and encode(json.loads(job.meta) | times),
+        meta=job.meta and encode(parse_meta(job.meta) | times),
         created_us=microseconds_of(now),
         shard=get_settings().database,
     )

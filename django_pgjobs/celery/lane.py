@@ -12,7 +12,6 @@ jobs while the broker is down. The receiving end is consumer.py.
 
 from __future__ import annotations
 
-import json
 import logging
 import os
 from dataclasses import replace
@@ -32,7 +31,6 @@ from ..definitions.arguments.files import FILE_MARK
 from ..definitions.arguments.payloads import encode
 from ..definitions.attempts.context import JobContext
 from ..definitions.attempts.middleware import GetResult
-from ..definitions.attempts.uids import UID
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..producer.brokers import connect, default_transport_options, disconnect
@@ -41,6 +39,7 @@ from ..producer.guards.mistakes import sync_only
 from ..producer.jobs import PreparedJob
 from ..producer.routing import on_common_shard
 from ..schema.job_columns import ENQUEUED, LINKED, fields_of
+from ..schema.job_meta import UID, parse_meta
 from ..store.enqueue import NewJob
 
 logger = logging.getLogger("django_pgjobs")
@@ -166,7 +165,7 @@ def _message_of(job: NewJob) -> dict[str, Any]:
 def _publish_or_enqueue(job: NewJob) -> None:
     uid = str(uuid4())
     key = f"celery-{uid}"
-    job = replace(job, meta=encode(json.loads(job.meta or "{}") | {UID: uid}))
+    job = replace(job, meta=encode(parse_meta(job.meta) | {UID: uid}))
     if not _publish(job, key):
         enqueue_one(replace(job, idempotency_key=key))
 

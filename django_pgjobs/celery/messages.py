@@ -16,9 +16,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from typing import Any, Final
 
-#: The keys in a job's meta.
-TASK_ID: Final = "celery"
-STAMPS: Final = "celery_stamps"
+from ..schema.job_meta import TASK_ID
 
 #: Tells the hash of a stamp from a task id.
 STAMP_PREFIX: Final = "stamp:"

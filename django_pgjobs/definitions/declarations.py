@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from ..conf import get_settings
+from ..schema.job_meta import PROVISIONAL_ATTEMPTS, read_entry
 from ..store.claim import ClaimedJob
 from ..store.enqueue import Declaration
 from ..store.schedules import Firing
@@ -71,12 +72,7 @@ def settle_attempts(job: ClaimedJob, definition: JobDefinition | None) -> None:
 
     Its row changes when the start is recorded, before the handler is called.
     """
-    if (
-        job.meta
-        # Cheaper than decoding, but the project's own metadata could match too.
-        and '"provisional_attempts"' in job.meta
-        and "provisional_attempts" in json.loads(job.meta)
-        and definition is not None
-        and _attempts_of(definition) == 1
-    ):
-        job.attempt = job.max_attempts = 1
+    is_provisional = read_entry(job.meta, PROVISIONAL_ATTEMPTS) is not None
+    if is_provisional and definition is not None and _attempts_of(definition) == 1:
+        job.attempt = 1
+        job.max_attempts = 1

@@ -21,6 +21,7 @@ from django.views.decorators.debug import sensitive_variables
 
 from .. import Backoff, Cancel, JobContext, Retry, job
 from ..conf import get_settings
+from ..definitions.integrations import brings_stages
 from ..models import ActiveJob, JobAttempt
 from ..schema.mail_names import BULK_EMAIL_JOB, EMAIL_JOB
 from ..store.execute import JobId
@@ -86,6 +87,7 @@ _email_job: Final = partial(
 
 
 @_email_job(name=EMAIL_JOB, limits=read_limits("limits"))
+@brings_stages("django_pgjobs.mail.stages.MailStages")
 @sensitive_variables()
 def send_email(
     context: JobContext,

@@ -15,6 +15,7 @@ from django.core.exceptions import ImproperlyConfigured
 from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.faults import blame, blaming
 from ..definitions.gates.breakers import Breaker
+from ..definitions.integrations import brings_stages
 from ..definitions.tenancy.keys import key_in
 from ..producer.decorator import job
 from ..schema.faults import Fault
@@ -25,6 +26,8 @@ from .targets import AsyncTarget, Target, get_target
 
 #: The most events per handler call.
 _CHUNK: Final = 100
+
+_STAGES: Final = "django_pgjobs.outbox.stages.WebhookStages"
 
 #: A key in the meta of an event's job. Without it, an earlier release has published the event, and
 #: may already have sent it under the job's id.
@@ -64,6 +67,7 @@ class EventArguments:
     breaker=OUTBOX,
     timeout=JOB_TIMEOUT,
 )
+@brings_stages(_STAGES)
 def send_events(jobs: list[ChunkedJob]) -> None:
     """Deliver events to sync targets."""
     with delivering(jobs):
@@ -81,6 +85,7 @@ def send_events(jobs: list[ChunkedJob]) -> None:
     breaker=OUTBOX,
     timeout=JOB_TIMEOUT,
 )
+@brings_stages(_STAGES)
 async def asend_events(jobs: list[ChunkedJob]) -> None:
     """Deliver events to async targets."""
     with delivering(jobs):

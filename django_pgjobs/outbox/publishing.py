@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from typing import Any
 from uuid import UUID
@@ -18,7 +17,8 @@ from ..producer.enqueueing import enqueue_one
 from ..producer.guards.mistakes import sync_only
 from ..producer.handles.enqueued import EnqueuedJob
 from ..producer.jobs import PreparedJob
-from ..states import FOR_CUSTOMER, MAX_AGE, URL_DIGEST
+from ..schema.job_meta import URL_DIGEST, parse_meta
+from ..states import FOR_CUSTOMER, MAX_AGE
 from .jobs import HAS_UID, asend_events, send_events
 from .targets import AsyncTarget, get_target
 
@@ -107,7 +107,7 @@ def new_event(
 
 def _with_digest(event: PreparedJob, digest: str) -> PreparedJob:
     # Not through using(meta=...): only jobs with equal values there share a chunk.
-    meta = json.loads(event.row.meta or "{}") | {URL_DIGEST: digest}
+    meta = parse_meta(event.row.meta) | {URL_DIGEST: digest}
     return replace(event, row=replace(event.row, meta=encode(meta)))
 
 

@@ -17,9 +17,6 @@ Tenant: TypeAlias = int | UUID | str | Model
 TenantKey: TypeAlias = int | UUID | str
 UUID_TEXT: Final = r"[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
 
-#: The entry of a job's meta that holds the result of ``stored_key``.
-TENANT_KEY: Final = "tenant_key"
-
 #: Only one key in ten million has a smaller hash.
 SMALLEST_HASH: Final = 10**12
 

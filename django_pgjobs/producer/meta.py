@@ -14,8 +14,18 @@ from ..definitions.attempts.context import JobContext, claimed_meta, running_job
 from ..definitions.attempts.languages import current_language
 from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidOption, InvalidPayload
+from ..schema.job_meta import (
+    ANCESTORS,
+    DATA,
+    LANGUAGE,
+    OVERRULED,
+    PARENT_TAGS,
+    SENTRY_TRACE,
+    TAGS,
+    WORKFLOWS,
+    parse_meta,
+)
 from ..sentry import find_reporter
-from ..sentry.marks import TRACE_KEY
 from .options import MAX_TAGS, EnqueueOptions
 
 #: How many nested workflows a job is a child of. Each may enqueue its own successor forever.
@@ -37,7 +47,7 @@ def encode_meta(
         InvalidOption: the project's data can't be stored.
     """
     if (reporter := find_reporter()) and (headers := reporter.trace_headers()):
-        own = {**own, TRACE_KEY: headers}
+        own = {**own, SENTRY_TRACE: headers}
     if (parent := running_job()) is not None:
         # Other people's jobs may share a unique child, so an erasure only reports it.
         is_shared = (is_unique and not is_next_run) or (options.idempotency_key and not is_foreign)
@@ -51,13 +61,13 @@ def encode_meta(
         return None
     meta = dict(own)
     if options.tags:
-        meta["tags"] = [*options.tags, *own.get("tags", ())][:MAX_TAGS]
+        meta[TAGS] = [*options.tags, *own.get(TAGS, ())][:MAX_TAGS]
     if options.meta or conf.meta_processors:
         data = _collect(options, conf)
         if data:
-            meta["data"] = _encodable(data, conf.max_payload_bytes)
+            meta[DATA] = _encodable(data, conf.max_payload_bytes)
     if keeps_language and (language := current_language()) is not None:
-        meta["language"] = language
+        meta[LANGUAGE] = language
     return encode(meta) if meta else None
 
 
@@ -72,18 +82,18 @@ def repeats_running_job(definition: JobDefinition, arguments: Mapping[str, Any])
 
 def meta_with_order(meta: str | None, order: str | None) -> str | None:
     """Return a job's JSON meta with ``order`` as the order of its payload's keys."""
-    changed = with_order(None if meta is None else json.loads(meta), order)
+    changed = with_order(parse_meta(meta), order)
     return None if changed is None else encode(changed)
 
 
 def _pass_on_tags(parent: JobContext, given: tuple[str, ...], is_shared: bool) -> dict[str, Any]:
     """Return a child's inherited meta. From a shared job on, tags become ``parent_tags``."""
-    tags = _inherited_tags(parent, "tags", given)
-    shared = _inherited_tags(parent, "parent_tags", given)
+    tags = _inherited_tags(parent, TAGS, given)
+    shared = _inherited_tags(parent, PARENT_TAGS, given)
     if is_shared:
         shared = [*dict.fromkeys(tags + shared)][:MAX_TAGS]
         tags = []
-    inherited = {"tags": tags, "parent_tags": shared}
+    inherited = {TAGS: tags, PARENT_TAGS: shared}
     return {key: values for key, values in inherited.items() if values}
 
 
@@ -101,16 +111,16 @@ def _lineage(parent: JobContext) -> dict[str, list[str]]:
     """Return what links the jobs that ``parent`` enqueues to workflows: see children.sql."""
     inherited = claimed_meta(parent)
     own = [str(parent.id)]
-    outer = inherited.get("workflows", [])
+    outer = inherited.get(WORKFLOWS, [])
     workflows = outer if parent._journal is None else outer + own
     if not workflows:
         return {}
-    ancestors = inherited.get("ancestors", []) + own if outer else []
+    ancestors = inherited.get(ANCESTORS, []) + own if outer else []
     del ancestors[_ANCESTORS_AT_MOST:-_ANCESTORS_AT_MOST]
     lineage = {
-        "workflows": workflows[-_ANCESTORS_AT_MOST:],
-        "ancestors": ancestors,
-        "overruled": inherited.get("overruled", []),
+        WORKFLOWS: workflows[-_ANCESTORS_AT_MOST:],
+        ANCESTORS: ancestors,
+        OVERRULED: inherited.get(OVERRULED, []),
     }
     return {name: values for name, values in lineage.items() if values}
 

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-#: The key of the enqueue's trace headers in a job's meta.
-TRACE_KEY: Final = "sentry"
-
 #: An attribute of log records that Sentry's logging integration must not turn into an event.
 IS_REPORTED: Final = "is_reported_to_sentry"
 

@@ -13,8 +13,9 @@ import sentry_sdk
 from sentry_sdk.scope import Scope, use_isolation_scope, use_scope
 
 from ..definitions.attempts.context import JobContext, claimed_meta
+from ..schema.job_meta import SENTRY_TRACE
 from .check_ins import check_in
-from .marks import IS_EXPECTED, IS_REPORTED, TRACE_KEY
+from .marks import IS_EXPECTED, IS_REPORTED
 from .scrubbing import IS_PRIVATE, SCRUBBING, install_scrubbers, mark_private
 
 #: Versions 2 and 3 have different functions for tracing.
@@ -78,7 +79,7 @@ class Reporter:
         """
         first, running = contexts[0], _Running(is_private)
         # The jobs of a chunk come from different traces.
-        headers = claimed_meta(first).get(TRACE_KEY) if len(contexts) == 1 else None
+        headers = claimed_meta(first).get(SENTRY_TRACE) if len(contexts) == 1 else None
         with ExitStack() as stack:
             stack.callback(_running.reset, _running.set(running))
             scope = stack.enter_context(_sdk.isolation_scope())

@@ -66,9 +66,9 @@ class Ending:
         is_suspension: A workflow has paused, which is stored as a snooze. Unlike a snoozed job, it
             continues the same work, so its rate limits don't charge it again.
         successful_calls: How many parts of the attempt count as successes for its breaker.
-        retries_call: Such a part has failed, and the snooze is its backoff. That is no suspension.
+        retries_call: One of those parts has failed, and this snooze is the backoff before its
+            retry. Metrics and breakers count a failure.
         fault: What the outbox has blamed the failure on.
-        is_own_error: Whether a customer's webhook failed because of the site. None for no change.
         exhausted_gate: A limit under which no job may start for the time ``exhausted_for``.
     """
 
@@ -95,7 +95,6 @@ class Ending:
     successful_calls: int = 0
     retries_call: bool = False
     fault: Fault | None = None
-    is_own_error: bool | None = None
     exhausted_gate: str | None = None
     exhausted_for: timedelta | None = None
 
@@ -320,7 +319,6 @@ def end_attempts(
     }
     # First, because only the next runs of an unfinished job can be found.
     cancelled = _cancel_next_runs(connection, endings, worker_id)
-    mark_own_errors(connection, endings, worker_id=worker_id)
     ended = fetch_rows(connection, "finish/end_attempts", params, EndedJob)
     mark_retries(connection, [job.id for job in ended])
     for job in ended:
@@ -342,17 +340,11 @@ def _cancel_next_runs(
 
 
 def mark_own_errors(
-    connection: Executor, endings: Sequence[Ending], *, worker_id: WorkerId
+    connection: Executor, marks: Mapping[tuple[JobId, FenceToken], bool], *, worker_id: WorkerId
 ) -> None:
-    """Record which customers' webhooks have failed because of the site, before they may die."""
-    marks = {
-        (ending.id, ending.fence_token): ending.is_own_error
-        for ending in endings
-        if ending.is_own_error is not None
-    }
-    if marks:
-        params = fence_params(marks, worker_id) | {"own_errors": list(marks.values())}
-        execute(connection, "finish/mark_own_errors", params)
+    """Record whether each of these customers' webhooks has failed because of the site."""
+    params = fence_params(marks, worker_id) | {"own_errors": list(marks.values())}
+    execute(connection, "finish/mark_own_errors", params)
 
 
 def _or(value: timedelta | None, default: timedelta) -> timedelta:

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from ..adapters.pickles import pickled_without_defaults, unpickled_with_defaults
 from ..schema.job_columns import ENQUEUED, LINKED, fields_of
+from ..schema.job_meta import ClaimedMeta
 from .execute import FenceToken, JobId
 from .gates.dependencies import Dependency
 
@@ -222,3 +223,7 @@ class ClaimedJob:
     shard: str | None = None
     is_probing_all: bool = False
     url_breaker: UrlBreaker | None = None
+
+    def __post_init__(self) -> None:
+        if self.meta is not None:
+            self.meta = ClaimedMeta(self.meta)

@@ -24,6 +24,7 @@ from ..models import ActiveJob, JobQuerySet
 from ..producer.jobs import JobRequest
 from ..producer.options import EnqueueOptions, aware
 from ..schema.job_columns import COLUMNS, DECLARED, fields_of
+from ..schema.job_meta import DATA, TAGS
 from ..shards import shards_in_reach
 
 #: The most jobs that a failure message lists.
@@ -203,8 +204,8 @@ def _describe(row: ActiveJob) -> str:
     options = {
         **{column.option: getattr(row, column.name) for column in COLUMNS if column.option},
         "delay": row.scheduled_at - row.created_at,
-        "tags": (row.meta or {}).get("tags"),
-        "meta": (row.meta or {}).get("data"),
+        "tags": (row.meta or {}).get(TAGS),
+        "meta": (row.meta or {}).get(DATA),
     }
     definition, conf = registry.find(row.job_name), get_settings()
     defaults = {

@@ -16,7 +16,7 @@ from django.db.models import Aggregate, Max, Min, Q, QuerySet, TextField
 from django.db.models.functions import Cast
 
 from ..conf import get_connection, get_settings
-from ..definitions.attempts.uids import UID, microseconds_of, uid_of
+from ..definitions.attempts.uids import microseconds_of, uid_of
 from ..definitions.registry import registry
 from ..definitions.schedules.slots import Defaults
 from ..maintenance.cron.scheduler import Scheduler
@@ -37,6 +37,7 @@ from ..models.steps import JobMessage, JobStep
 from ..parsing import Duration, parse_duration
 from ..producer.jobs import JobRequest
 from ..schema.gate_names import LIMIT
+from ..schema.job_meta import UID
 from ..shards import ask_each, shards_in_reach
 from ..store.execute import JobId
 from ..store.maintenance.upkeep import read_clock

@@ -1,5 +1,5 @@
 """The worker process, which runs jobs.
 
 ``claim`` takes jobs, ``pools`` gives each a slot, ``run`` calls its handler, and ``finish``
-records the outcome.
+records the outcome. ``stages`` has what the features add to claiming and finishing.
 """

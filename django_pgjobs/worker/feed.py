@@ -26,7 +26,6 @@ from ..store.connections.sessions import EnvironmentSession, Session, SessionOpt
 from ..store.execute import WorkerId
 from .attempts import Attempt, AttemptsInFlight, context_of
 from .capacity import SPARE, Capacity, Turns, find_slow_surplus
-from .celery_queues import find_celery_queues
 from .claim.admission import Admission
 from .claim.chunks import Chunks
 from .claim.claimer import Claimer
@@ -34,6 +33,7 @@ from .claim.context import ClaimContext
 from .claim.finder import WorkFinder
 from .claim.queue_order import QueueOrder
 from .declarations import Declarations
+from .extensions import installed
 from .finish.finisher import Finisher
 from .finish.heartbeat import Heartbeat
 from .finish.measurements import Measurements
@@ -100,11 +100,12 @@ class Feed:
         self._ended: set[Attempt] = set()
         self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.turns.changed)
         worker.in_flight.append(self.in_flight)
-        self._left = find_celery_queues(worker.options, registry)
+        extension = installed.get(registry)
+        self._left = extension.find_left_queues(worker.options, registry) if extension else None
         self.order = self._new_order(registry)
         self.tally = Tally(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
-        self.finisher = self._new_finisher()
+        self.finisher = self._new_finisher(registry)
         self._sink = self._new_sink()
         self.admission = self._new_admission(registry)
         self.claimer = self._new_claimer()
@@ -148,7 +149,7 @@ class Feed:
             )
         return QueueOrder(queues, is_strict=self._worker.options.is_strict)
 
-    def _new_finisher(self) -> Finisher:
+    def _new_finisher(self, registry: Registry) -> Finisher:
         return Finisher(
             session=self._new_session("finish"),
             worker_id=self._worker.id,
@@ -159,6 +160,7 @@ class Feed:
             tally=self.tally,
             measurements=self._measurements,
             unblocker=self.unblocker,
+            registry=registry,
         )
 
     def _new_sink(self) -> OutputSink:
@@ -218,6 +220,7 @@ class Feed:
             release=lambda jobs: end(self._attempts_of(jobs)),
             find_slow=self._find_slow,
             prefetches=settings.prefetch,
+            has_one_thread=self._worker.options.concurrency <= 1,
         )
 
     def _find_slow(self, jobs: list[ClaimedJob]) -> list[ClaimedJob]:

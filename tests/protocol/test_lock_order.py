@@ -15,9 +15,13 @@ from psycopg.errors import LockNotAvailable
 
 from django_pgjobs import enqueue_batch, operations
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.states import JobStatus, Outcome
+from django_pgjobs.states import JobStatus
 from django_pgjobs.store.erasure import purge_jobs
-from django_pgjobs.store.finish import Ending, Success, complete_jobs, end_attempts
+from django_pgjobs.store.finish import (
+    Success,
+    complete_jobs,
+    mark_own_errors,
+)
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import noop
@@ -118,19 +122,12 @@ class TestInOrder:
         worker = connect()
         lower = factories.running_job()
         higher = factories.running_job()
-        endings = [
-            Ending(
-                id=job.id, fence_token=job.fence_token, outcome=Outcome.FAILED, is_own_error=True
-            )
-            for job in (higher, lower)
-        ]
+        marks = {(job.id, job.fence_token): True for job in (higher, lower)}
         ActiveJob.objects.update(meta={})
 
         with other.transaction():
             other.execute(LOCK_JOB, [lower.id])
-            outcomes = background(
-                lambda: end_attempts(worker, endings, worker_id=WORKER, **calls.BACKOFF)
-            )
+            outcomes = background(lambda: mark_own_errors(worker, marks, worker_id=WORKER))
             wait_until_blocked(connect(), worker)
             other.execute(f"{LOCK_JOB} NOWAIT", [higher.id])
 

@@ -10,7 +10,7 @@ from django.db import connection
 
 from django_pgjobs.store import enqueue, keys, redrives, replacement, schedules
 from django_pgjobs.store.job_rows import KeyPolicy
-from django_pgjobs.worker.debounce import update_outdated
+from django_pgjobs.worker.stages.debounce import update_outdated
 from tests import factories
 from tests.factories import cancelled_job, completed_job, pending_job, running_job
 from tests.store import rows

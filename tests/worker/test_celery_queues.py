@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 from django.db import connection
 
+from django_pgjobs.celery.running.queues import CeleryQueues, find_celery_queues
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import SETTLE_QUEUE
-from django_pgjobs.worker.celery_queues import CeleryQueues, find_celery_queues
+from django_pgjobs.worker.extensions import installed
 from django_pgjobs.worker.worker import Worker
 from tests.factories import pending_job
 from tests.worker.options import worker_options
@@ -28,6 +31,7 @@ def registry(settings):
     registry.add(JobDefinition(name="job", function=noop))
     for queue in ("celery", "default", SETTLE_QUEUE):
         registry.add(Task(name=f"task.{queue}", function=noop, queue=queue))
+    installed[registry] = Mock(adapt=lambda options: options, find_left_queues=find_celery_queues)
     return registry
 
 
@@ -48,7 +52,7 @@ def test_a_worker_can_be_told_to_run_the_tasks(registry, settings, queues, serve
 
 def test_an_undeclared_queue_is_left_for_a_while_after_its_last_task(db, monkeypatch):
     now, left = 0, CeleryQueues(frozenset())
-    monkeypatch.setattr("django_pgjobs.worker.celery_queues.monotonic", lambda: now)
+    monkeypatch.setattr("django_pgjobs.celery.running.queues.monotonic", lambda: now)
     pending_job(queue_name="routed", meta={"celery": {}})
     assert left.exclude(connection, ["routed", "empty"]) == []
 

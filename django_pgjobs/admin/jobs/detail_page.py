@@ -37,6 +37,7 @@ from ...observability.jobs.output import show_output
 from ...observability.jobs.steps import find_wait
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
 from ...observability.tenant_keys import names_of_jobs
+from ...schema.job_meta import DATA, TAGS
 from ...states import EXPECTED, FINAL, JobStatus
 from ...store.monitoring.jobs import UsualTime, find_lock_holder, find_query
 from ...store.monitoring.server import read_only
@@ -352,8 +353,8 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     """Return the context that requires the permission to view payloads."""
     meta = job.meta or {}
     context: dict[str, Any] = {
-        "tags": meta.get("tags", ()),
-        "meta": mask(meta.get("data") or {}),
+        "tags": meta.get(TAGS, ()),
+        "meta": mask(meta.get(DATA) or {}),
         "task_id": task_id_of(meta),
     }
     if isinstance(job, CompletedJob):

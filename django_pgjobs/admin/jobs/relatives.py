@@ -17,6 +17,7 @@ from django.utils.translation import gettext as _
 from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...models.internal import JobDependency
+from ...schema.job_meta import SCHEDULE
 from ...store.gates.chains import ChainLink, list_chain
 from ...store.monitoring.server import read_only
 from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
@@ -67,7 +68,7 @@ def find_schedule(
     site: AdminSite, request: HttpRequest, job: ActiveJob | CompletedJob
 ) -> CronSchedule | None:
     """Return the schedule that enqueued a job, if it still exists and the user may see it."""
-    name = (job.meta or {}).get("schedule")
+    name = (job.meta or {}).get(SCHEDULE)
     rows = visible_rows(site, request, CronSchedule)
     if rows is None or not name:
         return None

@@ -18,11 +18,11 @@ from django.db.models.lookups import IRegex, Regex
 from django.utils import timezone
 from django.utils.translation import gettext as _
 
-from ...celery.messages import TASK_ID
 from ...definitions.arguments.codec import ARRAY_TAGS, INT_KEYS, NOTED, TYPED
 from ...definitions.arguments.payloads import stored_forms
 from ...models import CompletedJob, JobAttempt
 from ...parsing import ParseError, parse_date, parse_datetime, parse_time
+from ...schema.job_meta import TASK_ID
 from ...store.history import CLOCK_SKEW
 from ..common.base import is_storable
 from ..common.columns import local_time

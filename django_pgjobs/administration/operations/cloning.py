@@ -21,10 +21,11 @@ from ...exceptions import (
     UndecodablePayload,
 )
 from ...models.jobs import ActiveJob, CompletedJob, find_job
-from ...parsing.tenants import TENANT_KEY, with_stored_key
+from ...parsing.tenants import with_stored_key
 from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import arguments_by_name, enqueue_copy
 from ...schema.job_columns import CLONED, columns_of
+from ...schema.job_meta import DATA, LANGUAGE, TAGS, TENANT_KEY
 from ...shards import ask_for, on_shard, shard_for
 from ...states import EVENT_JOBS, MAX_AGE
 from ..access.actors import Actor, require
@@ -72,7 +73,7 @@ def clone(
         shard = shard_for(tenant=tenant, queue=job.queue_name)
         with on_shard(shard), transaction.atomic(using=shard):
             # Use the job's language, not the operator's.
-            with translation.override((job.meta or {}).get("language")):
+            with translation.override((job.meta or {}).get(LANGUAGE)):
                 made = enqueue_copy(job.job_name, given, stored, **options)
             if made.created:
                 record(
@@ -119,6 +120,6 @@ def options_of_copy(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     if definition is not None and definition.group_by:
         # The group is derived from the arguments.
         del options["group"]
-    if job.job_name in EVENT_JOBS and (age := (meta.get("data") or {}).get(MAX_AGE)):
+    if job.job_name in EVENT_JOBS and (age := (meta.get(DATA) or {}).get(MAX_AGE)):
         options["expires"] = age
-    return options | {"tags": meta.get("tags", ()), "meta": decode_stored(meta.get("data"))}
+    return options | {"tags": meta.get(TAGS, ()), "meta": decode_stored(meta.get(DATA))}

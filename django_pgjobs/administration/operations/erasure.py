@@ -21,6 +21,7 @@ from ...definitions.arguments.payloads import ERASED, encode_value
 from ...exceptions import InvalidPayload, OperationError, StorageUnavailable
 from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...schema.job_data import ERASED_RESULT
+from ...schema.job_meta import KEPT_FILES
 from ...states import EndReason
 from ...store.administer import Cause
 from ...store.erasure import erase_attempts, erase_jobs, erase_text
@@ -34,7 +35,7 @@ from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
 from ..privacy.blanks import find_blanks, is_blank, is_blank_tag
 from ..privacy.erased_tasks import REASON, find_erasable_hooks, find_task_ids, keeping_outlines
-from ..privacy.erasure_search import KEPT_FILES, Search
+from ..privacy.erasure_search import Search
 from ..privacy.texts import Subject
 from ..privacy.unreached import find_unreached
 from .cancellations import cancel_because

@@ -20,6 +20,7 @@ from ...models.celery import CeleryChord
 from ...models.internal import JobDependency, JobHook
 from ...models.steps import current_waits
 from ...producer.keys.former_names import all_aliases
+from ...schema.job_meta import TASK_ID
 from ...states import EXPIRED, SETTLE, JobStatus
 from ...store.execute import JobId
 from ...store.gates.dependencies import (
@@ -163,7 +164,7 @@ def _notes(returned: set[JobId], selected: set[JobId]) -> Skips:
 def find_lost_chord_members(ids: list[JobId]) -> list[JobId]:
     """Return the Celery tasks that lead to a chord which our result backend doesn't have."""
     groups: dict[JobId, str] = {}
-    for job in CompletedJob.objects.filter(pk__in=ids, meta__has_key="celery").defer("log"):
+    for job in CompletedJob.objects.filter(pk__in=ids, meta__has_key=TASK_ID).defer("log"):
         task = outline_of(job) or {}
         for step in (task, *(one["options"] for one in task.get("chain") or ())):
             if step.get("chord"):

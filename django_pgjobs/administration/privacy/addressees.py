@@ -10,8 +10,8 @@ from django.conf import settings
 
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, CronSchedule
-from ...parsing.tenants import TENANT_KEY
 from ...schema.job_data import place_of
+from ...schema.job_meta import TASK_ID, TENANT_KEY
 from .erasure_search import read_payload
 from .task_formats import read_message, walk
 from .task_search import PAGE
@@ -56,7 +56,7 @@ def _read_arguments(row: Any) -> Any:
     except (EncryptionKeyMissing, UndecodablePayload):
         return row.payload
     meta = getattr(row, "meta", None) or {}
-    message = read_message(payload, with_custom=True) if "celery" in meta else None
+    message = read_message(payload, with_custom=True) if TASK_ID in meta else None
     return message.body if message else payload
 
 

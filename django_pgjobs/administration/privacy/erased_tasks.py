@@ -18,6 +18,7 @@ from ...definitions.arguments.encryption import stored_arguments
 from ...definitions.registry import registry
 from ...exceptions import PgJobsError
 from ...models import ActiveJob, CompletedJob
+from ...schema.job_meta import OUTLINE, TASK_ID
 from ...states import SETTLE as SETTLE  # noqa: PLC0414
 from ...states import JobStatus
 from ...store.execute import JobId
@@ -27,9 +28,6 @@ from .texts import Texts
 
 #: The reason with which an erasure cancels jobs.
 REASON: Final = "Data is erased."
-
-#: The key of the outline in an erased job's meta.
-OUTLINE: Final = "celery_outline"
 
 #: The canvases that contain other signatures, and where.
 _CANVASES: Final = {"chain": ("tasks",), "group": ("tasks",), "chord": ("header", "body")}
@@ -53,8 +51,8 @@ def find_erasable_hooks(ids: Iterable[JobId], *, scrub: bool = False) -> dict[Jo
 
 def find_task_ids(ids: list[JobId]) -> list[str]:
     """Return the task ids under which Celery has stored the results and errors of these jobs."""
-    tasks = CompletedJob.objects.filter(pk__in=ids, meta__has_key="celery")
-    found = [str(meta["celery"]) for meta in tasks.values_list("meta", flat=True)]
+    tasks = CompletedJob.objects.filter(pk__in=ids, meta__has_key=TASK_ID)
+    found = [str(meta[TASK_ID]) for meta in tasks.values_list("meta", flat=True)]
     # Celery copies an error to the rest of the task's chain, and to the body of its chord.
     for job in tasks.filter(status=JobStatus.DEAD):
         outline = outline_of(job, with_custom=True) or {}
@@ -95,9 +93,9 @@ def outline_of(
     For ``with_custom``, see ``read_message``.
     """
     meta = job.meta or {}
-    if "celery" not in meta:
+    if TASK_ID not in meta:
         return meta.get(OUTLINE)
-    outline = {"id": meta["celery"], "task": job.job_name}
+    outline = {"id": meta[TASK_ID], "task": job.job_name}
     if with_custom:
         # The project's Celery app may register serializers.
         registry.discover()

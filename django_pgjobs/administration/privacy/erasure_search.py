@@ -28,8 +28,8 @@ from ...exceptions import (
 from ...models import ActiveJob, CompletedJob, CronSchedule, JobCursor
 from ...models.internal import BatchOutcome, JobDependency, OutputPiece
 from ...models.steps import VALUE_COLUMNS, JobStep
-from ...parsing.tenants import TENANT_KEY
 from ...schema.job_data import ATTEMPT, PART, TRACE, Place, place_of, places_of
+from ...schema.job_meta import KEPT_FILES, PARENT_TAGS, TAGS, TASK_ID, TENANT_KEY
 from ...states import EVENT_JOBS
 from ...store.connections.hidden_values import bound_on_server
 from ...store.output import search_output
@@ -54,9 +54,6 @@ _TASK_KWARGS: Final = "kwargs"
 
 #: The payload key of an outbox event's data.
 _EVENT_DATA: Final = "data"
-
-#: The key in an erased job's meta for its remaining files. See the statement erase_jobs.
-KEPT_FILES: Final = "kept_files"
 
 #: It repeats arguments and keys, among the names of limits and jobs.
 _NOT_SEARCHED: Final = "held_by"
@@ -195,7 +192,7 @@ class Search:
                 if self.arguments or self.texts:
                     self._search_rows(rows, kind)
                 if model is not CronSchedule:
-                    shared = _ids(rows.filter(self._has_tag("parent_tags")))
+                    shared = _ids(rows.filter(self._has_tag(PARENT_TAGS)))
                     self._doubtful.update((kind, one) for one in shared)
                     self.with_kept_files.update(_ids(rows.filter(meta__has_key=KEPT_FILES)))
                     self._search_parts(rows)
@@ -231,7 +228,7 @@ class Search:
         # These are already encoded. Value() keeps the payload's lookup from encoding them again.
         forms = (Value(one, models.JSONField()) for one in values + in_tasks)
         found = _any(Q(payload__contains=form) for form in forms)
-        return found if model is CronSchedule else found | self._has_tag("tags")
+        return found if model is CronSchedule else found | self._has_tag(TAGS)
 
     def _search_parts(self, jobs: models.QuerySet[Any]) -> None:
         found = chain(self._read_parts(jobs), _read_encrypted(jobs)) if self.texts else ()
@@ -270,7 +267,7 @@ class Search:
         """Search the candidates for a text, and the rows whose payload must be decoded."""
         wanted = self._has_spelling | Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK)
         if rows.model is not CronSchedule:
-            wanted |= Q(meta__has_key="celery")
+            wanted |= Q(meta__has_key=TASK_ID)
         if self.arguments:
             wanted |= Q(_text__contains=TYPED)
         for row in page_rows(rows.filter(wanted), PAGE):
@@ -280,12 +277,12 @@ class Search:
             if TENANT_KEY in meta:
                 self.tenant_keys.take_from(row.pk, meta)
             self.texts.search(walk([*values.values()]), subject, meta)
-            if "celery" in meta:
-                self._jobs_of_results[RESULT, str(meta["celery"])] = subject
-                if str(meta["celery"]) in self.tasks.results:
+            if TASK_ID in meta:
+                self._jobs_of_results[RESULT, str(meta[TASK_ID])] = subject
+                if str(meta[TASK_ID]) in self.tasks.results:
                     self._found.add(subject)
             if subject not in self._found:
-                self._search_payload(row, subject, is_task="celery" in meta)
+                self._search_payload(row, subject, is_task=TASK_ID in meta)
 
     def _search_payload(self, row: Any, subject: Subject, *, is_task: bool) -> None:
         name = f"{subject[0]} {row.pk}"

@@ -20,6 +20,7 @@ from ...parsing.tenants import without_key
 from ...producer.enqueueing import new_job
 from ...producer.inserting import insert_jobs
 from ...producer.options import EnqueueOptions
+from ...schema.job_meta import TASK_ID
 from ...states import SETTLE, SETTLE_QUEUE, JobStatus
 from ...store.execute import JobId
 from ...store.gates.hooks import find_hook_jobs
@@ -43,7 +44,7 @@ def prepare_purge(ids: list[JobId]) -> list[JobId]:
     Return the jobs that the caller must purge in this transaction: all but the tasks that are
     running or locked, or whose hook is.
     """
-    tasks = ActiveJob.objects.filter(pk__in=ids, meta__has_key="celery")
+    tasks = ActiveJob.objects.filter(pk__in=ids, meta__has_key=TASK_ID)
     unsettled = _ids_of(tasks)
     locked = _lock(tasks) if unsettled else []
     parents = find_hook_jobs(get_connection(), ids)

@@ -13,7 +13,7 @@ from django.db.models import Func, JSONField, Value
 
 from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob
-from ...parsing.tenants import TENANT_KEY
+from ...schema.job_meta import TENANT_KEY
 from ...store.connections.hidden_values import bound_on_server
 from ...store.schedules import erase_tenant_keys, may_set_tenant_key
 from .task_search import PAGE

@@ -13,6 +13,7 @@ from ... import operations
 from ...conf import first_shard, get_connection, get_settings, get_shards
 from ...exceptions import OperationError
 from ...models import ActiveJob
+from ...schema.job_meta import STAMPS, TASK_ID
 from ...shards import ask_each
 from ...states import JobStatus
 from ...store.celery_bus import may_command
@@ -21,7 +22,7 @@ from ...store.roles import may_cancel
 from .. import internals
 from ..bookkeeping import joined_connection, joins_transaction
 from ..connections import is_in_test
-from ..messages import STAMPS, TASK_ID, hash_stamps, task_id_of
+from ..messages import hash_stamps, task_id_of
 from ..result_storage import ResultStorage
 from . import waiting
 from .bus import bus_settings

@@ -30,6 +30,7 @@ from ...producer.guards.secrets import warn_of_secret
 from ...producer.options import EnqueueOptions
 from ...producer.tenants import default_tenant
 from ...producer.transactions import check_transactions
+from ...schema.job_meta import STAMPS, TASK_ID
 from ...shards import on_shard, shard_for
 from ...store.celery_tasks import find_sent_task
 from ...store.enqueue import NewJob
@@ -37,7 +38,7 @@ from ...store.outages import failed_to_connect, is_unavailable
 from ...store.roles import set_tenant_setting
 from ..bookkeeping import connection_for_send, has_returned, joins_transaction, standing_in
 from ..connections import ONE_RETRY, call_in_thread, call_retrying, is_in_test
-from ..messages import STAMPS, TASK_ID, read_call, stamps_of
+from ..messages import read_call, stamps_of
 from ..outcomes import TaskLifecycle
 from ..secret_arguments import find_in_call
 from . import waiting

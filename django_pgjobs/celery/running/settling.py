@@ -15,13 +15,14 @@ from celery.exceptions import TaskRevokedError, WorkerLostError
 from django.db import connections
 from kombu.utils import json
 
-from ...administration.privacy.erased_tasks import OUTLINE, outline_of
+from ...administration.privacy.erased_tasks import outline_of
 from ...definitions.arguments.encryption import stored_arguments
 from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.errors import class_path
 from ...exceptions import EncryptionKeyMissing, JobTimeout, StorageUnavailable
 from ...models import CompletedJob
 from ...models.jobs import find_job
+from ...schema.job_meta import OUTLINE
 from ...shards import on_shard
 from ...states import SETTLE_QUEUE, JobStatus
 from ...store.celery_tasks import was_cancelled_by_erasure

@@ -20,10 +20,7 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import Any, Final
 
-#: The entry's name in meta. The statements for unique jobs use it too.
-KEY_ORDER: Final = "key_order"
-
-_MARK: Final = f'"{KEY_ORDER}"'
+from ...schema.job_meta import KEY_ORDER, read_entry
 
 #: The start of an object, unless it is a tagged string such as a UUID.
 _OBJECT: Final = re.compile(r'\{"(?!\$\w+":"[^"\\]*"\})')
@@ -52,7 +49,7 @@ def order_of(payload: str, *, has_kwargs: bool) -> str | None:
 def order_in(meta: Any) -> Any:
     """Return the entry of a job's meta, which is JSON text or already parsed, or None."""
     if isinstance(meta, str):
-        meta = json.loads(meta) if _MARK in meta else None
+        return read_entry(meta, KEY_ORDER)
     return meta.get(KEY_ORDER) if isinstance(meta, dict) else None
 
 

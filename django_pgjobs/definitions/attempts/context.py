@@ -6,9 +6,8 @@ through the functions below the class.
 
 from __future__ import annotations
 
-import json
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextvars import Context, ContextVar
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -20,9 +19,10 @@ from asgiref.sync import sync_to_async
 
 from ...conf import get_settings
 from ...parsing.tenants import TenantKey
+from ...schema.job_meta import BATCH, DATA, parse_meta, read_entry, read_meta
 from ...shards import on_shard
 from ...store.gates.dependencies import EndedParent
-from ..arguments.payloads import decode_value
+from ..arguments.payloads import decode_stored
 from ..schedules.slots import ScheduledSlot, slot_of
 from ..steps.journal import Journal
 from ..steps.methods import BaseJobContext
@@ -231,9 +231,7 @@ class JobContext(BaseWriter, BaseJobContext):
     @property
     def batch(self) -> int | None:
         """The id of the job's batch, or None. Add jobs with ``using(batch=context.batch)``."""
-        if self._meta is None or '"batch"' not in self._meta:
-            return None
-        batch: int | None = json.loads(self._meta).get("batch")
+        batch: int | None = read_entry(self._meta, BATCH)
         return batch
 
     @property
@@ -279,9 +277,7 @@ class JobContext(BaseWriter, BaseJobContext):
     @property
     def meta(self) -> dict[str, Any]:
         """Metadata attached to the job by ``using(meta=…)`` or by a meta processor."""
-        if self._meta is None or '"data"' not in self._meta:
-            return {}
-        data: dict[str, Any] = decode_value(self._meta).get("data", {})
+        data: dict[str, Any] = decode_stored(read_entry(self._meta, DATA, {}))
         return data
 
 
@@ -330,9 +326,9 @@ def open_output(context: JobContext) -> Output | None:
     return context._output
 
 
-def claimed_meta(context: JobContext) -> dict[str, Any]:
+def claimed_meta(context: JobContext) -> Mapping[str, Any]:
     """Return all of the job's metadata, including the keys that django-pgjobs uses itself."""
-    return {} if context._meta is None else json.loads(context._meta)
+    return read_meta(context._meta)
 
 
 def rerun_state(context: JobContext) -> RerunState:
@@ -378,7 +374,7 @@ _ALIASES: Final = {
     "begin": start_timeouts,
     "cancel": mark_cancelled,
     "last_progress": property(reported_progress),
-    "claimed_meta": property(claimed_meta),
+    "claimed_meta": property(lambda context: parse_meta(context._meta)),
     "make_final": mark_final_error,
     "is_final": is_final_error,
 }

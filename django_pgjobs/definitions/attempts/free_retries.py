@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
+from ...schema.job_meta import OUTAGES, read_entry
 from ...states import FREE_SHUTDOWNS
 
 if TYPE_CHECKING:
@@ -52,7 +53,7 @@ class FreeRetry:
 
 def count_retry(context: JobContext, cause: str) -> FreeRetry:
     """Return the job's next free retry. Progress restarts the count of a cause without a limit."""
-    counts = json.loads(context._meta or "{}").get("outages", {})
+    counts = dict(read_entry(context._meta, OUTAGES, {}))
     journal = context._journal
     has_advanced = context._has_saved_cursor or (journal and journal.finished_steps)  # noqa: SLF001
     if has_advanced and cause not in _LIMITS:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import json
-
 from django.conf import settings
 from django.utils import translation
+
+from ...schema.job_meta import LANGUAGE, read_entry
 
 
 def current_language() -> str | None:
@@ -16,9 +16,5 @@ def current_language() -> str | None:
 
 def activate_language(meta: str | None) -> None:
     """Activate the language in a job's JSON meta for the current context."""
-    # Cheaper than decoding, and most jobs have none.
-    if meta is None or '"language"' not in meta:
-        return
-    language = json.loads(meta).get("language")
-    if language is not None:
+    if meta is not None and (language := read_entry(meta, LANGUAGE)) is not None:
         translation.activate(language)

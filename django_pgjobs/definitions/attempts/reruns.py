@@ -6,16 +6,13 @@ are counted, and a long streak ends with a dead job, which is seen and can be re
 
 from __future__ import annotations
 
-import json
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Final
 
 from ...exceptions import TooManyReruns
+from ...schema.job_meta import RERUNS, parse_meta, read_entry
 from ..arguments.payloads import encode
-
-#: The key of a job's ``Streak`` in its meta.
-RERUNS: Final = "reruns"
 
 #: The rerun with this number is dead.
 RERUN_LIMIT: Final = 25
@@ -70,7 +67,7 @@ class Streak:
 
 def streak_in(meta: str | None) -> Streak:
     """Return the streak in a job's JSON meta."""
-    stored = json.loads(meta or "{}").get(RERUNS, {})
+    stored = read_entry(meta, RERUNS, {})
     return Streak(
         count=stored.get("count", 0),
         at=stored.get("at"),
@@ -84,7 +81,7 @@ def meta_with_time(meta: str | None, at: datetime | None) -> str | None:
     """Return a job's JSON meta with the time that it is enqueued for, if it was given one."""
     if at is None:
         return meta
-    entries = json.loads(meta or "{}")
+    entries = parse_meta(meta)
     entries.setdefault(RERUNS, {})["enqueued_for"] = at.timestamp()
     return encode(entries)
 
@@ -128,7 +125,7 @@ def _extend_overdue(streak: Streak, *, at: float, lag: float, run_time: float) -
 
 def find_rerun_error(name: str, meta: str) -> TooManyReruns | None:
     """Return the error of a job that must not start, because its streak has reached the limit."""
-    if RERUNS not in meta or streak_in(meta).count < RERUN_LIMIT:
+    if read_entry(meta, RERUNS) is None or streak_in(meta).count < RERUN_LIMIT:
         return None
     return TooManyReruns(
         f"{name} has enqueued itself {RERUN_LIMIT} times in a row through save(), a signal "

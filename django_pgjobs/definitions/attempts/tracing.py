@@ -8,7 +8,6 @@ See https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/
 
 from __future__ import annotations
 
-import json
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -24,6 +23,7 @@ from opentelemetry.trace import Link, Span, SpanKind, Status, StatusCode
 
 from ...conf import get_settings
 from ...outcomes import Cancel, Snooze, suspension_in
+from ...schema.job_meta import BEGAN_AT, ENQUEUED_AT, TRACE, parse_meta
 from ...store.enqueue import NewJob
 from ..arguments.encryption import has_encrypted
 from ..arguments.payloads import encode
@@ -104,9 +104,9 @@ def _processing(context: JobContext) -> Iterator[None]:
             context=parent,
             attributes=attributes | _attributes("wait", context.queue),
             links=links,
-            start_time=_nanoseconds(meta["enqueued_at"]),
+            start_time=_nanoseconds(meta[ENQUEUED_AT]),
         )
-        waited.end(_nanoseconds(meta["began_at"]))
+        waited.end(_nanoseconds(meta[BEGAN_AT]))
         parent = parent if is_child else trace.set_span_in_context(waited, parent)
     with (
         _attached(_with_baggage(get_current(), entries)),
@@ -142,7 +142,7 @@ def _jobs_of(context: JobContext) -> Sequence[JobContext]:
 
 
 def _creation_of(context: JobContext) -> Context:
-    return propagate.extract(claimed_meta(context).get("trace", {}), context=Context())
+    return propagate.extract(claimed_meta(context).get(TRACE, {}), context=Context())
 
 
 def _baggage_of(context: JobContext) -> dict[str, object]:
@@ -196,7 +196,7 @@ def _attributes(operation: str, queue: str | None) -> dict[str, Any]:
 
 
 def _with_trace(meta: str | None, carrier: dict[str, str]) -> str:
-    return encode({**(json.loads(meta) if meta else {}), "trace": carrier})
+    return encode(parse_meta(meta) | {TRACE: carrier})
 
 
 def _nanoseconds(instant: str) -> int:

@@ -6,13 +6,11 @@ Where one of them does change, as in a Celery message, the uid is pinned in the 
 
 from __future__ import annotations
 
-import json
 from datetime import UTC, datetime, timedelta
 from typing import Final
 from uuid import UUID, uuid5
 
-#: The key of a pinned uid in a job's meta.
-UID: Final = "uid"
+from ...schema.job_meta import UID, read_entry
 
 #: Other systems have stored uids, so neither this nor the derivation may ever change.
 _NAMESPACE: Final = UUID("6f1f3c0e-52b7-4d0a-9c35-8a7e41d2b690")
@@ -20,7 +18,7 @@ _NAMESPACE: Final = UUID("6f1f3c0e-52b7-4d0a-9c35-8a7e41d2b690")
 
 def uid_of(job_id: int, created_us: int, meta: str | None = None) -> str:
     """Return the uid of a job. For ``created_us``, see ``microseconds_of``."""
-    pinned: str | None = json.loads(meta).get(UID) if meta else None
+    pinned: str | None = read_entry(meta, UID)
     return pinned or str(uuid5(_NAMESPACE, f"{job_id} {created_us}"))
 
 

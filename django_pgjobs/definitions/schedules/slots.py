@@ -12,8 +12,9 @@ from zoneinfo import ZoneInfo
 
 from ...adapters.pickles import pickled_with
 from ...schema.job_columns import DECLARED, fields_of
+from ...schema.job_meta import KEY_ORDER, MISSED, SCHEDULE, SLOT, TIMEZONE, read_entry, read_meta
 from ...store.schedules import Firing
-from ..arguments.dict_order import KEY_ORDER, order_of
+from ..arguments.dict_order import order_of
 from ..arguments.encryption import encrypted_names
 from ..arguments.old_workers import guard_payload
 from ..arguments.payloads import encode
@@ -132,15 +133,15 @@ def firing_of(
     this process. ``missed`` lists the other scheduled times that this job replaces. ``declared``
     are the schedules in code, which know the order of their arguments' keys. A row doesn't.
     """
-    meta: dict[str, Any] = {"schedule": schedule_name}
+    meta: dict[str, Any] = {SCHEDULE: schedule_name}
     if slot is not None:
-        meta["slot"] = slot.isoformat()
+        meta[SLOT] = slot.isoformat()
     if timezone is not None:
         # The job may outlive its schedule, or a change to it.
-        meta["timezone"] = timezone
+        meta[TIMEZONE] = timezone
     if missed is not None:
         slots = [missed_slot.isoformat() for missed_slot in missed.slots]
-        meta["missed"] = {"count": len(slots), "is_all": missed.is_all, "slots": slots}
+        meta[MISSED] = {"count": len(slots), "is_all": missed.is_all, "slots": slots}
     own = [schedule for schedule in declared if schedule.name == schedule_name]
     if own and definition and (order := _declared_order(own, definition, payload)):
         meta[KEY_ORDER] = order
@@ -186,21 +187,18 @@ def slot_of(
     meta: str | None, *, tenant_id: int = 0, shard: str | None = None, created_us: int = 0
 ) -> ScheduledSlot | None:
     """Return the scheduled time in a job's JSON meta, or None if no schedule enqueued it."""
-    # Cheaper than decoding, and most jobs have no schedule.
-    if meta is None or '"schedule"' not in meta:
+    if meta is None or read_entry(meta, SCHEDULE) is None:
         return None
-    values = json.loads(meta)
-    if "schedule" not in values:
-        return None
-    missed = values.get("missed", {"slots": [], "is_all": True})
-    at = values.get("slot")
+    values = read_meta(meta)
+    missed = values.get(MISSED, {"slots": [], "is_all": True})
+    at = values.get(SLOT)
     scheduled = ScheduledSlot(
-        schedule=values["schedule"],
+        schedule=values[SCHEDULE],
         at=None if at is None else datetime.fromisoformat(at),
         missed=tuple(datetime.fromisoformat(slot) for slot in missed["slots"]),
         is_all=missed["is_all"],
     )
-    origin = _Origin(timezone=values.get("timezone"), tenant_id=tenant_id, shard=shard)
+    origin = _Origin(timezone=values.get(TIMEZONE), tenant_id=tenant_id, shard=shard)
     if at is None:
         origin["requested_at"] = _EPOCH + timedelta(microseconds=created_us)
     return _with_origin(scheduled, origin)

@@ -13,7 +13,6 @@ any other step runs and is added. An exception that a step or a wait raises is o
 from __future__ import annotations
 
 import itertools
-import json
 import sys
 import time
 from collections.abc import Awaitable, Callable, Iterator
@@ -30,6 +29,7 @@ from django.db import Error, connections
 from ...conf import get_settings, get_shards
 from ...exceptions import JobTimeout, LeaseLost, StepError
 from ...outcomes import Cancel, Retry, Suspended, suspension_in
+from ...schema.job_meta import WORKFLOWS, read_entry
 from ...shards import noting_outage
 from ...store import children
 from ...store.steps import Step
@@ -423,7 +423,7 @@ def is_withdrawn(records: Records) -> bool:
 
 def own_and_workflow_ids(context: JobContext) -> list[int]:
     """Return the id of a running job, and those of the workflows that it is a child of."""
-    workflow_ids = json.loads(context._meta or "{}").get("workflows", ())
+    workflow_ids = read_entry(context._meta, WORKFLOWS, ())
     return [context.id, *map(int, workflow_ids)]
 
 

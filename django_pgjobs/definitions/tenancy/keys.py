@@ -6,20 +6,19 @@ of any release carry it into the history, and it is moved, erased and deleted wi
 
 from __future__ import annotations
 
-import json
 from time import monotonic
 from typing import TYPE_CHECKING, Any
 
 from ...conf import get_settings
 from ...exceptions import TenantKeyUnknown
 from ...parsing.tenants import (
-    TENANT_KEY,
     HashedTenant,
     TenantKey,
     may_be_hash,
     stored_key,
     with_stored_key,
 )
+from ...schema.job_meta import TENANT_KEY, parse_meta, read_entry
 from ...store.connections.blocking import read_blocking
 from ..arguments.payloads import encode
 from .model import find_keys, find_name_source, is_model
@@ -47,16 +46,13 @@ def _hides_text_key(job: JobDefinition | None) -> bool:
 
 def key_in(meta: str | None) -> str | None:
     """Return the stored key in a job's JSON meta."""
-    # Cheaper than decoding, and most jobs have no key.
-    if meta is None or TENANT_KEY not in meta:
-        return None
-    stored: str | None = json.loads(meta).get(TENANT_KEY)
+    stored: str | None = read_entry(meta, TENANT_KEY)
     return stored
 
 
 def meta_with_key(meta: str | None, stored: str | None) -> str | None:
     """Return a job's JSON meta with this stored key, or without any."""
-    entries = {} if meta is None else json.loads(meta)
+    entries = parse_meta(meta)
     if stored is None:
         entries.pop(TENANT_KEY, None)
     else:

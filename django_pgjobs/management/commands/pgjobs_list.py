@@ -11,12 +11,12 @@ from django.db.models.fields.json import KT
 from django.db.models.lookups import In
 from django.utils.text import Truncator
 
-from ...celery.messages import TASK_ID
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.database.schema import require_schema
 from ...observability.durations import local_time
 from ...observability.tenant_keys import names_of_jobs
 from ...observability.tenant_names import label_of
+from ...schema.job_meta import TASK_ID
 from ...states import FINAL, JobStatus
 from ..arguments import add_job_filter_options, add_period_options, check_period, positive
 from ..job_facts import LARGE, add_status_option, facts_of, shown_status, time_of

@@ -23,7 +23,7 @@ from ...observability.jobs.output import show_output
 from ...observability.jobs.steps import describe_wait, find_wait
 from ...observability.tenant_keys import shown_keys
 from ...observability.tenant_names import label_of, names_of
-from ...parsing.tenants import TENANT_KEY
+from ...schema.job_meta import TENANT_KEY
 from ...store.monitoring.tenant_keys import StoredKey
 from ..arguments import add_ids_argument
 from ..interaction import shell_user

@@ -24,6 +24,7 @@ from ...definitions.tenancy.arguments import tenant_of_arguments
 from ...models import ActiveJob, CompletedJob, Limit
 from ...models.internal import JobKey, LimitOverride
 from ...schema.gate_names import DEBOUNCE, KEY, LIMIT
+from ...schema.job_meta import KEY_GATE, SHARED_KEY
 from ...states import JobStatus
 from ...store.monitoring.server import read_in_time, read_now
 from ..durations import duration
@@ -125,14 +126,12 @@ def _oldest(rows: QuerySet[Any, Any], order: str) -> QuerySet[Any, Any]:
 def _list_unfinished(alias: str, names: Sequence[str]) -> Iterator[_Holding]:
     jobs = ActiveJob.objects.using(alias)
     keyed = jobs.filter(
-        Q(idempotency_key__isnull=False)
-        | Q(group_key__isnull=False)
-        | Q(meta__has_key="key_gate"),
+        Q(idempotency_key__isnull=False) | Q(group_key__isnull=False) | Q(meta__has_key=KEY_GATE),
         job_name__in=names,
     )
     ids = _read(_oldest(keyed, "id").values_list("id", flat=True))
     for job in _read(jobs.filter(id__in=ids).order_by("id")):
-        key = (job.meta or {}).get("shared_key") or job.idempotency_key or job.group_key
+        key = (job.meta or {}).get(SHARED_KEY) or job.idempotency_key or job.group_key
         # A debounced job stores only a hash of its key.
         yield _Holding(job, job.tenant_id, key or "debounced")
 

@@ -13,6 +13,7 @@ from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import BaseJob
 from ...producer.keys.former_names import all_aliases
+from ...schema.job_meta import TASK_ID
 from ...states import JobStatus
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_busy_fallbacks, find_unmet
@@ -84,7 +85,7 @@ def _is_interrupted_task(job: CompletedJob) -> bool:
     # A task that was revoked or had expired cancels its own job, with an error.
     if job.status != JobStatus.CANCELLED or job.locked_at is None or job.error_class:
         return False
-    return CompletedJob.objects.filter(pk=job.pk, meta__has_key="celery").exists()
+    return CompletedJob.objects.filter(pk=job.pk, meta__has_key=TASK_ID).exists()
 
 
 def explain_refusal(job: BaseJob) -> str:

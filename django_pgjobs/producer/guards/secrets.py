@@ -16,6 +16,7 @@ from ...definitions.arguments.protection import names_to_encrypt
 from ...definitions.arguments.secret_values import find_secret, find_suspect, has_secret_link
 from ...definitions.definition import JobDefinition
 from ...exceptions import InvalidPayload
+from ...schema.job_meta import DATA, read_entry
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -66,7 +67,7 @@ def safeguard_meta(meta: str, job_name: str) -> None:
         find_secret(meta) is None and not has_secret_link(meta)
     ):
         return
-    data = json.loads(meta).get("data", {})
+    data = read_entry(meta, DATA, {})
     if (name := find_secret(encode(data))) is not None:
         _report_secret(f"The meta {name!r} of {job_name} {_ADVICE}.", name)
     elif (name := find_suspect(data)) is not None:

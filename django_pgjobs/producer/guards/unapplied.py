@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import logging
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, Final
 
+from ...schema.job_meta import DATA, TAGS, read_meta
 from ...store.enqueue import NewJob
 from ...store.execute import Executor
 from ...store.keys import StoredOptions, read_options
@@ -98,8 +98,8 @@ def _dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
 
 def _kept(job: NewJob, row: StoredOptions) -> Sequence[str]:
     given = job.given or {}
-    old = json.loads(row.meta or "{}")
-    new = json.loads(job.meta or "{}")
+    old = read_meta(row.meta)
+    new = read_meta(job.meta)
     due = aware(row.scheduled_at)
     expiry = due + job.expires_in if job.expires_in else job.expires_at
     applies = {
@@ -108,10 +108,10 @@ def _kept(job: NewJob, row: StoredOptions) -> Sequence[str]:
         "expires": job.sets_expiry or expiry == (row.expires_at and aware(row.expires_at)),
         "queue": job.queue == row.queue,
         "priority": job.priority == row.priority,
-        "tags": set(new.get("tags", ())) <= set(old.get("tags", ())),
+        "tags": set(new.get(TAGS, ())) <= set(old.get(TAGS, ())),
         # The values of META_PROCESSORS, such as a request id, are expected to differ.
         "meta": all(
-            old.get("data", {}).get(key) == new.get("data", {}).get(key)
+            old.get(DATA, {}).get(key) == new.get(DATA, {}).get(key)
             for key in given.get("meta", ())
         ),
     }

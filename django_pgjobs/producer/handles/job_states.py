@@ -30,7 +30,7 @@ from ...definitions.attempts.results import (
 from ...definitions.attempts.sealing import RESULT, UNREADABLE
 from ...definitions.attempts.typed_results import is_typed
 from ...exceptions import ResultNotStored
-from ...parsing.tenants import TENANT_KEY
+from ...schema.job_meta import TENANT_KEY
 from ...shards import ask_for_many
 from ...states import JobStatus
 from ...store.failures import noting_failure

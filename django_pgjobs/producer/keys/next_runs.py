@@ -8,11 +8,9 @@ supersedes nothing, so the job keeps its retries and steps.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 from datetime import UTC, datetime, timedelta
-from typing import Any
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
@@ -20,10 +18,11 @@ from ...conf import get_settings
 from ...definitions.arguments.payloads import encode
 from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import JobContext, rerun_state, running_job
-from ...definitions.attempts.reruns import RERUNS, Streak, extend_streak, streak_in
+from ...definitions.attempts.reruns import Streak, extend_streak, streak_in
 from ...definitions.attempts.timeouts import monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import registry
+from ...schema.job_meta import PREVIOUS_RUN, RERUNS, parse_meta
 from ...store.enqueue import NewJob
 from ...store.execute import JobId
 from ...store.keys import OwnJob, find_duplicates, match_keys, read_own_jobs
@@ -132,11 +131,11 @@ def _as_next_run(
     job: NewJob, own: OwnJob, caller: JobContext, definition: JobDefinition
 ) -> NewJob | None:
     """Return a job with its link to the running one, or None if it must not be written."""
-    meta: dict[str, Any] = json.loads(job.meta or "{}")
+    meta = parse_meta(job.meta)
     if own.is_cancelled and not _is_rescheduling(job, own):
         return None
     if not own.is_cancelled:
-        meta["previous_run"] = str(own.id)
+        meta[PREVIOUS_RUN] = str(own.id)
     if job.may_repeat_caller:
         if (streak := _next_streak(job, own, caller, definition)) is None:
             warn_absorbed(job, own.id)

@@ -1,27 +1,4 @@
 -- Unfinished jobs.
---
--- The package's statements use these keys of `meta`:
---
--- | Keys | Meaning |
--- |---|---|
--- | `data`, `language` | The project's metadata, and the language of the enqueue. |
--- | `tenant_key` | What `tenant_id` stands for: `uuid:…`, `text:…`, or the digits of an integer as large as a hash. |
--- | `key_order` | The order of dict keys in `payload`. |
--- | `shared_key`, `key_gate`, `former_gates` | A key that isn't in the unique index, its gate, and its gates under former job names. |
--- | `former_key` | The key that the job had until it was superseded. |
--- | `expired_key` | The key that an enqueue took because the job was about to be cancelled. A redrive restores it. `end_reason` says why the job ended. |
--- | `workflows`, `ancestors` | The workflows that it is a child of, and the jobs that led to it. |
--- | `previous_run` | The job whose handler enqueued it as its next run. |
--- | `reruns` | How often in a row the job has enqueued itself through `save()`, and for which time it was enqueued. |
--- | `overruled` | The requests to cancel children that no longer apply after a redrive. |
--- | `outages` | Its counts of attempts that outages have excused. |
--- | `own_error` | It is a customer's webhook, and the site is to blame for its latest failure. |
--- | `url_digest` | It is a webhook, and this names the circuit breaker of its URL. |
--- | `expiring_claim` | The retry after this claim must start by `expires_at`. |
--- | `prepaid` | It continues work that its rate limits have counted. |
--- | `provisional_attempts` | Its `max_attempts` gives way to a declaration of 1 when it starts. |
--- | `celery` | It is a Celery task with this id. |
--- | `batch` | The batch that it joined after its enqueue. |
 CREATE TABLE jobs_active (
     -- Stays the same when the job moves to the history and back.
     id                 bigint      NOT NULL DEFAULT nextval('jobs_id'),

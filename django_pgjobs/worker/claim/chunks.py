@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -11,6 +10,7 @@ from typing import Final, NamedTuple
 
 from ...definitions.arguments.payloads import encode
 from ...definitions.registry import Registry
+from ...schema.job_meta import DATA, LANGUAGE, read_entry
 from ...states import SUSPECT_AFTER
 from ...store.claim import ClaimedJob, claim_chunk, note_caps
 from ...store.execute import Executor, WorkerId
@@ -89,6 +89,5 @@ class Chunks:
 
 
 def _kind_of(job: ClaimedJob) -> Kind:
-    meta = {} if job.meta is None else json.loads(job.meta)
-    shared = encode({"data": meta.get("data"), "language": meta.get("language")})
+    shared = encode({key: read_entry(job.meta, key) for key in (DATA, LANGUAGE)})
     return Kind(job.queue_name, job.job_name, job.tenant_id, shared)

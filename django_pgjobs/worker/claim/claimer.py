@@ -34,7 +34,6 @@ from .chunks import Chunks
 from .finder import WorkFinder
 from .idle_pools import IdlePools
 from .idleness import FULL_AFTER, POLL_EVERY, Sleeper
-from .mail import let_mail_overtake
 from .queue_order import EMPTY_FOR
 from .tenant_walk import TenantWalker
 
@@ -257,7 +256,6 @@ class Claimer(ServiceThread):
     ) -> None:
         connection = self._session.connection
         jobs += self._chunks.fill(connection, jobs)
-        let_mail_overtake(self._context, jobs)
         admitted = self._admission.admit(connection, jobs, is_bypass=is_bypass)
         self._exhaustion.note(self._start_jobs(admitted, lane))
         self._sleeper.note_work()

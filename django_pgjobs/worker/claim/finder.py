@@ -9,7 +9,7 @@ from time import monotonic
 from typing import Final
 
 from ...store.claim import find_work_left, list_queues, poll_queues, stage_jobs
-from ..celery_queues import CeleryQueues
+from ..extensions import LeftQueues
 from .context import ClaimContext
 
 #: Seconds between searches for undeclared queues.
@@ -26,11 +26,11 @@ _MAX_POLLED: Final = 20
 
 @dataclass(slots=True)
 class WorkFinder:
-    """Stages due jobs, polls, and discovers queues, except those ``left`` to ``celery worker``."""
+    """Stages due jobs, polls, and discovers queues, except those ``left`` to other workers."""
 
     context: ClaimContext
     discovers_queues: bool
-    left: CeleryQueues | None = None
+    left: LeftQueues | None = None
     discover_at: float = 0.0
     _stage_at: float = 0.0
     _next_job_at: float = inf

@@ -1,4 +1,7 @@
-"""Finisher: record the outcomes of attempts, immediately when idle and in batches under load."""
+"""Finisher: record the outcomes of attempts, immediately when idle and in batches under load.
+
+``Finisher._write`` records one batch. ``stages/__init__.py`` lists what the features add to that.
+"""
 
 from __future__ import annotations
 
@@ -18,11 +21,11 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
-from ... import signals
 from ...definitions.arguments.payloads import encode_unkept
 from ...definitions.attempts.errors import as_ascii
-from ...schema.gate_names import JOB
-from ...states import JobStatus, Outcome
+from ...definitions.registry import Registry
+from ...definitions.registry import registry as default_registry
+from ...states import JobStatus
 from ...store.connections.lending import lending
 from ...store.connections.sessions import Session
 from ...store.execute import JobId, WorkerId
@@ -36,14 +39,13 @@ from ...store.finish import (
     end_attempts,
     find_row_locked_jobs,
 )
-from ...store.gates.admission import exhaust_limits
-from ...store.gates.dependencies import gates_of
-from ...store.monitoring.statistics import SUSPENDED
 from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight, Submission
 from ..outages import Suspicion, describe
-from ..run.outcomes.reporting import is_expected
 from ..service_thread import ServiceThread
+from ..stages import after_write, before_write
+from ..stages.finishing import Finishing, PendingEnding, RecordedAttempt
+from ..stages.integrations import Integrations
 from ..unblocker import Unblocker, gates_held_by
 from .gathering import Gathering
 from .heartbeat import cancel_unrecorded
@@ -102,6 +104,7 @@ class Finisher(ServiceThread):
         tally: Tally,
         measurements: Measurements,
         unblocker: Unblocker,
+        registry: Registry = default_registry,
     ) -> None:
         super().__init__(
             "pgjobs-finisher",
@@ -113,11 +116,16 @@ class Finisher(ServiceThread):
         self._in_flight = in_flight
         self._backoff_base = backoff_base
         self._backoff_cap = backoff_cap
-        self._tally = tally
-        self._measurements = measurements
         self._unblocker = unblocker
         self._suspicion = Suspicion(session, lambda on: complete_jobs(on, [], worker_id=worker_id))
         self.reports = ReportThread()
+        self._finishing = Finishing(
+            worker_id=worker_id,
+            tally=tally,
+            measurements=measurements,
+            reports=self.reports,
+            integrations=Integrations(registry),
+        )
         # None marks the end: see stop().
         self._submitted: SimpleQueue[Submission | _Wake | None] = SimpleQueue()
         wake = partial(self._submitted.put, _Wake.FOR_OUTPUT)
@@ -288,29 +296,17 @@ class Finisher(ServiceThread):
         _, first = batch[0]
         ended = self._end(batch) if isinstance(first, Ending) else self._complete(batch)
         stored = {job.id: job for job in ended}
+        # The fencing check has rejected these, or an earlier try has already written them.
         rejected = [attempt for attempt, _ in batch if attempt.job.id not in stored]
         stored |= cancel_unrecorded(self._session.connection, rejected, self._worker_id)
-        # No statement follows, so a retry can't count or report an attempt twice.
         recorded = []
-        noted = []
         for attempt, outcome in batch:
-            if (job := stored.get(attempt.job.id)) is not None:
-                recorded.append((attempt.job, outcome))
-                ending = outcome if isinstance(outcome, Ending) else None
-                how = _measured_as(ending, job) if ending else job.outcome
-                # The metric of dead jobs has an alert.
-                status = JobStatus.FAILED if ending and is_expected(ending) else job.status
-                noted.append((attempt, how, status))
-                if status == JobStatus.DEAD:
-                    self.deaths += 1
-                if job.batch_id is not None:
-                    attempt.job.gates = [*attempt.job.gates, *gates_of(job.id, job.batch_id)]
-                if ids := list(job.cancelled_ids):
-                    attempt.job.gates = [*attempt.job.gates, *(f"{JOB}{job_id}" for job_id in ids)]
-                    signals.jobs_cancelled.send_robust(None, job_ids=ids, reason="dependency")
-            self.reports.submit(attempt, job)
-        self._tally.note(recorded)
-        self._measurements.note_endings(noted)
+            if (job := stored.get(attempt.job.id)) is None:
+                self.reports.submit(attempt, None)
+            else:
+                recorded.append(RecordedAttempt(attempt, outcome, job))
+        self.deaths += sum(item.reported_status == JobStatus.DEAD for item in recorded)
+        after_write(self._finishing, recorded)
 
     def _complete(self, batch: Sequence[Submission]) -> list[EndedJob]:
         """Write successes. Return the jobs whose success is now recorded."""
@@ -330,16 +326,16 @@ class Finisher(ServiceThread):
 
     def _end(self, batch: Sequence[Submission]) -> list[EndedJob]:
         """Write unsuccessful endings. Return the jobs whose ending is now recorded."""
-        # First, because the end of an attempt frees its permits.
-        if reports := _exhaustions(batch):
-            exhaust_limits(self._session.connection, reports, worker_id=self._worker_id)
+        connection = self._session.connection
+        endings = [
+            PendingEnding(attempt.job, outcome)
+            for attempt, outcome in batch
+            if isinstance(outcome, Ending)
+        ]
+        before_write(self._finishing, connection, endings)
         return end_attempts(
-            self._session.connection,
-            [
-                self._tally.judge(attempt.job, outcome)
-                for attempt, outcome in batch
-                if isinstance(outcome, Ending)
-            ],
+            connection,
+            [pending.ending for pending in endings],
             worker_id=self._worker_id,
             backoff_base=self._backoff_base,
             backoff_cap=self._backoff_cap,
@@ -392,21 +388,6 @@ def _escaped(outcome: AttemptOutcome) -> AttemptOutcome:
     return replace(outcome, **texts)
 
 
-def _exhaustions(batch: Sequence[Submission]) -> list[Ending]:
-    return [
-        outcome for _, outcome in batch if isinstance(outcome, Ending) and outcome.exhausted_gate
-    ]
-
-
-def _measured_as(ending: Ending, stored: EndedJob) -> str:
-    if stored.outcome == Outcome.SNOOZED:
-        if ending.retries_call:
-            return Outcome.FAILED
-        if ending.is_suspension:
-            return SUSPENDED
-    return stored.outcome
-
-
 def parts_of(batch: Sequence[Submission]) -> list[Sequence[Submission]]:
     """Split ``batch``, in order, into parts that can each be written by one statement.
 
@@ -428,7 +409,7 @@ def parts_of(batch: Sequence[Submission]) -> list[Sequence[Submission]]:
         seen.add(job_id)
         part = endings if isinstance(outcome, Ending) else successes
         part.append((attempt, outcome))
-    if _exhaustions(endings):
-        # Or the successes would hand their permits to further jobs.
+    if any(isinstance(outcome, Ending) and outcome.exhausted_gate for _, outcome in endings):
+        # Close the limit first, or the successes would hand their permits to further jobs.
         parts[-2:] = endings, successes
     return [part for part in parts if part]

@@ -18,7 +18,7 @@ from psycopg import errors
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.breakers import Breaker, RetryBudget, due_change, exceeds_failure_ratio
 from ...definitions.registry import Registry
-from ...schema.faults import OWN_FAULTS, Fault
+from ...schema.faults import OWN_FAULTS
 from ...schema.gate_names import BREAKER
 from ...states import Outcome
 from ...store.breakers import (
@@ -32,7 +32,6 @@ from ...store.breakers import (
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, Ending
-from ..webhooks import FailingUrls, with_blame
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -65,6 +64,9 @@ class Tally:
     It also opens circuit breakers, because until one opens, each failure costs a job an attempt.
     The maintenance process makes all other state changes. A worker that dies loses the last
     second's counts, which is acceptable for statistics.
+
+    Attributes:
+        exchanges: How often it has taken its counts to the database.
     """
 
     def __init__(self, registry: Registry, worker_id: WorkerId) -> None:
@@ -75,9 +77,9 @@ class Tally:
         self._declare_at = 0.0
         self._counts: defaultdict[str, _Count] = defaultdict(_Count)
         self._totals: dict[str, Outcomes] = {}
-        self._failing_urls = FailingUrls()
         self._lock = threading.Lock()
         self._due_at = 0.0
+        self.exchanges = 0
 
     def _read_registry(self) -> None:
         # Read the version first, so that anything added from now on is picked up next time.
@@ -100,7 +102,7 @@ class Tally:
     def judge(self, job: ClaimedJob, ending: Ending) -> Ending:
         """Return ``ending`` with the job's breaker, and the extra delay of its retry budget."""
         if job.breaker is not None:
-            ending = with_blame(job, ending)
+            ending = replace(ending, breaker=None if ending.fault in OWN_FAULTS else job.breaker)
         definition = self._counted().get(job.job_name)
         if definition is None or definition.retry_budget is None or not _is_failure(ending):
             return ending
@@ -117,27 +119,22 @@ class Tally:
         """Count recorded outcomes."""
         definitions = self._counted()
         for job, outcome in recorded:
-            if definition := definitions.get(job.job_name):
-                with self._lock:
-                    for has_failed in self._note_url(definition, job, outcome):
-                        self._note(definition, job, has_failed=has_failed)
+            if job.job_name in definitions:
+                for has_failed in calls_of(outcome):
+                    self.note_call(job, has_failed=has_failed)
 
-    def _note_url(
-        self, definition: JobDefinition, job: ClaimedJob, outcome: AttemptOutcome
-    ) -> list[bool]:
-        """Count an attempt for its URL's breaker, if any. Return the calls for ``job.breaker``."""
-        url = job.url_breaker
-        if url is None or definition.breaker is None:
-            return _calls_of(outcome)
-        is_host_up = isinstance(outcome, Ending) and outcome.fault is Fault.URL
-        calls = []
-        for has_failed in _calls_of(outcome):
-            if has_failed or url.is_watched:
-                self._count_call(definition.breaker, url.name, has_failed=has_failed)
-            has_host_failed = has_failed and not is_host_up
-            if self._failing_urls.counts_for_host(url, has_failed=has_host_failed):
-                calls.append(has_host_failed)
-        return calls
+    def note_call(self, job: ClaimedJob, *, has_failed: bool) -> None:
+        """Count one call of a job for its breaker and its retry budget."""
+        if definition := self._counted().get(job.job_name):
+            with self._lock:
+                self._note(definition, job, has_failed=has_failed)
+
+    def note_call_of_key(self, job: ClaimedJob, name: str, *, has_failed: bool) -> None:
+        """Count one call only for ``name``, which is another key of the job's breaker."""
+        definition = self._counted().get(job.job_name)
+        if definition and definition.breaker:
+            with self._lock:
+                self._count_call(definition.breaker, name, has_failed=has_failed)
 
     def _note(self, definition: JobDefinition, job: ClaimedJob, *, has_failed: bool) -> None:
         if definition.retry_budget is not None:
@@ -187,7 +184,7 @@ class Tally:
         with self._lock:
             counts = self._counts
             self._counts = defaultdict(_Count)
-            self._failing_urls.forget_successes()
+            self.exchanges += 1
         keys = {subject: count.declared for subject, count in counts.items() if count.declared}
         every = self._periods | {subject: breaker.period for subject, breaker in keys.items()}
         given = [
@@ -256,7 +253,7 @@ def _open_breakers(connection: psycopg.Connection[Any]) -> None:
             logger.warning("breaker opened: name=%r reason=%r", breaker.name, change.reason)
 
 
-def _calls_of(outcome: AttemptOutcome) -> list[bool]:
+def calls_of(outcome: AttemptOutcome) -> list[bool]:
     """Return whether each call that an attempt stands for has failed. A wait is not a call."""
     if not isinstance(outcome, Ending) or outcome.is_refusal:
         return [False]

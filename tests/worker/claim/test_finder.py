@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from django_pgjobs.celery.running.queues import CeleryQueues
 from django_pgjobs.states import JobStatus
-from django_pgjobs.worker.celery_queues import CeleryQueues
 from django_pgjobs.worker.claim import queue_order
 from django_pgjobs.worker.claim.finder import WorkFinder
 from django_pgjobs.worker.claim.queue_order import FORGET_AFTER, KEPT_QUEUES, QueueOrder

@@ -355,7 +355,7 @@ def test_attempts_are_measured_by_what_happened_to_them(connection, finisher, st
     ActiveJob.objects.filter(job_name="cancelled").update(cancel_requested=True)
 
     finisher.take_step()
-    finisher._measurements.write(connection)
+    finisher._finishing.measurements.write(connection)
 
     assert select("job_name, kind", "job_statistics") == [(name, name) for name in endings]
 
@@ -364,14 +364,15 @@ def test_only_recorded_failures_count_for_a_breaker(connection, finisher, start)
     def pay():
         pass
 
-    finisher._tally._registry.add(JobDefinition(name="pay", function=pay, breaker="bank"))
+    tally = finisher._finishing.tally
+    tally._registry.add(JobDefinition(name="pay", function=pay, breaker="bank"))
     lost, *others = (start(job_name="pay") for _ in range(3))
     connection.execute("DELETE FROM jobs_active WHERE id = %s", [lost.job.id])
     for attempt in (lost, *others):
         finisher.submit(attempt, ending_of(attempt))
 
     finisher.take_step()
-    finisher._tally.exchange(connection)
+    tally.exchange(connection)
 
     assert select("subject, failures", "outcome_counts") == [("breaker bank", 2)]
 

@@ -16,7 +16,7 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.enqueue import enqueue_job
 from django_pgjobs.store.gates.admission import Refusal, assign_positions, block_jobs
-from django_pgjobs.worker.claim import admission
+from django_pgjobs.worker.stages import limits as limit_stages
 from tests.app.jobs import noop
 from tests.store import calls
 from tests.store.calls import new_job
@@ -230,7 +230,7 @@ def test_a_bulk_insert_keeps_its_order_when_some_jobs_are_unique(worker, declare
 def test_another_application_with_our_advisory_locks_holds_up_no_job_without_a_gate(
     worker, connection, connect, monkeypatch, caplog
 ):
-    monkeypatch.setattr(admission, "GATE_LOCK_TIMEOUT", "10ms")
+    monkeypatch.setattr(limit_stages, "GATE_LOCK_TIMEOUT", "10ms")
     other = connect()
     other.execute("SELECT pg_advisory_lock(1785160052, hashtext('group 0/k') & 1023)")
     first, second, plain = enqueue(), enqueue(), noop.using(tenant=7).enqueue().id

@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import Final
 
-from ..definitions.registry import Registry
-from ..states import SETTLE_QUEUE
-from ..store.celery_tasks import is_task_next
-from ..store.execute import Executor
-from .options import WorkerOptions
+from ...definitions.registry import Registry
+from ...states import SETTLE_QUEUE
+from ...store.celery_tasks import is_task_next
+from ...store.execute import Executor
+from ...worker.options import WorkerOptions
 
 logger = logging.getLogger("django_pgjobs.worker")
 

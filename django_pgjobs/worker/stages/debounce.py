@@ -1,4 +1,4 @@
-"""Keep a debounced job with older arguments from running after one with newer arguments.
+"""Debouncing: a job with older arguments must not run after one with newer arguments.
 
 Workers do this as they claim. Producers can't, because their role may not read arguments.
 """
@@ -7,11 +7,21 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ..store.enqueue import KeyPolicy, NewJob
-from ..store.execute import Executor, JobId, open_transaction
-from ..store.gates.unblocking import record_changes
-from ..store.keys import Outdated, lock_outdated
-from ..store.replacement import replace_jobs
+from ...store.enqueue import KeyPolicy, NewJob
+from ...store.execute import Executor, JobId, open_transaction
+from ...store.gates.unblocking import record_changes
+from ...store.keys import Outdated, keep_debounced, lock_outdated
+from ...store.replacement import replace_jobs
+from .claim import PendingClaim
+
+
+def update_arguments(claim: PendingClaim) -> None:
+    """Pass on the arguments of the claimed debounced jobs, and record which of them start."""
+    if not (debounced := claim.declared.debounced):
+        return
+    update_outdated(claim.connection, [job.id for job in claim.jobs if job.job_name in debounced])
+    if starting := [job.id for job in claim.admitted if job.job_name in debounced]:
+        keep_debounced(claim.connection, starting)
 
 
 def update_outdated(connection: Executor, ids: Sequence[JobId]) -> None:
@@ -22,7 +32,7 @@ def update_outdated(connection: Executor, ids: Sequence[JobId]) -> None:
     with open_transaction(connection):
         changes = {job.id: _as_replacement(job) for job in lock_outdated(connection, ids)}
         changed = replace_jobs(connection, changes)
-        record_changes(connection, {gate for one in changed for gate in one.gates})
+        record_changes(connection, {gate for job in changed for gate in job.gates})
 
 
 def _as_replacement(job: Outdated) -> NewJob:

@@ -1,0 +1,24 @@
+"""What a worker does for mail when it claims a newsletter. See ``worker/stages/``."""
+
+from __future__ import annotations
+
+from ..conf import get_settings
+from ..schema.mail_names import BULK_EMAIL_JOB
+from ..store.mail import outrank_bulk_mail
+from ..worker.stages.claim import PendingClaim
+from ..worker.stages.integrations import IntegrationStages
+
+
+class MailStages(IntegrationStages):
+    """Lets an email pass a limited newsletter on one thread, where job names don't take turns."""
+
+    def check(self, claim: PendingClaim) -> None:
+        """Raise the priority of pending emails. Their sender can't see ``--concurrency``."""
+        has_limits = (get_settings().email_options or {}).get("limits")
+        if not (claim.has_one_thread and has_limits):
+            return
+        newsletters = {
+            job.tenant_id: job.id for job in claim.jobs if job.job_name == BULK_EMAIL_JOB
+        }
+        for job_id in newsletters.values():
+            outrank_bulk_mail(claim.connection, job_id)

@@ -1,0 +1,137 @@
+"""What a webhook's failure counts against: the site, the breaker of its URL, or its host's.
+
+A worker runs these stages for events. See ``worker/stages/``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from ..schema.faults import OWN_FAULTS, Fault
+from ..schema.gate_names import BREAKER, host_breaker_of, url_breaker_of
+from ..schema.job_meta import DATA, OWN_ERROR, URL_DIGEST, read_meta
+from ..states import EVENT_JOBS, FAILURES, FOR_CUSTOMER
+from ..store.breakers import check_breakers
+from ..store.finish import Ending, mark_own_errors
+from ..store.job_rows import ClaimedJob, UrlBreaker
+from ..worker.finish.tally import Tally, calls_of
+from ..worker.stages.claim import PendingClaim
+from ..worker.stages.finishing import Connection, Finishing, PendingEnding, RecordedAttempt
+from ..worker.stages.integrations import IntegrationStages
+from .jobs import OUTBOX
+
+#: When this many URLs of a host have failed with no success in between, the host may be down.
+_FAILING_URLS: Final = 5
+
+#: The most hosts whose failing URLs a worker remembers.
+_HOSTS_AT_MOST: Final = 1_000
+
+
+class WebhookStages(IntegrationStages):
+    """Gives a webhook a second circuit breaker, for its URL. ``job.breaker`` is its host's."""
+
+    def __init__(self) -> None:
+        self._failing_urls = _FailingUrls()
+
+    def check(self, claim: PendingClaim) -> None:
+        """Block webhooks at their URL's breaker, not their host's, which they can't probe."""
+        jobs = {}
+        urls = {}
+        for job in claim.jobs:
+            if job.breaker and (digest := _meta_of_event(job).get(URL_DIGEST)):
+                name = url_breaker_of(job.breaker, digest)
+                job.url_breaker = UrlBreaker(name, is_host_open=job.breaker in claim.open_breakers)
+                jobs[job.id] = job
+                urls[job.id] = job.url_breaker
+        if not urls:
+            return
+        names = {job_id: url.name for job_id, url in urls.items()}
+        for watched in check_breakers(claim.connection, names, dict.fromkeys(urls, OUTBOX.name)):
+            url = urls[watched.id]
+            url.is_watched = watched.is_watched
+            url.is_open = watched.is_open
+            if watched.is_held:
+                claim.refuse(jobs[watched.id], f"{BREAKER}{url.name}")
+
+    def before_write(
+        self, finishing: Finishing, connection: Connection, endings: list[PendingEnding]
+    ) -> None:
+        """Let the URL's breaker excuse a failure, and record which failures are the site's."""
+        marks = {}
+        for pending in endings:
+            job = pending.job
+            url = job.url_breaker
+            if url and not url.is_host_open and pending.ending.fault not in OWN_FAULTS:
+                pending.ending = replace(pending.ending, breaker=url.name)
+            if job.breaker and (mark := _new_mark(job, pending.ending)) is not None:
+                marks[job.id, job.fence_token] = mark
+        # Now, because the write may move these jobs to the history.
+        if marks:
+            mark_own_errors(connection, marks, worker_id=finishing.worker_id)
+
+    def after_write(self, finishing: Finishing, recorded: list[RecordedAttempt]) -> None:
+        """Count each request for its URL, and for its host if it says something about the host."""
+        self._failing_urls.forget_earlier_successes(finishing.tally)
+        for item in recorded:
+            if url := item.attempt.job.url_breaker:
+                self._count(finishing.tally, item, url)
+                item.is_counted = True
+
+    def _count(self, tally: Tally, item: RecordedAttempt, url: UrlBreaker) -> None:
+        job = item.attempt.job
+        is_host_up = isinstance(item.outcome, Ending) and item.outcome.fault is Fault.URL
+        for has_failed in calls_of(item.outcome):
+            if has_failed or url.is_watched:
+                tally.note_call_of_key(job, url.name, has_failed=has_failed)
+            has_host_failed = has_failed and not is_host_up
+            if self._failing_urls.counts_for_host(url, has_failed=has_host_failed):
+                tally.note_call(job, has_failed=has_host_failed)
+
+
+def _new_mark(job: ClaimedJob, ending: Ending) -> bool | None:
+    """Return whether a customer's webhook failed because of the site, or None for no change."""
+    meta = _meta_of_event(job)
+    if ending.outcome not in FAILURES or FOR_CUSTOMER not in meta.get(DATA, {}):
+        return None
+    # An error that no target has returned, such as a middleware's, is the site's too.
+    is_own = ending.fault is None or ending.fault in OWN_FAULTS
+    return None if is_own == (OWN_ERROR in meta) else is_own
+
+
+def _meta_of_event(job: ClaimedJob) -> Mapping[str, Any]:
+    meta = read_meta(job.meta) if job.job_name in EVENT_JOBS else {}
+    return meta if isinstance(meta.get(DATA), dict) else {}
+
+
+class _FailingUrls:
+    """Tells a host that is down from broken URLs on it, by how many fail."""
+
+    def __init__(self) -> None:
+        self._by_host: dict[str, set[str]] = {}
+        # A chunk's successes are recorded before its failures, whatever their real order.
+        self._working: set[str] = set()
+        self._exchanges = 0
+
+    def forget_earlier_successes(self, tally: Tally) -> None:
+        """Assume that a host which accepted an event is up only until the next exchange."""
+        if self._exchanges != tally.exchanges:
+            self._exchanges = tally.exchanges
+            self._working.clear()
+
+    def counts_for_host(self, url: UrlBreaker, *, has_failed: bool) -> bool:
+        """Note a request's outcome, and return whether it says something about the host."""
+        host = host_breaker_of(url.name)
+        if not has_failed:
+            self._working.add(host)
+            self._by_host.pop(host, None)
+            return True
+        if url.is_open or host in self._working:
+            return False
+        failing = self._by_host.setdefault(host, set())
+        if len(failing) < _FAILING_URLS:
+            failing.add(url.name)
+        if len(self._by_host) > _HOSTS_AT_MOST:
+            del self._by_host[next(iter(self._by_host))]
+        return url.is_host_open or len(failing) >= _FAILING_URLS

@@ -1,0 +1,63 @@
+"""Stages: what the features do between a claim and the start of its jobs, and when jobs finish.
+
+Each stage is a function in the file of its feature. It is called once for a whole claim or batch
+of outcomes, and sends no statement for a plain job. To add a rule, write such a function, and call
+it below. ``claim.py`` and ``finishing.py`` have what it receives, and ``expiry.py`` is an example.
+"""
+
+from __future__ import annotations
+
+from . import (
+    breakers,
+    children,
+    debounce,
+    declarations,
+    dependents,
+    expiry,
+    limits,
+    replacement,
+    reporting,
+)
+from .claim import PendingClaim
+from .finishing import Connection, Finishing, PendingEnding, RecordedAttempt
+
+
+def check_claim(claim: PendingClaim) -> None:
+    """Drop or refuse the claimed jobs that must not start."""
+    children.cancel_orphans(claim)
+    expiry.cancel_late_retries(claim)
+    # It imports unknown jobs, so it precedes every stage that reads a declaration.
+    declarations.apply(claim)
+    replacement.refuse_superseded(claim)
+    breakers.check_keyed(claim)
+    claim.integrations.check(claim)
+    # Last, so that no job takes a permit and is then refused.
+    limits.check_groups_and_limits(claim)
+
+
+def settle_claim(claim: PendingClaim) -> None:
+    """Act on the result, once the jobs that don't start are blocked or pending again."""
+    debounce.update_arguments(claim)
+
+
+def before_write(
+    finishing: Finishing, connection: Connection, endings: list[PendingEnding]
+) -> None:
+    """Prepare unsuccessful endings for their write. If that fails, this runs again."""
+    # Before the write, which frees the attempts' permits.
+    limits.close_exhausted(finishing, connection, endings)
+    breakers.judge_failures(finishing, endings)
+    finishing.integrations.before_write(finishing, connection, endings)
+
+
+def after_write(finishing: Finishing, recorded: list[RecordedAttempt]) -> None:
+    """Act on recorded outcomes.
+
+    These stages get no connection. A failed statement would make the finisher retry the batch,
+    and count and report its attempts twice.
+    """
+    dependents.note_gates(recorded)
+    reporting.report(finishing, recorded)
+    finishing.integrations.after_write(finishing, recorded)
+    breakers.count_calls(finishing, recorded)
+    reporting.measure(finishing, recorded)

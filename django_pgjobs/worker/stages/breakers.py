@@ -1,0 +1,47 @@
+"""Circuit breakers and retry budgets. ``finish/tally.py`` keeps their counts."""
+
+from __future__ import annotations
+
+from ...schema.gate_names import BREAKER
+from ...store.breakers import check_breakers
+from ..unblocker import gate_arguments
+from .claim import PendingClaim
+from .finishing import Finishing, PendingEnding, RecordedAttempt
+
+
+def check_keyed(claim: PendingClaim) -> None:
+    """Refuse the jobs whose key has an open breaker. The claim has checked the other breakers."""
+    guarded = {}
+    names = {}
+    declared = {}
+    for job in claim.jobs:
+        definition = claim.declared.guarded.get(job.job_name)
+        if definition and definition.breaker and not job.refused_by:
+            arguments = gate_arguments(definition, job)
+            job.breaker = definition.breaker.name_for(job.tenant_id, arguments)
+            guarded[job.id] = job
+            names[job.id] = job.breaker
+            declared[job.id] = definition.breaker.name
+    if not guarded:
+        return
+    for watched in check_breakers(claim.connection, names, declared):
+        job = guarded[watched.id]
+        job.is_watched = watched.is_watched
+        job.is_probing_all = watched.is_probing_all
+        if watched.is_open:
+            claim.open_breakers.add(names[job.id])
+        if watched.is_held:
+            claim.refuse(job, f"{BREAKER}{job.breaker}")
+
+
+def judge_failures(finishing: Finishing, endings: list[PendingEnding]) -> None:
+    """Name the breaker that may excuse each failure, and delay retries beyond their budget."""
+    for pending in endings:
+        pending.ending = finishing.tally.judge(pending.job, pending.ending)
+
+
+def count_calls(finishing: Finishing, recorded: list[RecordedAttempt]) -> None:
+    """Count successes and failures for the jobs' breakers and budgets."""
+    finishing.tally.note(
+        [(item.attempt.job, item.outcome) for item in recorded if not item.is_counted]
+    )

@@ -1,0 +1,14 @@
+"""Declarations: a job may have been enqueued by a process that doesn't have its code."""
+
+from __future__ import annotations
+
+from ...definitions.declarations import settle_attempts
+from .claim import PendingClaim
+
+
+def apply(claim: PendingClaim) -> None:
+    """Load the jobs' code, and replace a provisional ``max_attempts`` with the declared one."""
+    claim.declared.load(claim.connection, {job.job_name for job in claim.jobs})
+    for job in claim.jobs:
+        if job.meta:
+            settle_attempts(job, claim.declared.registry.peek(job.job_name))

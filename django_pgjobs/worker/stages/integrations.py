@@ -1,0 +1,62 @@
+"""Integrations: the stages that a higher layer brings for its own jobs. Not a public API."""
+
+from __future__ import annotations
+
+from django.utils.module_loading import import_string
+
+from ...definitions.integrations import stages_path
+from ...definitions.registry import Registry
+from .claim import PendingClaim
+from .finishing import Connection, Finishing, PendingEnding, RecordedAttempt
+
+
+class IntegrationStages:
+    """One integration's stages, which its handlers name with ``brings_stages``.
+
+    They run for each claim or batch that has one of its jobs, and must leave the other jobs alone.
+    Each claimer and each finisher has its own instance.
+    """
+
+    def check(self, claim: PendingClaim) -> None:
+        """Take part in ``check_claim``."""
+
+    def before_write(
+        self, finishing: Finishing, connection: Connection, endings: list[PendingEnding]
+    ) -> None:
+        """Take part in ``before_write``."""
+
+    def after_write(self, finishing: Finishing, recorded: list[RecordedAttempt]) -> None:
+        """Take part in ``after_write``."""
+
+
+class Integrations:
+    """Runs the stages of the integrations that some jobs belong to. For one thread."""
+
+    def __init__(self, registry: Registry) -> None:
+        self._registry = registry
+        self._by_path: dict[str, IntegrationStages] = {}
+
+    def check(self, claim: PendingClaim) -> None:
+        """Run each integration's ``check``."""
+        for stages in self._find({job.job_name for job in claim.jobs}):
+            stages.check(claim)
+
+    def before_write(
+        self, finishing: Finishing, connection: Connection, endings: list[PendingEnding]
+    ) -> None:
+        """Run each integration's ``before_write``."""
+        for stages in self._find({pending.job.job_name for pending in endings}):
+            stages.before_write(finishing, connection, endings)
+
+    def after_write(self, finishing: Finishing, recorded: list[RecordedAttempt]) -> None:
+        """Run each integration's ``after_write``."""
+        for stages in self._find({item.attempt.job.job_name for item in recorded}):
+            stages.after_write(finishing, recorded)
+
+    def _find(self, job_names: set[str]) -> list[IntegrationStages]:
+        definitions = filter(None, map(self._registry.peek, job_names))
+        paths = sorted(set(filter(None, map(stages_path, definitions))))
+        for path in paths:
+            if path not in self._by_path:
+                self._by_path[path] = import_string(path)()
+        return [self._by_path[path] for path in paths]

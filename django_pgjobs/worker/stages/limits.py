@@ -1,0 +1,139 @@
+"""Groups, concurrency limits and rate limits, which share their locks."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from time import monotonic
+from typing import Final
+
+from psycopg import errors
+
+from ...definitions.definition import JobDefinition
+from ...schema.gate_names import GROUP, SUPERSEDED
+from ...store.claim import ClaimedJob
+from ...store.execute import JobId
+from ...store.gates.admission import (
+    GATE_LOCK_TIMEOUT,
+    Entry,
+    Refusal,
+    admit_by_groups,
+    admit_by_limits,
+    exhaust_limits,
+    reserve_limits,
+)
+from ..unblocker import gate_arguments
+from .claim import PendingClaim
+from .finishing import Connection, Finishing, PendingEnding
+
+logger = logging.getLogger("django_pgjobs.worker")
+
+#: After a lock timeout at a gate: the shorter timeout for later locks, and its seconds in force.
+_SHORT_LOCK_TIMEOUT: Final = "100ms"
+_SHORT_TIMEOUT_FOR: Final = 60.0
+
+
+def check_groups_and_limits(claim: PendingClaim) -> None:
+    """Refuse the jobs that aren't next in their group, or that get no permit from a limit."""
+    # Check groups even behind an open breaker: only a group's next job can be the probe.
+    groups = [
+        Entry(job.id, job.fence_token, f"{GROUP}{job.tenant_id}/{job.group_key}")
+        for job in claim.jobs
+        if job.group_key is not None and job.refused_by != SUPERSEDED
+    ]
+    # Including those of refused jobs: one may have been unblocked to use a free permit, which
+    # must then go to the next job in line.
+    definitions = claim.declared.limited
+    limited = [job for job in claim.jobs if job.job_name in definitions]
+    limits = [entry for job in limited for entry in _limits_of(job, definitions[job.job_name])]
+    if not groups and not limits:
+        return
+    _note_gates(claim.jobs, groups + limits)
+    if groups:
+        claim.refusals |= claim.gate_locks.ask(admit_by_groups, claim, groups)
+    # Limits come after groups, so that no job holds a permit while it waits for its group.
+    if limits := [entry for entry in limits if entry.id not in claim.refusals]:
+        closed = claim.gate_locks.ask(admit_by_limits, claim, limits)
+        _note_missing(claim, closed)
+        _reserve(claim.connection, limits, closed)
+        claim.refusals |= closed
+
+
+def close_exhausted(
+    finishing: Finishing, connection: Connection, endings: list[PendingEnding]
+) -> None:
+    """Close the limits for which a handler has raised ``LimitExhausted``."""
+    if exhausted := [pending.ending for pending in endings if pending.ending.exhausted_gate]:
+        exhaust_limits(connection, exhausted, worker_id=finishing.worker_id)
+
+
+class GateLocks:
+    """Keeps a session that holds a gate's lock from stalling every claim of a worker."""
+
+    def __init__(self) -> None:
+        self._short_timeout_until = 0.0
+
+    def ask(
+        self, admit: Callable[..., list[Refusal]], claim: PendingClaim, entries: Sequence[Entry]
+    ) -> dict[JobId, Refusal]:
+        """Return the gates' refusals. If another session holds their locks, refuse all entries."""
+        uses_full_timeout = monotonic() >= self._short_timeout_until
+        timeout = GATE_LOCK_TIMEOUT if uses_full_timeout else _SHORT_LOCK_TIMEOUT
+        try:
+            refused = admit(claim.connection, entries, timeout=timeout)
+            return {refusal.id: refusal for refusal in refused}
+        except errors.LockNotAvailable:
+            self._short_timeout_until = monotonic() + _SHORT_TIMEOUT_FOR
+        if uses_full_timeout:
+            logger.warning(
+                "Jobs with limits or groups are waiting for a lock held by another session. Check "
+                "pg_locks for advisory locks with classid 1785160052, and for locked tables."
+            )
+        refusals = {entry.id: Refusal(entry.id, entry.gate) for entry in entries}
+        # Leave unblocking to the maintenance process: retrying right away would hit the same lock.
+        _note_gates([job for job in claim.jobs if job.id in refusals], [])
+        return refusals
+
+
+def _limits_of(job: ClaimedJob, definition: JobDefinition) -> list[Entry]:
+    arguments = gate_arguments(definition, job)
+    attempt = (job.id, job.fence_token)
+    return [
+        Entry(*attempt, limit.gate_of(job.tenant_id, arguments), limit.cost_of(arguments))
+        for limit in definition.limits
+    ]
+
+
+def _note_gates(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None:
+    gates: dict[int, list[str]] = {}
+    for entry in entries:
+        gates.setdefault(entry.id, []).append(entry.gate)
+    for job in jobs:
+        job.gates = gates.get(job.id, [])
+
+
+def _note_missing(claim: PendingClaim, refusals: Mapping[JobId, Refusal]) -> None:
+    """Redeclare limits that have no row, and leave their jobs to the maintenance process.
+
+    It unblocks them a second later. This worker would do so right away, to no effect.
+    """
+    missing = {refusal.id: refusal.gate for refusal in refusals.values() if not refusal.has_row}
+    if not missing:
+        return
+    for job in claim.jobs:
+        job.gates = [gate for gate in job.gates if gate != missing.get(job.id)]
+    claim.declared.note_missing_limit()
+
+
+def _reserve(
+    connection: Connection, limits: Sequence[Entry], closed: Mapping[JobId, Refusal]
+) -> None:
+    """Reserve permits for blocked jobs that have several limits, so that they do not starve."""
+    # A refusal without a cost came from a lock timeout, not from a limit.
+    refused = [
+        entry for entry in limits if entry.id in closed and closed[entry.id].cost is not None
+    ]
+    counts = Counter(entry.id for entry in refused)
+    if entries := [entry for entry in refused if counts[entry.id] > 1]:
+        reserve_limits(connection, entries, closed)
