@@ -17,9 +17,11 @@ import json
 from datetime import timedelta
 from typing import Any, Final, get_args
 
+from ...schema.faults import Fault
 from ...states import Outcome
 from ...store.claim import ClaimedJob
 from ...store.finish import AttemptOutcome, EndedJob, Ending
+from ...store.job_rows import UrlBreaker
 from ..run.stacks import Snapshot
 
 #: Commands from the worker.
@@ -97,7 +99,7 @@ Update = ProgressMessage | OutputMessage | TimeLimits | Extended
 Message = ClaimedJob | EndedJob | Ready | Shielded | Update | Snapshot | Done
 
 _CLASSES: Final[dict[str, type[Any]]] = {
-    cls.__name__: cls for cls in (*get_args(Message), *get_args(AttemptOutcome))
+    cls.__name__: cls for cls in (*get_args(Message), *get_args(AttemptOutcome), UrlBreaker)
 }
 
 
@@ -124,6 +126,7 @@ def _decode(values: dict[str, Any]) -> Any:
         return timedelta(microseconds=values["microseconds"])
     if kind == Ending.__name__:
         values["outcome"] = Outcome(values["outcome"])
+        values["fault"] = values["fault"] and Fault(values["fault"])
     if kind == ClaimedJob.__name__:
         values["gates"] = tuple(values["gates"])
     return _CLASSES[kind](**values)

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
+from django_pgjobs.schema.faults import Fault
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.finish import Ending, Recorded, Success
+from django_pgjobs.store.job_rows import UrlBreaker
 from django_pgjobs.worker.pools.messages import Done, Ready, decode, encode
 
 JOB = ClaimedJob(
@@ -44,6 +47,8 @@ ENDING = Ending(
     "message",
     [
         JOB,
+        # A webhook runs in a child process once it is suspected of crashing workers.
+        replace(JOB, meta='{"url_digest": "a"}', url_breaker=UrlBreaker("a", is_open=True)),
         Ready(),
         Done(Success(7, 99, None), 0.5, 1, False),
         Done(Success(7, 99, '{"$": "Ending"}'), None, 2**40, False),
@@ -57,3 +62,7 @@ def test_a_message_survives_a_round_trip(message):
 
 def test_an_outcome_is_decoded_as_the_enum():
     assert decode(encode(Done(ENDING, 0.5, 1, False))).outcome.outcome is Outcome.FAILED
+
+
+def test_a_fault_is_decoded_as_the_enum():
+    assert decode(encode(replace(ENDING, fault=Fault.URL))).fault is Fault.URL
