@@ -10,17 +10,20 @@ from functools import cached_property
 from typing import Any, Final, Protocol, TypedDict
 from zoneinfo import ZoneInfo
 
+from django.db import connections
+
 from ...adapters.pickles import pickled_with
+from ...conf import get_settings
 from ...schema.job_columns import DECLARED, fields_of
 from ...schema.job_meta import KEY_ORDER, MISSED, SCHEDULE, SLOT, TIMEZONE, read_entry, read_meta
-from ...store.schedules import Firing
+from ...store.connections.blocking import read_blocking
+from ...store.schedules import Firing, find_timezone
 from ..arguments.dict_order import order_of
 from ..arguments.encryption import encrypted_names
 from ..arguments.old_workers import guard_payload
 from ..arguments.payloads import encode
 from ..definition import JobDefinition
 from .declaration import Schedule
-from .stored_zones import read_stored_zone
 from .timetables import zone_of
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -90,7 +93,7 @@ class ScheduledSlot:
                 "from its fields, as a job's argument is. Pass context.slot.timezone.key along "
                 "with it, and call slot.with_timezone() with that name."
             )
-        return zone_of(read_stored_zone(self.schedule, origin["tenant_id"], origin["shard"]))
+        return zone_of(_read_stored_zone(self.schedule, origin["tenant_id"], origin["shard"]))
 
     @property
     def local_at(self) -> datetime:
@@ -202,3 +205,19 @@ def slot_of(
     if at is None:
         origin["requested_at"] = _EPOCH + timedelta(microseconds=created_us)
     return _with_origin(scheduled, origin)
+
+
+def _read_stored_zone(schedule: str, tenant_id: int, shard: str | None) -> str:
+    """Look up a schedule's time zone for a job that was enqueued without it. Safe in async code.
+
+    Raises:
+        LookupError: the schedule doesn't exist. A guess could silently give the wrong date.
+    """
+    alias = shard or get_settings().database
+    zone = read_blocking(lambda: find_timezone(connections[alias], schedule, tenant_id))
+    if zone is None:
+        raise LookupError(
+            f"The time zone of schedule {schedule!r} is unknown: it wasn't stored with this job, "
+            "and the schedule no longer exists. Create the schedule again, or cancel the job."
+        )
+    return zone
