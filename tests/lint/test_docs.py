@@ -151,7 +151,8 @@ def test_each_exception_is_described_with_its_base():
     exceptions = {
         cls.__name__: cls
         for cls in {PgJobsError, *subclasses(PgJobsError)}
-        if cls.__module__.startswith("django_pgjobs.")
+        # Mail has a private one, which exists only if another test has imported it.
+        if cls.__module__.startswith("django_pgjobs.") and cls.__name__ != "DroppedAttribute"
     }
 
     assert {name for name in described if name in exceptions} == set(exceptions)
