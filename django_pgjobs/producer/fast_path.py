@@ -64,9 +64,10 @@ def fast_enqueue(
 
 
 def insert_one(job: NewJob, scope: _Scope = nullcontext) -> InsertedJob | None:
-    """Insert one job and notify a worker, in one statement. Return None if its key is taken.
+    """Insert one job, and notify a worker if needed. Return None if its key is taken.
 
-    The queries run inside ``scope``, and the project's span processors outside it.
+    That takes one statement. The queries run inside ``scope``, and the project's span processors
+    outside it.
     """
     hint_if_no_worker()
     if get_settings().tracing is None:

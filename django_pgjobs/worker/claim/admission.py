@@ -75,9 +75,10 @@ class Admission:
     def admit(
         self, connection: Connection, jobs: list[ClaimedJob], *, is_bypass: bool = False
     ) -> list[ClaimedJob]:
-        """Return the jobs that may start, and block the rest. ``jobs`` is ordered by urgency.
+        """Return the jobs that may start, and undo the others' claims.
 
-        A bypass (see ``bypass.py``) claims only jobs that have room, even if their queue has none.
+        ``jobs`` is ordered by urgency. A bypass (see ``bypass.py``) claims only jobs that have
+        room, even if their queue has none.
         """
         claim = self._new_claim(connection, jobs)
         check_claim(claim)
@@ -91,7 +92,7 @@ class Admission:
             admitted = admitted[: -len(slow)]
         if len(admitted) < len(jobs):
             kept = {job.id for job in admitted}
-            self._block(connection, [job for job in jobs if job.id not in kept], claim.refusals)
+            self._unclaim(connection, [job for job in jobs if job.id not in kept], claim.refusals)
             self.unblocker.wake_others(connection, jobs[0].queue_name, len(slow))
         if self.prefetches and not is_bypass:
             self._reach = 0 if admitted else min(2 * len(jobs), _MAX_REACH)
@@ -101,7 +102,7 @@ class Admission:
 
     def requeue(self, connection: Connection, jobs: list[ClaimedJob]) -> None:
         """Undo the claims of jobs of one queue before any gate counts them, for other workers."""
-        self._block(connection, jobs, {})
+        self._unclaim(connection, jobs, {})
         settle_claim(self._new_claim(connection, jobs))
         self.unblocker.wake_others(connection, jobs[0].queue_name, len(jobs))
 
@@ -113,15 +114,15 @@ class Admission:
             has_one_thread=self.has_one_thread,
             integrations=self._integrations,
             gate_locks=self._gate_locks,
-            undo=lambda dropped: self._block(connection, dropped, {}),
+            undo=lambda dropped: self._unclaim(connection, dropped, {}),
             # The claim's statement refuses jobs whose name is paused or has an open breaker.
             refusals={job.id: Refusal(job.id, job.refused_by) for job in jobs if job.refused_by},
         )
 
-    def _block(
+    def _unclaim(
         self, connection: Connection, jobs: Sequence[ClaimedJob], refusals: Mapping[JobId, Refusal]
     ) -> None:
-        """Undo the claims of jobs. Those without a refusal become pending again."""
+        """Block the jobs that have a refusal, and make the others pending again."""
         reasons = [refusals.get(job.id) or Refusal(job.id, None) for job in jobs]
         tokens = [job.fence_token for job in jobs]
         blocked = set(block_jobs(connection, reasons, tokens, worker_id=self.worker_id))

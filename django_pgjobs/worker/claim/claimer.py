@@ -9,7 +9,8 @@
       ├── the queues are drained ──────┘    BUSY <── start
       └── no claim finds a job ──────────────┘
 
-A wake-up turns POLLED into WOKEN. Both become IDLE without an empty claim.
+A wake-up turns POLLED into WOKEN. Both become IDLE without an empty claim. To *stage* a delayed
+job is to make it pending when it is due, which has nothing to do with ``worker/stages/``.
 """
 
 from __future__ import annotations
@@ -229,6 +230,7 @@ class Claimer(ServiceThread):
     def _claim_in_order(self) -> list[ClaimedJob]:
         expects = self._state is not State.BUSY
         self._idle_pools.before_claim()
+        # This runs store/claim_jobs.sql, or a cheaper statement if only one tenant has jobs.
         jobs = self._walker.claim(
             self._session.connection,
             self._context.settings.claim_batch_size,

@@ -48,7 +48,7 @@ from ..stages.finishing import Finishing, PendingEnding, RecordedAttempt
 from ..stages.integrations import Integrations
 from ..unblocker import Unblocker, gates_held_by
 from .gathering import Gathering
-from .heartbeat import cancel_unrecorded
+from .heartbeat import resolve_rejected
 from .measurements import Measurements
 from .output import OutputWriter
 from .reports import ReportThread
@@ -79,7 +79,7 @@ class Finisher(ServiceThread):
 
     The next batch accumulates while one is being written, so batches grow with the load. During an
     outage, outcomes stay in memory and are retried. The fencing token makes that safe, and
-    ``resolve_attempts`` tells a lost response from a lost lease.
+    ``resolve_rejected`` tells a lost response from a lost lease.
 
     A statement that hits a locked row fails after the session's ``lock_timeout``. The outcomes of
     the locked jobs are then set aside, so that a long transaction delays only the jobs it locks.
@@ -298,7 +298,7 @@ class Finisher(ServiceThread):
         stored = {job.id: job for job in ended}
         # The fencing check has rejected these, or an earlier try has already written them.
         rejected = [attempt for attempt, _ in batch if attempt.job.id not in stored]
-        stored |= cancel_unrecorded(self._session.connection, rejected, self._worker_id)
+        stored |= resolve_rejected(self._session.connection, rejected, self._worker_id)
         recorded = []
         for attempt, outcome in batch:
             if (job := stored.get(attempt.job.id)) is None:

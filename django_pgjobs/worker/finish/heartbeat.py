@@ -246,7 +246,7 @@ class Heartbeat(ServiceThread):
             for attempt, renewal in answers
             if not (renewal.is_owned or attempt.has_ended or attempt.is_lost)
         ]
-        cancel_unrecorded(connection, lost, self._worker_id)
+        resolve_rejected(connection, lost, self._worker_id)
         for attempt, renewal in answers:
             if renewal.is_owned and renewal.cancel_requested:
                 mark_cancelled(attempt.context)
@@ -279,7 +279,7 @@ class Heartbeat(ServiceThread):
         self._measurements.write(self._session.connection)
 
 
-def cancel_unrecorded(
+def resolve_rejected(
     connection: Executor, attempts: Sequence[Attempt], worker_id: WorkerId
 ) -> dict[JobId, EndedJob]:
     """Treat attempts that no longer own their job as lost, unless their outcome is recorded.

@@ -29,7 +29,7 @@ class ThreadPool:
     one exits if its handler ever returns.
 
     Args:
-        work: Called with each attempt, in one of the threads. Must not raise.
+        work: Called with each attempt, in one of the threads: ``Execution.run``. Must not raise.
         may_start: See ``PoolDependencies``.
     """
 

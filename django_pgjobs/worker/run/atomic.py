@@ -3,7 +3,7 @@
 The handler's changes and the job's success commit together or not at all, so effects in that
 database happen exactly once. A worker that dies before the commit leaves no trace; one that dies
 after it leaves a completed job. If the reply to the commit is lost, the worker finds the
-recorded success with ``cancel_unrecorded`` (worker/finish/heartbeat.py).
+recorded success with ``resolve_rejected`` (worker/finish/heartbeat.py).
 
 Above READ COMMITTED, a transaction can't delete a row that has changed since its snapshot, and
 every heartbeat changes the job's row. The transaction then commits a *receipt* instead. A job with

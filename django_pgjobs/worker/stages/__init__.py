@@ -2,7 +2,8 @@
 
 Each stage is a function in the file of its feature. It is called once for a whole claim or batch
 of outcomes, and sends no statement for a plain job. To add a rule, write such a function, and call
-it below. ``claim.py`` and ``finishing.py`` have what it receives, and ``expiry.py`` is an example.
+it below. ``claim.py`` and ``finishing.py`` have what it receives. For an example, see
+``children.py``, which reads the jobs' meta and cancels some of them.
 """
 
 from __future__ import annotations
@@ -23,7 +24,11 @@ from .finishing import Connection, Finishing, PendingEnding, RecordedAttempt
 
 
 def check_claim(claim: PendingClaim) -> None:
-    """Drop or refuse the claimed jobs that must not start."""
+    """Keep the claimed jobs from starting that must not.
+
+    A stage either refuses a job, which blocks it at a gate, or drops it from the claim and then
+    cancels it.
+    """
     children.cancel_orphans(claim)
     expiry.cancel_late_retries(claim)
     # It imports unknown jobs, so it precedes every stage that reads a declaration.
