@@ -134,7 +134,9 @@ def _draw(page: Page, name: str, file: Path) -> bool:
     width, height = page.evaluate(
         "[document.documentElement.scrollWidth, document.documentElement.scrollHeight]"
     )
-    longest = LONGEST if name == "overview" or file.parent != IMAGES else LONGEST // 2
+    longest = LONGEST // 2 if file.parent == IMAGES else LONGEST
+    if file.parent == IMAGES and name == "overview":
+        longest = page.evaluate("document.getElementById('queues').getBoundingClientRect().bottom")
     page.screenshot(
         path=file,
         full_page=True,
