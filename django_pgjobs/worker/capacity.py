@@ -26,6 +26,10 @@ MAX_PREFETCH_WAIT: Final = 1.0
 #: Seconds after which a pool that gets and finishes no job is idle. See claim/idle_pools.py.
 IDLE_AFTER: Final = 0.25
 
+#: Seconds before a slot is reported as free. On a busy CPU, most of a saturated pool's slots can
+#: be between two jobs at once.
+FREE_AFTER: Final = 3.0
+
 #: Weight of the newest run in the moving average.
 _NEWEST: Final = 0.05
 
@@ -127,6 +131,8 @@ class Load:
     payload_bytes: int = 1
     claimed_at: float = 0.0
     shrunk_for: int = 0
+    #: The most slots that were taken, in each recent second in which jobs have ended.
+    _peaks: dict[int, int] = field(default_factory=dict)
 
     def note_claim(self) -> None:
         """Note that an ordinary claim has found jobs for this pool."""
@@ -145,6 +151,7 @@ class Load:
 
     def remove(self, runs: Collection[tuple[str, float | None]]) -> None:
         """Free the slots of ended jobs, given the name and run time of each."""
+        self._note_peak()
         self.times.note(runs)
         self.names -= Counter([name for name, _ in runs])
         self.moved_at = monotonic()
@@ -166,6 +173,13 @@ class Load:
     def free(self) -> int:
         """How many more jobs could start right away."""
         return max(0, self.size - self.in_flight)
+
+    @property
+    def unused(self) -> int:
+        """How many slots have been free for ``FREE_AFTER``, and so aren't between two jobs."""
+        free = self.free
+        peak = max(self._recent_peaks().values(), default=0)
+        return max(0, min(free, self.size - peak))
 
     @property
     def is_idle(self) -> bool:
@@ -205,6 +219,17 @@ class Load:
     def has_prefetched(self) -> bool:
         """True if some jobs in flight are waiting for a slot."""
         return self.in_flight > self.size
+
+    def _note_peak(self) -> None:
+        # A new dict, because the heartbeat reads it without a lock.
+        peaks = self._recent_peaks()
+        second = int(monotonic())
+        peaks[second] = max(peaks.get(second, 0), self.size - self.free)
+        self._peaks = peaks
+
+    def _recent_peaks(self) -> dict[int, int]:
+        since = monotonic() - FREE_AFTER
+        return {second: taken for second, taken in self._peaks.items() if second > since}
 
     def _target(self, seconds: float | None) -> int:
         most = self.size + (_PREFETCH_BYTES // self.payload_bytes if self.prefetches else 0)
@@ -337,13 +362,19 @@ class Capacity:
 
         The result also has ``shrunk_for`` if one of the queue's pools was reduced to fit memory.
         """
-        free = self.free(queue)
         loads = list(self._loads_of(queue))
-        taken = sum(load.size - load.free for load in loads)
+        unused = [load.unused for load in loads]
+        free = 0 if self.is_draining else min(unused, default=0)
+        taken = sum(load.size for load in loads) - sum(unused)
         slots = {"all": taken + free, "free": free}
         if shrunk_for := max((load.shrunk_for for load in loads), default=0):
             slots["shrunk_for"] = shrunk_for
         return slots
+
+    def list_busy_pools(self) -> frozenset[str]:
+        """Return the pools in which at least half of the slots are in use."""
+        loads = {pool: self.loads[pool] for pool in self.used}
+        return frozenset(pool for pool, load in loads.items() if 2 * load.unused <= load.size)
 
     def _open_among(
         self, queues: frozenset[str], is_open: Callable[[Load], bool]

@@ -183,6 +183,7 @@ class Feed:
             queues=lambda: self.order.names,
             concurrency=self._worker.concurrency,
             slots=self._worker.capacity.slots,
+            busy_pools=self._worker.capacity.list_busy_pools,
             channel=self._channel if settings.listen else None,
             measurements=self._measurements,
             release=settings.current_release,

@@ -60,6 +60,7 @@ class Heartbeat(ServiceThread):
     checks long-running attempts every ``check_interval`` and stores the progress of handlers.
 
     Args:
+        busy_pools: Returns the pools that are at least half full. A new one causes a beat.
         inspect: Returns the stack and log of an attempt that an operator is inspecting.
         is_told_to_stop: Returns whether the worker is stopping on request. The reaper reads that.
         listener: Listens on the heartbeat's connection, until its next statement is due.
@@ -87,6 +88,7 @@ class Heartbeat(ServiceThread):
         on_unwanted: Callable[[Attempt], None],
         on_isolation: Callable[[], None],
         random: Random,
+        busy_pools: Callable[[], frozenset[str]] = frozenset,
         inspect: Callable[[Attempt], Snapshot] = lambda attempt: Snapshot(),
         listener: Listener | None = None,
         is_told_to_stop: Callable[[], bool] = lambda: False,
@@ -112,6 +114,8 @@ class Heartbeat(ServiceThread):
         self._measurements = measurements
         self._is_draining = False
         self._recorded_queues: Sequence[str] = ()
+        self._busy_pools = busy_pools
+        self._recorded_busy: frozenset[str] = frozenset()
         self._is_told_to_stop = is_told_to_stop
         self._recorded_stop = False
         self._inspect = inspect
@@ -131,9 +135,7 @@ class Heartbeat(ServiceThread):
         super().stop(timeout=timeout)
 
     def _step(self) -> None:
-        # Beat right away for a newly discovered queue, or it would be shown as having no worker.
-        is_due = monotonic() >= self._beat_at or self._queues() != self._recorded_queues
-        if is_due or self._is_told_to_stop() != self._recorded_stop:
+        if monotonic() >= self._beat_at or self._is_row_outdated():
             self.beat()
             self._beat_at = monotonic() + self._interval
             self._check_at = monotonic() + self._check_interval
@@ -148,11 +150,22 @@ class Heartbeat(ServiceThread):
         if not (self._listener and self._listener.listen_on(self._session.connection, pause)):
             self._stopping.wait(min(pause, _NOTICE_WITHIN))
 
+    def _is_row_outdated(self) -> bool:
+        """Return whether the worker's row would mislead its readers until the next beat."""
+        return (
+            # A newly discovered queue would be shown as having no worker.
+            self._queues() != self._recorded_queues
+            # A backlog would be blamed on a worker that leaves its slots free.
+            or not self._busy_pools() <= self._recorded_busy
+            or self._is_told_to_stop() != self._recorded_stop
+        )
+
     def beat(self) -> None:
         """Renew the lease of every attempt in flight, and update the worker's row."""
         attempts = self._in_flight.all()
         queues = self._queues()
         self._recorded_queues = queues
+        self._recorded_busy = self._busy_pools()
         self._recorded_stop = self._is_told_to_stop()
         connection = self._session.connection
         started_at = monotonic()
