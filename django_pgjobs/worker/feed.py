@@ -24,6 +24,7 @@ from ..definitions.registry import Registry
 from ..store.claim import ClaimedJob
 from ..store.connections.sessions import EnvironmentSession, Session, SessionOptions
 from ..store.execute import WorkerId
+from ..store.finish import AttemptOutcome
 from .attempts import Attempt, AttemptsInFlight, context_of
 from .capacity import SPARE, Capacity, Turns, find_slow_surplus
 from .claim.admission import Admission
@@ -32,6 +33,7 @@ from .claim.claimer import Claimer
 from .claim.context import ClaimContext
 from .claim.finder import WorkFinder
 from .claim.queue_order import QueueOrder
+from .claim.takeover import Takeover
 from .declarations import Declarations
 from .extensions import installed
 from .finish.finisher import Finisher
@@ -108,7 +110,7 @@ class Feed:
         self.finisher = self._new_finisher(registry)
         self._sink = self._new_sink()
         self.admission = self._new_admission(registry)
-        self.claimer = self._new_claimer()
+        self.claimer = self._new_claimer(registry)
         self._listener = self._new_listener()
         self.heartbeat = self._new_heartbeat()
 
@@ -232,7 +234,7 @@ class Feed:
         staying = {name for name, one in known.items() if one.limits or one.chunk}
         return find_slow_surplus(jobs, loads, staying)
 
-    def _new_claimer(self) -> Claimer:
+    def _new_claimer(self, registry: Registry) -> Claimer:
         worker, settings = self._worker, self._settings
         context = ClaimContext(
             session=self._new_claim_session(),
@@ -248,8 +250,12 @@ class Feed:
             stopping=worker.stopping,
             random=worker.random,
         )
+        finder = WorkFinder(
+            context, discovers_queues=worker.options.queues is None, left=self._left
+        )
         return Claimer(
-            WorkFinder(context, discovers_queues=worker.options.queues is None, left=self._left),
+            finder,
+            takeover=Takeover(finder, registry),
             chunks=self._chunks,
             admission=self.admission,
             tally=self.tally,
@@ -292,11 +298,16 @@ class Feed:
         self._worker.submit([attempt for attempt in attempts if attempt.takes_slot])
         return attempts
 
+    def _record(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
+        # First, or the claimer could take over a job that this worker has just refused.
+        self.claimer.takeover.note_outcome(attempt, outcome)
+        self.finisher.submit(attempt, outcome)
+
     def _attempts_of(self, jobs: list[ClaimedJob]) -> list[Attempt]:
         if self._settings.shards:
             for job in jobs:
                 job.shard = self._settings.database
-        worker, record = self._worker, self.finisher.submit
+        worker, record = self._worker, self._record
         # A claim has many jobs, but few kinds.
         kinds = {(job.job_name, job.losses) for job in jobs}
         pools = {kind: worker.routing.pool_of(kind[0], losses=kind[1]) for kind in kinds}

@@ -36,6 +36,7 @@ from .finder import WorkFinder
 from .idle_pools import IdlePools
 from .idleness import FULL_AFTER, POLL_EVERY, Sleeper
 from .queue_order import EMPTY_FOR
+from .takeover import Takeover
 from .tenant_walk import TenantWalker
 
 #: The most seconds between two runs of the chores while the pools are full.
@@ -73,6 +74,7 @@ class Claimer(ServiceThread):
         self,
         finder: WorkFinder,
         *,
+        takeover: Takeover,
         chunks: Chunks,
         admission: Admission,
         tally: Tally,
@@ -90,6 +92,7 @@ class Claimer(ServiceThread):
             stopping=context.stopping,
         )
         self.finder = finder
+        self.takeover = takeover
         self._order = context.order
         self._chunks = chunks
         self._admission = admission
@@ -322,6 +325,8 @@ class Claimer(ServiceThread):
     def _sleep(self) -> None:
         self._state = State.IDLE
         self._order.refilled.clear()
+        if self.takeover.stage_if_due():
+            return
         longest = min(self._due_in(), max(0.0, self._poll_at - monotonic()))
         self._sleeper.sleep(longest, self._note_waiting)
 

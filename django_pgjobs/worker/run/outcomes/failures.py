@@ -66,7 +66,7 @@ from .uncounted_attempts import may_repeat, uncounted, uncounted_after_shutdown
 #: A job that this process can't run, because it lacks the code, a key, a migration or the
 #: job's files, is requeued with a delay that grows by this much with each claim.
 _REQUEUE_DELAY: Final = timedelta(seconds=15)
-_MAX_REQUEUE_DELAY: Final = timedelta(minutes=10)
+MAX_REQUEUE_DELAY: Final = timedelta(minutes=10)
 
 #: A job that reports its limit as exhausted more than this many times in a row may be the cause
 #: itself, like a prompt that exceeds a token limit. It then gets its own growing delay, because
@@ -350,11 +350,15 @@ def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Ending:
     return _postponed(attempt, error_class, problem)
 
 
+def refusal_delay(claims: int) -> timedelta:
+    """Return the backoff of a job that a worker couldn't run, after this many claims."""
+    return min(_REQUEUE_DELAY * claims, MAX_REQUEUE_DELAY)
+
+
 def _postponed(attempt: Attempt, error_class: str, problem: str) -> Ending:
-    delay = min(_REQUEUE_DELAY * attempt.job.claims, _MAX_REQUEUE_DELAY)
     return replace(
         released(attempt),
-        delay=delay,
+        delay=refusal_delay(attempt.job.claims),
         outages=None,
         error_class=error_class,
         error_message=storable(problem, MAX_MESSAGE),

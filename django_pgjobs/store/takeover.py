@@ -1,0 +1,51 @@
+"""The statements with which an idle worker takes over the jobs that others couldn't run."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from .execute import Executor, JobId, fetch_rows, fetch_values
+
+
+@dataclass(frozen=True, slots=True)
+class RefusedJob:
+    """A waiting job, with the end and the fingerprint of the attempt that a worker refused."""
+
+    id: JobId
+    queue_name: str
+    job_name: str
+    claims: int
+    scheduled_at: datetime
+    refused_at: datetime
+    fingerprint: str
+
+
+def list_next_refused_jobs(
+    connection: Executor,
+    *,
+    fingerprint: str,
+    within: timedelta,
+    limited: Collection[str],
+    walked: int,
+) -> list[RefusedJob]:
+    """Return the refused jobs among the next waiting ones."""
+    params = {
+        "fingerprint": fingerprint,
+        "within": within,
+        "limited": list(limited),
+        "walked": walked,
+    }
+    return fetch_rows(connection, "claim/list_next_refused_jobs", params, RefusedJob)
+
+
+def stage_refused_jobs(connection: Executor, jobs: Sequence[RefusedJob]) -> list[str]:
+    """Make jobs pending unless they have changed, and return the queue of each."""
+    if not jobs:
+        return []
+    params = {
+        "ids": [job.id for job in jobs],
+        "scheduled_ats": [job.scheduled_at for job in jobs],
+    }
+    return fetch_values(connection, "claim/stage_refused_jobs", params)

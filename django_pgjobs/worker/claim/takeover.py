@@ -1,0 +1,120 @@
+"""Takeover: an idle worker ends the backoff of jobs that others have refused and it may run.
+
+A worker refuses a job if it lacks the code or a key, as during a deploy. At the end of the backoff
+all workers would race for the job, and one that can't run it could win every time. So a worker
+that knows the job makes it pending while the others are asleep, and claims it like any other.
+
+Only an attempt shows whether the arguments fit. A worker that has refused a job with the same name
+and error leaves it to its backoff.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from time import monotonic
+from typing import Final
+
+from ...definitions.attempts.errors import NEEDS_NEWER_CODE, was_refused
+from ...definitions.attempts.free_retries import UNBUILT
+from ...definitions.registry import Registry
+from ...store.finish import AttemptOutcome, Ending
+from ...store.takeover import RefusedJob, list_next_refused_jobs, stage_refused_jobs
+from ..attempts import Attempt
+from ..run.outcomes.failures import MAX_REQUEUE_DELAY, refusal_delay
+from .finder import WorkFinder
+
+#: Seconds between searches, while a job is waiting. A third of the shortest backoff.
+SEARCH_EVERY: Final = 5.0
+
+#: The most waiting jobs that a search reads.
+_MAX_WALKED: Final = 1_000
+
+#: The causes with a limited number of free retries, which many workers would use up at once.
+_LIMITED: Final = (UNBUILT, "unmigrated")
+
+
+class Takeover:
+    """Finds refused jobs, and stages as many as the worker has room for."""
+
+    def __init__(self, finder: WorkFinder, registry: Registry) -> None:
+        self._finder = finder
+        self._context = finder.context
+        self._registry = registry
+        self._search_at = 0.0
+        #: The fingerprints of the worker's own refusals of jobs whose names it knows.
+        self._refused: set[str | None] = set()
+        #: The names in the last search that the worker doesn't know.
+        self._unknown: set[str] = set()
+        #: The queues in which the last search has found jobs, and may have left some.
+        self._unfinished: set[str] = set()
+        self._has_new_outcome = False
+
+    def note_outcome(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
+        """Note the end of one of the worker's attempts. Thread-safe."""
+        self._has_new_outcome = True
+        if not (isinstance(outcome, Ending) and was_refused(outcome.fingerprint)):
+            return
+        if self._registry.peek(attempt.job.job_name):
+            self._refused.add(outcome.fingerprint)
+
+    def stage_if_due(self) -> bool:
+        """Stage refused jobs for the worker's next claim. Return whether there were any."""
+        if not self._is_due():
+            return False
+        self._search_at = monotonic() + SEARCH_EVERY
+        self._has_new_outcome = False
+        context = self._context
+        by_queue = self._search()
+        self._unfinished = set(by_queue)
+        chosen = [
+            job for queue, jobs in by_queue.items() for job in jobs[: context.capacity.room(queue)]
+        ]
+        queues = set(stage_refused_jobs(context.session.connection, chosen))
+        if self._finder.discovers_queues:
+            context.order.add(queues)
+        for queue in queues:
+            context.order.prefer(queue)
+        return bool(queues)
+
+    def _is_due(self) -> bool:
+        # Each run of --until-empty is a new worker, which would try every refused job again.
+        if self._context.options.until_empty:
+            return False
+        if self._finder.due_in() > MAX_REQUEUE_DELAY.total_seconds():
+            return False
+        if monotonic() >= self._search_at:
+            return True
+        # Room alone isn't enough: a tenant at its cap would have all of its jobs staged, for
+        # other workers to refuse again.
+        return self._has_new_outcome and any(map(self._context.capacity.room, self._unfinished))
+
+    def _search(self) -> dict[str, list[RefusedJob]]:
+        """Return the refused jobs that the worker may be able to run, by queue."""
+        listed = list_next_refused_jobs(
+            self._context.session.connection,
+            fingerprint=NEEDS_NEWER_CODE,
+            within=MAX_REQUEUE_DELAY,
+            limited=_LIMITED,
+            walked=_MAX_WALKED,
+        )
+        jobs = [job for job in listed if self._serves(job.queue_name) and _is_backing_off(job)]
+        self._unknown = {name for name in {job.job_name for job in jobs} if not self._knows(name)}
+        by_queue = defaultdict[str, list[RefusedJob]](list)
+        for job in jobs:
+            if job.job_name not in self._unknown and job.fingerprint not in self._refused:
+                by_queue[job.queue_name].append(job)
+        return by_queue
+
+    def _serves(self, queue: str) -> bool:
+        serves_all = self._finder.discovers_queues and not self._finder.left
+        return serves_all or queue in self._context.order.served
+
+    def _knows(self, name: str) -> bool:
+        # Load a name only once, because an import that fails is slow and is logged.
+        find = self._registry.peek if name in self._unknown else self._registry.load
+        return find(name) is not None
+
+
+def _is_backing_off(job: RefusedJob) -> bool:
+    """Return whether a job's time is that of its backoff, and not one that somebody has chosen."""
+    return job.scheduled_at - job.refused_at == refusal_delay(job.claims)
