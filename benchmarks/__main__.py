@@ -47,6 +47,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "worker": worker.run,
     "recommended": recommended.run,
     "handlers": handlers.run,
+    "free-threading": handlers.run_free_threading,
     "idle": idle.run,
     "steady": steady.run,
     "ordinary": ordinary.run,
@@ -101,7 +102,11 @@ def _parser() -> argparse.ArgumentParser:
         "--top", type=_positive, metavar="N", help="statements that `steady` and `ordinary` list"
     )
     parser.add_argument("--peer", action="append", choices=NAMES, help="compare with this only")
-    parser.add_argument("--peer-python", metavar="PATH", help="interpreter of the compared queues")
+    parser.add_argument(
+        "--peer-python",
+        metavar="PATH",
+        help="interpreter of the compared queues, or the standard build for `free-threading`",
+    )
     parser.add_argument("--revision", default="HEAD", help="for `revisions`")
     return parser
 

@@ -1,8 +1,14 @@
-"""``handlers``: a handler that uses the ORM, run in various ways, against calling it in a loop."""
+"""``handlers``: a handler that uses the ORM, run in various ways, against calling it in a loop.
+
+``free-threading`` runs the same handler on Python without the GIL, against the standard build.
+"""
 
 from __future__ import annotations
 
+import platform
 import shutil
+import subprocess
+import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from functools import partial
@@ -10,6 +16,7 @@ from statistics import median
 from time import monotonic, sleep
 from typing import Any, Final
 
+import psycopg
 from django.db import connection, transaction
 
 from django_pgjobs import enqueue_many
@@ -17,8 +24,11 @@ from django_pgjobs import enqueue_many
 from .celery_tasks import celery_worker, redis
 from .context import Context
 from .database import our_database
+from .peers.catalogue import OURS
+from .peers.environments import environment, python_version
 from .processes import wait_until
-from .turns import range_of
+from .turns import range_of, take_turns
+from .usage import peak_megabytes
 from .worker import worker
 
 #: How long a worker runs after its first job, and how long the bare loop runs between workers.
@@ -80,6 +90,46 @@ def run(context: Context) -> None:
     )
 
 
+def run_free_threading(context: Context) -> None:
+    """Measure, print and record one worker's jobs/s and memory, with the GIL and without it."""
+    if context.peer_python is None or getattr(sys, "_is_gil_enabled", lambda: True)():
+        print("free-threading: left out, it needs Python without the GIL, and --peer-python")
+        return
+    standard = environment(OURS[0], context.peer_python)
+    builds = {
+        f"{python_version(standard)}, psycopg binary": str(standard),
+        f"{platform.python_version()}t, psycopg {psycopg.pq.__impl__}": sys.executable,
+    }
+    with our_database(context.server_url, "free_threading"):
+        ways = {name: partial(_measure_build, path) for name, path in builds.items()}
+        turns = take_turns(ways, context.pick(7, 1))
+    with_gil = [rate for rate, _ in next(iter(turns.values()))]
+    for name, figures in turns.items():
+        rates = [rate for rate, _ in figures]
+        ratios = [rate / other for rate, other in zip(rates, with_gil, strict=True)]
+        row = {
+            "Python": name,
+            "jobs/s": median(rates),
+            "ratio": median(ratios),
+            "range": range_of(ratios),
+            "peak MB": max(megabytes for _, megabytes in figures),
+        }
+        context.report.add("free-threading", row)
+    context.report.print_table(
+        "free-threading",
+        "free-threading: read and save one row in a transaction (ratio: to the standard build)",
+        ["Python", "jobs/s", "ratio", "range", "peak MB"],
+    )
+
+
+def _measure_build(interpreter: str) -> tuple[float, int]:
+    """Return the jobs/s and the peak megabytes of a worker."""
+    started = _ours(count=2 * _JOBS, interpreter=interpreter)
+    _vacuum()
+    with started as child:
+        return _wait_for_rate(), peak_megabytes(child.pid)
+
+
 def _measure_loop() -> float:
     from .jobs import save_order  # noqa: PLC0415
 
@@ -91,15 +141,23 @@ def _measure_loop() -> float:
 
 
 def _measure_worker(case: Case) -> float:
-    from .models import Order  # noqa: PLC0415
-
     filled = case()
+    _vacuum()
+    with filled:
+        return _wait_for_rate()
+
+
+def _vacuum() -> None:
     with connection.cursor() as cursor:
         cursor.execute("VACUUM ANALYZE jobs_active, job_places, job_dependencies")
-    with filled:
-        wait_until(Order.objects.exclude(saved_at=None).exists)
-        sleep(_WORKER_SECONDS)
-        return _read_rate()
+
+
+def _wait_for_rate() -> float:
+    from .models import Order  # noqa: PLC0415
+
+    wait_until(Order.objects.exclude(saved_at=None).exists)
+    sleep(_WORKER_SECONDS)
+    return _read_rate()
 
 
 def _make_orders(count: int) -> list[int]:
@@ -123,13 +181,14 @@ def _ours(
     job: str = "save_order",
     count: int = _JOBS,
     conn_max_age: int = 600,
+    interpreter: str = sys.executable,
     **using: Any,
-) -> AbstractContextManager[object]:
+) -> AbstractContextManager[subprocess.Popen[str]]:
     from . import jobs  # noqa: PLC0415
 
     prepare = getattr(jobs, job).using(**using).prepare
     enqueue_many(prepare(order_id=order) for order in _make_orders(count))
-    return worker(*options, conn_max_age=conn_max_age)
+    return worker(*options, conn_max_age=conn_max_age, interpreter=interpreter)
 
 
 def _chain() -> AbstractContextManager[object]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -21,7 +22,7 @@ from .consumers import consumers
 from .context import Context
 from .database import our_database
 from .peers.probe import VARIABLE, read_waits
-from .processes import python, running
+from .processes import running
 from .report import percentile
 from .rows import analyze, clear, fill
 
@@ -110,6 +111,7 @@ def worker(
     url: str | None = None,
     is_bare: bool = False,
     log: IO[str] | None = None,
+    interpreter: str = sys.executable,
 ) -> Iterator[subprocess.Popen[str]]:
     """Run a worker of the database in DATABASE_URL as long as the block lasts.
 
@@ -123,6 +125,7 @@ def worker(
         url: replaces DATABASE_URL.
         is_bare: leave out the recommended settings.
         log: file for its output.
+        interpreter: the path of its Python.
     """
     environment = {
         "DJANGO_SETTINGS_MODULE": "benchmarks.settings",
@@ -134,7 +137,7 @@ def worker(
     }
     if url:
         environment["DATABASE_URL"] = url
-    command = python(*program, "pgjobs_worker", *options)
+    command = [interpreter, *program, "pgjobs_worker", *options]
     with running(command, environment=environment, output=log) as child:
         yield child
 
