@@ -115,7 +115,8 @@ class Interrupt:
                     if self._try(trap):
                         _waiting.pop(self.thread_id, None)
                         return
-                if _is_late(self.since, _BUSY_FACTOR):
+                # Without the GIL, each look stops all threads, and the trap does the work.
+                if _is_late(self.since, _BUSY_FACTOR) or not _HAS_GIL:
                     sleep(_RETRY_LATE_EVERY)
                 elif self._seen_at:
                     _sleep_briefly()

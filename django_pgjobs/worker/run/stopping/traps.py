@@ -30,6 +30,8 @@ class Trap:
     def __init__(self, thread_id: int, spring: Callable[[FrameType], None]) -> None:
         self.spring = spring
         self.frames: frozenset[FrameType] = frozenset()
+        #: The frames' code objects by ``id()``, because different ones can be equal.
+        self.codes: dict[int, CodeType] = {}
         self._thread_id = thread_id
         self._restore: Callable[[], None] | None = None
 
@@ -39,10 +41,13 @@ class Trap:
         if tool is None and threading.get_ident() != self._thread_id:
             return False
         self.frames = frozenset(frames)
+        self.codes = {id(frame.f_code): frame.f_code for frame in self.frames}
         _traps.add(self)
         if tool is not None:
-            for frame in self.frames:
-                _monitoring.set_local_events(tool, frame.f_code, _monitoring.events.INSTRUCTION)
+            for code in self.codes.values():
+                # Without the GIL, each change stops all threads, even if it changes nothing.
+                if not _monitoring.get_local_events(tool, code):
+                    _monitoring.set_local_events(tool, code, _monitoring.events.INSTRUCTION)
             return True
         if (previous := sys.gettrace()) is not _trace and self._restore is None:
             self._restore = lambda: sys.settrace(previous)
@@ -83,7 +88,7 @@ def _on_instruction(code: CodeType, offset: int) -> None:
 
 
 def _is_watched(code: CodeType) -> bool:
-    return any(frame.f_code is code for trap in _traps.copy() for frame in trap.frames)
+    return any(id(code) in trap.codes for trap in _traps.copy())
 
 
 @uninterruptible
