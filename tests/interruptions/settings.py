@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sysconfig
 from datetime import timedelta
 
 import environ
@@ -25,14 +26,17 @@ INSTALLED_APPS = [
 ]
 #: jobs.py connects the receivers that suit each pool.
 OBSERVE_ALL_SIGNALS = False
+#: The pool reference advises against two of Sentry's features on this build.
+IS_FREE_THREADED = bool(sysconfig.get_config_var("Py_GIL_DISABLED"))
 #: These wrap what the handlers use. The observer's transport sends nothing.
 SENTRY_OPTIONS = {
     "integrations": [
-        DjangoIntegration(),
+        DjangoIntegration(signals_spans=not IS_FREE_THREADED),
         LoggingIntegration(event_level=None),
         StdlibIntegration(),
         ThreadingIntegration(),
     ],
+    "disabled_integrations": [ThreadingIntegration()] if IS_FREE_THREADED else [],
     "traces_sample_rate": 1.0,
 }
 TEMPLATES = [{"BACKEND": "django.template.backends.django.DjangoTemplates"}]
