@@ -23,7 +23,7 @@ from weakref import WeakValueDictionary
 
 from ....definitions.attempts.context import JobContext
 from ....definitions.attempts.timeouts import monotonic
-from ...watchdog import reading_frames
+from ...watchdog import IS_FREE_THREADED, reading_frames
 
 #: The middleware in use, which serves all jobs although no module of the project refers to it.
 middleware_in_use: Final[dict[object, object]] = {}
@@ -54,7 +54,8 @@ _RESOURCES: Final = (*_PROGRAMS, asyncio.Task, Future, threading.Thread, *_PIPES
 _NOTABLE: Final = (*_RESOURCES, asyncio.Future, asyncio.Queue)
 
 #: How many objects to expand in one call, during which no other thread runs.
-_BATCH: Final = 1000
+#: Without the GIL, each call first waits for all of them to pause, so fewer calls are faster.
+_BATCH: Final = 100_000 if IS_FREE_THREADED else 1000
 
 
 class _Search:
