@@ -12,11 +12,11 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import NamedTuple
+from urllib.parse import urlsplit
 
 import pytest
 
 import django_pgjobs
-from tools.postgres_binaries import home
 
 ROOT = Path(__file__).parents[2]
 
@@ -125,9 +125,9 @@ MUTANTS = {
         NAMES + "each_action_needs_its_own_permission",
     ),
     "a permit that stays with a paused job": Mutant(
-        "worker/claim/admission.py",
-        "if job.job_name in self.declared.limited]",
-        "if job.job_name in self.declared.limited and job.id not in refusals]",
+        "worker/stages/limits.py",
+        "if job.job_name in definitions]",
+        "if job.job_name in definitions and job.id not in claim.refusals]",
         "administration/operations/test_job_pauses.py::test_paused_jobs_pass_on_a_shared_permit",
     ),
     "moving jobs of another tenant": Mutant(
@@ -177,6 +177,12 @@ MUTANTS = {
         "(key and shows_payloads)",
         "key",
         "admin/test_tenant_keys.py::test_a_string_key_needs_the_permission_to_view_payloads",
+    ),
+    "the key of another tenant whose id is in a text": Mutant(
+        "admin/common/tenant_labels.py",
+        "tenants &= own",
+        "pass",
+        "admin/test_tenant_keys.py::test_a_text_reveals_no_key_of_another_tenant",
     ),
     "a row's retry button without the permission to redrive": Mutant(
         "admin/jobs/list_page.py",
@@ -306,8 +312,8 @@ MUTANTS = {
     ),
     "dead jobs of other tenants": Mutant(
         "observability/status/health.py",
-        "_read_dead_jobs(connection, tenants)",
-        "_read_dead_jobs(connection)",
+        "_read_dead_jobs(connection, now, tenants)",
+        "_read_dead_jobs(connection, now)",
         TENANTS + "the_overview_has_the_late_and_dead_jobs_of_the_own_tenants",
     ),
     "problems without the permission to view their subject": Mutant(
@@ -433,30 +439,48 @@ MUTANTS = {
 }
 
 
-@pytest.mark.parametrize("name", MUTANTS)
-def test_the_mutant_is_killed(name, tmp_path):
-    mutant = MUTANTS[name]
-    for folder in (PACKAGE, ROOT / "tests", ROOT / "tools"):
-        shutil.copytree(folder, tmp_path / folder.name, ignore=shutil.ignore_patterns("*.pyc"))
-    shutil.copy(ROOT / "pyproject.toml", tmp_path)
-    # Each run starts its own server.
+def run_killers(project: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run pytest in the copy. It keeps its own database on the server of this session."""
+    url = urlsplit(os.environ["DATABASE_URL"])
+    database = f"{url.path}_mutants_{os.environ.get('PYTEST_XDIST_WORKER', 'main')}"
     environment = {
-        key: value
-        for key, value in os.environ.items()
-        if not key.startswith(("PYTEST_", "DATABASE_URL"))
-    } | {"PGJOBS_POSTGRES_HOME": str(home())}
+        key: value for key, value in os.environ.items() if not key.startswith("PYTEST_")
+    } | {"DATABASE_URL": url._replace(path=database).geturl()}
+    command = [sys.executable, "-m", "pytest", "-n0", "--reuse-db", "--tier=all", *arguments]
+    return subprocess.run(
+        command, cwd=project, env=environment, capture_output=True, text=True, check=False
+    )
 
-    def run() -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-m", "pytest", "-n0", f"tests/{mutant.killer}"]
-        return subprocess.run(
-            command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
-        )
 
-    intact = run()
-    file = tmp_path / "django_pgjobs" / mutant.file
-    file.write_text(file.read_text().replace(mutant.guard, mutant.without))
-    mutated = run()
+@pytest.fixture(scope="module")
+def project(request, tmp_path_factory):
+    """Return a copy of the project, in which the tests of the selected mutants have passed."""
+    copy = tmp_path_factory.mktemp("mutants")
+    for folder in (PACKAGE, ROOT / "tests", ROOT / "tools", ROOT / "example_project"):
+        shutil.copytree(folder, copy / folder.name, ignore=shutil.ignore_patterns("*.pyc"))
+    shutil.copy(ROOT / "pyproject.toml", copy)
+    selected = [item for item in request.session.items if item.path == request.path]
+    killers = {f"tests/{MUTANTS[item.callspec.params['name']].killer}" for item in selected}
+
+    intact = run_killers(copy, "--create-db", *sorted(killers))
 
     assert intact.returncode == pytest.ExitCode.OK, intact.stdout
+    return copy
+
+
+# The first one also waits for the fixture.
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("name", MUTANTS)
+def test_the_mutant_is_killed(name, project):
+    mutant = MUTANTS[name]
+    file = project / "django_pgjobs" / mutant.file
+    intact = file.read_text()
+
+    file.write_text(intact.replace(mutant.guard, mutant.without))
+    try:
+        mutated = run_killers(project, "-x", f"tests/{mutant.killer}")
+    finally:
+        file.write_text(intact)
+
     assert mutated.returncode == pytest.ExitCode.TESTS_FAILED, mutated.stdout
     assert "\nFAILED " in mutated.stdout, mutated.stdout

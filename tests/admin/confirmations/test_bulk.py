@@ -336,7 +336,9 @@ def test_an_empty_until_does_not_include_later_jobs(admin_client):
 
 
 @pytest.mark.parametrize("name", ["job", "queue", "status", "tenant", "since"])
-def test_a_blank_condition_selects_nothing(admin_client, name):
+def test_a_blank_condition_selects_nothing(admin_client, settings, name):
+    # Otherwise the empty filter that would result is refused too.
+    settings.PGJOBS = {"REQUIRE_SELECTION": False}
     factories.pending_job()
 
     admin_client.post(url("activejob", "purge") + f"?{name}=%20", {"reason": "Test."})

@@ -126,6 +126,7 @@ def test_a_filter_in_the_body_redrives_the_matching_jobs(operator):
         ("", {"job": "", "id": 1}),
         ("?queue=email", {"job": ""}),
         ("?job=other", {"job": ""}),
+        ("?job=other", {"queue": "default"}),
     ],
 )
 def test_an_ambiguous_filter_cancels_nothing(operator, query, fields):
