@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, ClassVar, Final
 
 from django import forms
@@ -55,7 +56,7 @@ class QuotaAdmin(ConfigAdmin):
     form = QuotaForm
     change_list_template = "pgjobs/quotas.html"
     list_display = (
-        "subject",
+        "__str__",
         "below_priority",
         "max_enqueue_per_minute",
         "max_backlog",
@@ -69,6 +70,14 @@ class QuotaAdmin(ConfigAdmin):
     def subject(self, quota: Quota) -> str:
         """Return what the quota applies to."""
         return str(getattr(quota, _LABEL, quota))
+
+    def get_list_display(self, request: HttpRequest) -> Any:
+        """Show ``subject`` in place of ``__str__``, which stays declared for subclasses."""
+        return _with_subject(super().get_list_display(request))
+
+    def get_list_display_links(self, request: HttpRequest, list_display: Any) -> Any:
+        links = super().get_list_display_links(request, list_display)
+        return links and _with_subject(links)
 
     def get_changelist_instance(self, request: HttpRequest) -> Any:
         """Label the tenants of the page's rows, with one query for all of them."""
@@ -92,3 +101,7 @@ class QuotaAdmin(ConfigAdmin):
             text = _('Quotas are not enforced because PGJOBS["QUOTAS"] is off.')
             self.message_user(request, text, messages.WARNING)
         return super().changelist_view(request, extra_context)
+
+
+def _with_subject(columns: Iterable[Any]) -> list[Any]:
+    return ["subject" if column == "__str__" else column for column in columns]

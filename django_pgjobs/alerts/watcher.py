@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from concurrent.futures import Future, wait
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
@@ -36,9 +36,10 @@ from ..observability.status.causes import capped
 from ..observability.status.disruptions import find_write_problem
 from ..observability.status.health import READ_AT_MOST, Symptoms, read_symptoms
 from ..observability.status.lateness import GATES_EACH
+from ..observability.status.named_tenants import find_hashed_tenants
 from ..observability.status.problems import COUNT_AT_MOST, Kind, Problem, key_of
 from ..observability.tenant_keys import public_names
-from ..observability.tenant_names import hashes_in, with_labels
+from ..observability.tenant_names import with_labels
 from ..shards import on_shard
 from ..store.alerts import AlertLease, save_alerts, take_alerts
 from ..store.connections.sessions import Session, SessionOptions, new_process_id
@@ -172,7 +173,8 @@ class Watcher:
             problems = problems_to_alert(symptoms)
             if is_settling:
                 problems = [one for one in problems if one.kind is not Kind.UNRESPONSIVE_WORKER]
-            self._note(self._ledger, problems, ongoing_keys(symptoms), lease.now)
+            tenants = find_hashed_tenants(problems, symptoms)
+            self._note(self._ledger, problems, ongoing_keys(symptoms), lease.now, tenants)
             if symptoms.vitals.leader_id is not None:
                 self._send_heartbeat(self._ledger, lease.now)
         self._check_at = monotonic() + pause.total_seconds()
@@ -252,7 +254,12 @@ class Watcher:
         )
 
     def _note(
-        self, ledger: Ledger, problems: Sequence[Problem], ongoing: Iterable[str], now: datetime
+        self,
+        ledger: Ledger,
+        problems: Sequence[Problem],
+        ongoing: Iterable[str],
+        now: datetime,
+        tenants: Collection[int] = (),
     ) -> None:
         alerts = ledger.note(
             problems,
@@ -261,21 +268,24 @@ class Watcher:
             interval=self._interval,
             database=self._settings.database,
         )
-        alerts = [self._label(alert) for alert in alerts]
+        alerts = self._label(alerts, tenants)
         ledger.add(alerts, self._senders, now=now)
         ledger.expect_delivery(alerts, self._reporters, now=now)
         _log(alerts)
 
-    def _label(self, alert: Alert) -> Alert:
-        """Put tenants' names or keys in place of their hashed ids."""
+    def _label(self, alerts: list[Alert], tenants: Collection[int]) -> list[Alert]:
+        """Put these tenants' names or keys in place of their hashed ids."""
+        if not alerts or not tenants:
+            return alerts
         try:
-            names = public_names(self._session.connection, hashes_in([alert.text, alert.detail]))
+            names = public_names(self._session.connection, tenants)
         except psycopg.Error:
-            # The ledger already counts the alert as sent, so it must go out as it is.
-            return alert
-        return replace(
-            alert, text=with_labels(alert.text, names), detail=with_labels(alert.detail, names)
-        )
+            # The ledger already counts the alerts as sent, so they must go out as they are.
+            return alerts
+        return [
+            replace(one, text=with_labels(one.text, names), detail=with_labels(one.detail, names))
+            for one in alerts
+        ]
 
     def _send_heartbeat(self, ledger: Ledger, now: datetime) -> None:
         url, database = self._settings.alert_heartbeat_url, self._settings.database

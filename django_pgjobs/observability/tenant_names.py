@@ -36,6 +36,7 @@ _AT_ONCE: Final = 125
 _BIGINT: Final = range(-(2**63), 2**63)
 _ID: Final = re.compile(rf"(?:(?:tenant|customer)[:= ] *)?#?(-?[0-9]{{1,19}}|{UUID_TEXT})", re.I)
 _HASH: Final = re.compile(r"(?<!--tenant )(?<![\w=:#])[1-9][0-9]{12,18}\b")
+_AFTER_WORD: Final = re.compile(r"\btenant[ :]([0-9]{1,19})\b")
 
 #: Straightens apostrophes and quotation marks, and drops combining accents.
 _PLAIN: Final = str.maketrans(
@@ -110,8 +111,8 @@ def with_labels(text: str, names: dict[int, str]) -> str:
 
 
 def hashes_in(texts: Iterable[str]) -> set[int]:
-    """Return the numbers in some texts that ``with_labels`` would take for hashed ids."""
-    numbers = {int(number) for text in texts for number in _HASH.findall(text)}
+    """Return the hashed ids that follow the word "tenant". Any other number may be a job's id."""
+    numbers = {int(number) for text in texts for number in _AFTER_WORD.findall(text)}
     return {number for number in numbers if may_be_hash(number) and number in _BIGINT}
 
 

@@ -6,9 +6,11 @@ import re
 from uuid import UUID
 
 import pytest
+from django.contrib import admin
 from django.utils.html import strip_tags
 
 from django_pgjobs import tenant_number
+from django_pgjobs.admin.quotas import QuotaAdmin
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import JobWorker, Quota
 from django_pgjobs.observability.status.health import read_health
@@ -120,6 +122,26 @@ def test_a_remedy_has_the_key_and_its_button_the_id(admin_client, site, label):
     assert f"cap/?tenant={HASH}" in page
 
 
+def test_a_job_id_as_large_as_a_hash_is_no_tenant(admin_client, site, label):
+    running_for(id=HASH)
+    factories.AuditEntryFactory(act="clone job", subject=str(HASH))
+    factories.completed_job(**OWN)
+
+    assert f"pgjobs_cancel --force {HASH}" in shown(admin_client, ADMIN)
+    assert f"cloned job {HASH}" in shown(admin_client, url("auditentry"))
+
+
+def test_a_subclass_may_link_the_first_column_of_quotas(rf):
+    class Linked(QuotaAdmin):
+        list_display_links = ("__str__", "max_backlog")
+
+    page, request = Linked(Quota, admin.site), rf.get("/")
+    columns = page.get_list_display(request)
+
+    assert page.check() == []
+    assert page.get_list_display_links(request, columns) == [columns[0], "max_backlog"]
+
+
 def test_json_keeps_the_id(connection):
     factories.dead_job(**OWN)
 
@@ -129,7 +151,7 @@ def test_json_keeps_the_id(connection):
 def test_a_text_reveals_no_key_of_another_tenant(client_of, settings):
     settings.PGJOBS = {"OPERATOR_TENANTS": f"{__name__}.only_seven"}
     factories.dead_job(**OWN)
-    factories.AuditEntryFactory(act="write schedule", subject=str(HASH), tenants=[7])
+    factories.AuditEntryFactory(act="write schedule", subject=f"tenant {HASH}", tenants=[7])
 
     text = shown(client_of(*VIEW_ALL), url("auditentry"))
 

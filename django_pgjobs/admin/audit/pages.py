@@ -158,7 +158,7 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
         actions=sorted({(label_of(action), action) for _actor, action in names}),
         periods=[(name, title) for name, (_period, title) in _PERIODS.items()],
         rows=[(entry, bulk_actions.get(entry.pk)) for entry in found[:_PAGE]],
-        tenant_names=read_labels(request, map(sentence_of, found[:_PAGE])),
+        tenant_names=_read_tenant_names(request, found[:_PAGE]),
         older=_older(request, found) if len(found) > _PAGE else None,
     )
 
@@ -178,12 +178,11 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
     if progress and progress.outcomes.unfinished:
         pauses = with_timeout(lambda: read_redrive_pauses(request, progress.action))
     ids = entry.details.get("ids", [])
-    sentence = sentence_of(entry)
-    tenant_names = read_labels(request, [sentence])
+    tenant_names = _read_tenant_names(request, [entry])
     return page.render(
         request,
         "pgjobs/entry.html",
-        title=capfirst(with_labels(sentence, tenant_names)),
+        title=capfirst(with_labels(sentence_of(entry), tenant_names)),
         tenant_names=tenant_names,
         entry=entry,
         shows_origins=_may_see_origins(request),
@@ -196,6 +195,13 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
         ids=ids,
         has_more_ids=len(ids) < (entry.jobs or 0),
     )
+
+
+def _read_tenant_names(request: HttpRequest, entries: list[AuditEntry]) -> dict[int, str]:
+    """Return the labels of the tenants that some entries are about."""
+    # With its action, because the subject of "change tenant" is a bare id.
+    texts = (f"{entry.act} {entry.subject}" for entry in entries)
+    return read_labels(request, texts)
 
 
 def _stop(page: ReadOnlyAdmin, request: HttpRequest, entry: AuditEntry) -> HttpResponse:

@@ -26,16 +26,16 @@ from ...observability.status.health import (
     Symptoms,
     read_problems_of_tenants,
 )
+from ...observability.status.named_tenants import find_hashed_tenants
 from ...observability.status.problems import Kind, Problem, counted
 from ...observability.status.remedies import remedy
 from ...observability.status.site_problems import problems_of_locks
 from ...observability.tenant_keys import shown_keys
-from ...observability.tenant_names import hashes_in, names_of
+from ...observability.tenant_names import names_of
 from ...producer.options import aware
 from ...states import JobStatus
 from ...store.history import CLOCK_SKEW
 from ...store.maintenance.database_state import ServerState, inspect_server
-from ...store.monitoring.holds import StoredHold
 from ...store.monitoring.server import ServerMode, read_now
 from ...store.monitoring.statistics import read_periods
 from ...store.monitoring.tenant_keys import StoredKey
@@ -101,8 +101,7 @@ def overview(request: HttpRequest) -> dict[str, Any]:
         # The page's shard is down.
         return page
     problems = [problem for problem, _fix in page["problems"]]
-    holds = visible_holds(request, page["health"])
-    names = _read_names(request, problems, holds)
+    names = _read_names(request, problems, page["health"])
     return page | {
         "problems": [(problem.labeled(names), fix) for problem, fix in page["problems"]],
         "holds": describe_holds(request, page["health"], problems, names),
@@ -110,14 +109,14 @@ def overview(request: HttpRequest) -> dict[str, Any]:
 
 
 def _read_names(
-    request: HttpRequest, problems: list[Problem], holds: list[StoredHold]
+    request: HttpRequest, problems: list[Problem], health: SymptomsWithHolds | None
 ) -> dict[int, str]:
-    """Return the names or keys of the tenants of both, with one query for the keys."""
-    texts = [str(problem) for problem in problems]
-    tenants = {tenant for tenant in map(tenant_of, holds) if tenant}
-    if not tenants and not hashes_in(texts):
+    """Return the names or keys of the tenants of problems and holds, with one query for keys."""
+    tenants = find_hashed_tenants(problems, health)
+    tenants.update(filter(None, map(tenant_of, visible_holds(request, health))))
+    if not tenants:
         return {}
-    return with_timeout(lambda: read_labels(request, texts, tenants)) or {}
+    return with_timeout(lambda: read_labels(request, (), tenants)) or {}
 
 
 def overview_title(request: HttpRequest) -> str:

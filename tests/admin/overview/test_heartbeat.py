@@ -29,4 +29,5 @@ def test_it_is_shown_only_while_it_is_withheld(admin_client, settings, values, m
         id=1, watcher_id="x", expires_at=ago(), state=json.loads(ledger.to_json())
     )
 
-    assert ("pgjobs_test_alert" in admin_client.get(ADMIN).text) is is_shown
+    for settings.USE_TZ in (False, True):
+        assert ("pgjobs_test_alert" in admin_client.get(ADMIN).text) is is_shown
