@@ -27,7 +27,7 @@ def send_mail(*, seconds: float = 0) -> None:
     time.sleep(seconds)
 
 
-@job
+@job(max_attempts=3)
 def invoice(*, is_affected: bool = True) -> None:
     if IS_BROKEN and is_affected:
         raise KeyError("vat_rate")

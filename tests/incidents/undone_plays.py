@@ -14,6 +14,8 @@ IMPORTS = f"from celery import chord\nfrom {JOBS} import *\n"
 def site(site):
     modules = [*site.pgjobs["JOB_MODULES"], JOBS]
     site.pgjobs |= {"JOB_MODULES": modules, "CELERY_APP": f"{JOBS}.app", "RELEASE": "2.0"}
+    # A deploy starts its worker without --queues.
+    site.pgjobs["SERVE_CELERY_QUEUES"] = True
     return site
 
 
