@@ -48,6 +48,7 @@ def test_a_patch_release_of_a_tested_version_gets_none(start):
 @pytest.mark.parametrize("name", NEWEST_TESTED)
 def test_the_tested_versions_are_the_advertised_ones(name, pytestconfig):
     project = tomllib.loads(pytestconfig.inipath.read_text(encoding="utf-8"))["project"]
-    newest = max(line for line in project["classifiers"] if f"{name} :: " in line)
+    versions = [line.partition(f"{name} :: ")[2] for line in project["classifiers"]]
+    newest = max(version for version in versions if version[:1].isdigit())
 
     assert newest.endswith(NEWEST_TESTED[name])
