@@ -4,9 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import datetime
+from typing import Any
 
-from .execute import Executor, JobId, fetch_rows, fetch_values
+import psycopg
+
+from .connections.stateless import StatelessCursor, is_stateless
+from .execute import Executor, JobId, fetch_values
+from .sql import statement
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,21 +28,26 @@ class RefusedJob:
 
 
 def list_next_refused_jobs(
-    connection: Executor,
+    connection: psycopg.Connection[Any],
     *,
     fingerprint: str,
-    within: timedelta,
+    since: datetime,
     limited: Collection[str],
     walked: int,
 ) -> list[RefusedJob]:
     """Return the refused jobs among the next waiting ones."""
     params = {
         "fingerprint": fingerprint,
-        "within": within,
+        "since": since,
         "limited": list(limited),
         "walked": walked,
     }
-    return fetch_rows(connection, "claim/list_next_refused_jobs", params, RefusedJob)
+    # Send literals. With parameters, the session's generic plan would lock every partition.
+    # A stateless connection's own cursor does that anyway, and adds the timeouts.
+    cursor_class = StatelessCursor if is_stateless(connection) else psycopg.ClientCursor
+    with cursor_class(connection) as cursor:
+        cursor.execute(statement("claim/list_next_refused_jobs"), params)
+        return [RefusedJob(*row) for row in cursor.fetchall()]
 
 
 def stage_refused_jobs(connection: Executor, jobs: Sequence[RefusedJob]) -> list[str]:

@@ -1,9 +1,9 @@
 -- claim/list_next_refused_jobs: find the waiting jobs whose last attempt a worker couldn't run.
 --
--- fingerprint  text      the start of the fingerprints of such attempts
--- within       interval  their longest backoff
--- limited      text[]    leave out the jobs that have had free retries with these causes
--- walked       int       the maximum number of waiting jobs to scan, those due soonest
+-- fingerprint  text         the start of the fingerprints of such attempts
+-- since        timestamptz  the earliest end of one whose backoff may still last
+-- limited      text[]       leave out the jobs that have had free retries with these causes
+-- walked       int          the maximum number of waiting jobs to scan, those due soonest
 --
 -- Returns a row for each such job in a queue that isn't paused, those due soonest first; see RefusedJob.
 -- Index   jobs_active_waiting, job_attempts_pkey
@@ -28,7 +28,7 @@ CROSS JOIN LATERAL (
     FROM job_attempts AS attempt
     WHERE attempt.job_id = job.id
         AND attempt.claim = job.claims
-        AND attempt.finished_at > statement_timestamp() - %(within)s::interval
+        AND attempt.finished_at > %(since)s::timestamptz
     ORDER BY attempt.finished_at DESC
     LIMIT 1
 ) AS refusal

@@ -18,6 +18,7 @@ from ...definitions.attempts.errors import NEEDS_NEWER_CODE, was_refused
 from ...definitions.attempts.free_retries import UNBUILT
 from ...definitions.registry import Registry
 from ...store.finish import AttemptOutcome, Ending
+from ...store.monitoring.server import read_now
 from ...store.takeover import RefusedJob, list_next_refused_jobs, stage_refused_jobs
 from ..attempts import Attempt
 from ..run.outcomes.failures import MAX_REQUEUE_DELAY, refusal_delay
@@ -90,10 +91,11 @@ class Takeover:
 
     def _search(self) -> dict[str, list[RefusedJob]]:
         """Return the refused jobs that the worker may be able to run, by queue."""
+        connection = self._context.session.connection
         listed = list_next_refused_jobs(
-            self._context.session.connection,
+            connection,
             fingerprint=NEEDS_NEWER_CODE,
-            within=MAX_REQUEUE_DELAY,
+            since=read_now(connection) - MAX_REQUEUE_DELAY,
             limited=_LIMITED,
             walked=_MAX_WALKED,
         )

@@ -10,7 +10,9 @@ from django.db.models import F
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
+from django_pgjobs.store.connections.sessions import SessionOptions, connect
 from django_pgjobs.store.finish import Success
+from django_pgjobs.store.takeover import list_next_refused_jobs
 from django_pgjobs.worker.run.execution import Execution
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests import factories
@@ -211,3 +213,16 @@ def test_a_worker_searches_only_while_a_job_is_waiting_and_not_at_each_poll(new_
     factories.scheduled_job(due_in=timedelta(minutes=5))
 
     assert worker.run(WHILE + 1).count("list_next_refused_jobs") <= 2
+
+
+def test_the_search_works_on_a_session_for_a_pooler(new_worker):
+    job = pending_job()
+    refuse(new_worker(Registry()))
+    since = factories.server_now() - timedelta(minutes=10)
+
+    with connect("default", "test", SessionOptions(keeps_state=False)) as stateless:
+        found = list_next_refused_jobs(
+            stateless, fingerprint="", since=since, limited=(), walked=9
+        )
+
+    assert [refused.id for refused in found] == [job.id]
