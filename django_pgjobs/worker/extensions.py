@@ -5,12 +5,11 @@ Discovery installs them, so a worker and each of its children find the same ones
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol
 from weakref import WeakKeyDictionary
 
 from ..definitions.registry import Registry
-from ..store.execute import Executor
 
 if TYPE_CHECKING:
     from .options import WorkerOptions
@@ -18,16 +17,6 @@ if TYPE_CHECKING:
 #: Sets the soft and the hard time limit of a child's running job, in seconds from now. At the
 #: first, the worker sends SIGUSR1 to the child. At the second, it kills the child.
 LimitTime = Callable[[float | None, float | None], None]
-
-
-class LeftQueues(Protocol):
-    """The queues of one database that a worker without ``--queues`` leaves to other workers."""
-
-    #: Those that are known from the code.
-    declared: frozenset[str]
-
-    def exclude(self, connection: Executor, queues: Iterable[str]) -> list[str]:
-        """Return those of some newly discovered queues that this worker should serve."""
 
 
 class WorkerExtension(Protocol):
@@ -38,9 +27,6 @@ class WorkerExtension(Protocol):
 
     def adapt(self, options: WorkerOptions) -> WorkerOptions:
         """Return the options that the worker should use. Applying it twice changes nothing."""
-
-    def find_left_queues(self, options: WorkerOptions, registry: Registry) -> LeftQueues | None:
-        """Return the queues that the framework's own workers serve, or None if there are none."""
 
     def worker_starting(self, options: WorkerOptions) -> None:
         """Called before the worker claims a job."""

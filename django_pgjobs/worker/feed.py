@@ -35,7 +35,6 @@ from .claim.finder import WorkFinder
 from .claim.queue_order import QueueOrder
 from .claim.takeover import Takeover
 from .declarations import Declarations
-from .extensions import installed
 from .finish.finisher import Finisher
 from .finish.heartbeat import Heartbeat
 from .finish.measurements import Measurements
@@ -45,6 +44,7 @@ from .options import DEFAULT_WEIGHT, WorkerOptions
 from .pools.pool import Routing
 from .run.outcomes.end_attempt import end
 from .run.stacks import Snapshot
+from .stages.integrations import Integrations
 from .unblocker import Unblocker
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -102,8 +102,7 @@ class Feed:
         self._ended: set[Attempt] = set()
         self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.turns.changed)
         worker.in_flight.append(self.in_flight)
-        extension = installed.get(registry)
-        self._left = extension.find_left_queues(worker.options, registry) if extension else None
+        self._left = Integrations(registry).find_left_queues(worker.options)
         self.order = self._new_order(registry)
         self.tally = Tally(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)

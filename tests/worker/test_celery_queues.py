@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from unittest.mock import Mock
-
 import pytest
 from django.db import connection
 
 from django_pgjobs.celery.running.queues import CeleryQueues, find_celery_queues
 from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.definitions.integrations import brings_stages
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import SETTLE_QUEUE
-from django_pgjobs.worker.extensions import installed
 from django_pgjobs.worker.worker import Worker
 from tests.factories import pending_job
 from tests.worker.options import worker_options
@@ -26,12 +24,14 @@ class Task(JobDefinition):
 def registry(settings):
     def noop(): ...
 
+    @brings_stages("django_pgjobs.celery.running.queues.CeleryStages")
+    def task(): ...
+
     settings.PGJOBS = {"SERVE_CELERY_QUEUES": False}
     registry = Registry()
     registry.add(JobDefinition(name="job", function=noop))
     for queue in ("celery", "default", SETTLE_QUEUE):
-        registry.add(Task(name=f"task.{queue}", function=noop, queue=queue))
-    installed[registry] = Mock(adapt=lambda options: options, find_left_queues=find_celery_queues)
+        registry.add(Task(name=f"task.{queue}", function=task, queue=queue))
     return registry
 
 

@@ -20,9 +20,7 @@ def registry(settings):
     settings.PGJOBS = {"LISTEN": False}
     registry = registry_of()
     installed[registry] = Mock(
-        adapt=lambda options: replace(options, process_concurrency=3),
-        find_left_queues=lambda options, registry: None,
-        connections_per_child=2,
+        adapt=lambda options: replace(options, process_concurrency=3), connections_per_child=2
     )
     return registry
 

@@ -21,6 +21,7 @@ from ...definitions.attempts.context import JobContext
 from ...definitions.attempts.lifecycle import TIME_LIMIT
 from ...definitions.definition import queue_problems
 from ...definitions.gates.limits import Limit
+from ...definitions.integrations import brings_stages
 from ...definitions.pools import PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...exceptions import DuplicateJobName, InvalidHandler, JobTimeout, ProcessDied
@@ -91,6 +92,7 @@ def _add_unless_taken(registry: Registry, definition: TaskDefinition) -> None:
 def definition_of(task: Any, hook: TaskDefinition | None = None, name: str = "") -> TaskDefinition:
     """Return the definition of a task's job. Raises InvalidHandler."""
 
+    @brings_stages("django_pgjobs.celery.running.queues.CeleryStages")
     def run(context: JobContext, *, envelope: str, body: str) -> None:
         run_task(task, context, envelope, body)
 

@@ -29,7 +29,6 @@ from ..moving.checks import list_worker_problems, log_problems
 from .definitions import pool_of, register
 from .delivery import HOSTNAME, process
 from .logs import set_up_logging
-from .queues import CeleryQueues, find_celery_queues
 from .settling import SETTLE_QUEUE
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
@@ -90,10 +89,6 @@ class CeleryExtension:
             or (kilobytes and kilobytes * 1024),
         )
         return replace(options, settings=settings)
-
-    def find_left_queues(self, options: WorkerOptions, registry: Registry) -> CeleryQueues | None:
-        """Return the queues that are left to ``celery worker``."""
-        return find_celery_queues(options, registry)
 
     def worker_starting(self, options: WorkerOptions) -> None:
         """Warn of what only Celery's worker can do, and send the signals of a starting worker."""

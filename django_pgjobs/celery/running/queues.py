@@ -13,11 +13,20 @@ from ...states import SETTLE_QUEUE
 from ...store.celery_tasks import is_task_next
 from ...store.execute import Executor
 from ...worker.options import WorkerOptions
+from ...worker.stages.integrations import IntegrationStages
 
 logger = logging.getLogger("django_pgjobs.worker")
 
 #: Seconds until an undeclared queue that had a Celery task is checked again.
 _RECHECK_AFTER: Final = 30.0
+
+
+class CeleryStages(IntegrationStages):
+    """What a worker does differently if the project has Celery tasks. See ``worker/stages/``."""
+
+    def find_left_queues(self, options: WorkerOptions, registry: Registry) -> CeleryQueues | None:
+        """Return the queues that are left to ``celery worker``."""
+        return find_celery_queues(options, registry)
 
 
 @dataclass(slots=True)

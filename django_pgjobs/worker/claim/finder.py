@@ -9,7 +9,7 @@ from time import monotonic
 from typing import Final
 
 from ...store.claim import find_work_left, list_queues, poll_queues, stage_jobs
-from ..extensions import LeftQueues
+from ..stages.integrations import LeftQueues
 from .context import ClaimContext
 
 #: Seconds between searches for undeclared queues.

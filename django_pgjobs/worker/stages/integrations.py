@@ -2,12 +2,27 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from typing import Protocol
+
 from django.utils.module_loading import import_string
 
 from ...definitions.integrations import stages_path
 from ...definitions.registry import Registry
+from ...store.execute import Executor
+from ..options import WorkerOptions
 from .claim import PendingClaim
 from .finishing import Connection, Finishing, PendingEnding, RecordedAttempt
+
+
+class LeftQueues(Protocol):
+    """The queues of one database that a worker without ``--queues`` leaves to other workers."""
+
+    #: Those that are known from the code.
+    declared: frozenset[str]
+
+    def exclude(self, connection: Executor, queues: Iterable[str]) -> list[str]:
+        """Return those of some newly discovered queues that this worker should serve."""
 
 
 class IntegrationStages:
@@ -16,6 +31,10 @@ class IntegrationStages:
     They run for each claim or batch that has one of its jobs, and must leave the other jobs alone.
     Each claimer and each finisher has its own instance.
     """
+
+    def find_left_queues(self, options: WorkerOptions, registry: Registry) -> LeftQueues | None:
+        """At startup, return the queues that the integration's own workers serve, if any."""
+        return None
 
     def check(self, claim: PendingClaim) -> None:
         """Take part in ``check_claim``."""
@@ -35,6 +54,13 @@ class Integrations:
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
         self._by_path: dict[str, IntegrationStages] = {}
+
+    def find_left_queues(self, options: WorkerOptions) -> LeftQueues | None:
+        """Return the queues that one of the declared jobs' integrations serves itself, if any."""
+        for stages in self._find({definition.name for definition in self._registry}):
+            if left := stages.find_left_queues(options, self._registry):
+                return left
+        return None
 
     def check(self, claim: PendingClaim) -> None:
         """Run each integration's ``check``."""
