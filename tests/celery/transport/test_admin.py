@@ -101,15 +101,15 @@ def test_nothing_is_unpickled(mail, admin, monkeypatch):
 def test_tasks_are_found_by_id_and_by_argument(mail, admin):
     when = datetime(2030, 1, 2, 3, 4, 5, tzinfo=UTC)
     values = {"order": ORDER, "day": date(2030, 5, 6), "at": when, "price": Decimal("1.50")}
-    first = mail.s("zoë", size=71, ids=[31, 32], to={"a": "}", "city": "Graz"}, **values)
+    first = mail.s("zoë", size=71, lines=[31, 32], to={"a": "}", "city": "Graz"}, **values)
     wanted = first.apply_async(link=mail.s(size=72)).id
     mail.delay("size: 71, 31]", float("nan"), "\0", size=710, note='"size": 71,', city="Graz")
 
     found = [wanted, f"task_id={wanted}", f"Task mail.send[{wanted}] received", "zoë", "text:71"]
-    found += ["size=71", "ids=32", "text:31", "to.city=Graz", f"order={ORDER}", str(ORDER)]
+    found += ["size=71", "lines=32", "text:31", "to.city=Graz", f"order={ORDER}", str(ORDER)]
     found += ["day=2030-05-06", "at=2030-01-02T03:04:05Z", "price=1.50"]
     assert {text: search(admin, text) for text in found} == {text: [wanted] for text in found}
-    for text in ("size=7", "size=72", "ids=71", "ids=3", "other=71", "a(=["):
+    for text in ("size=7", "size=72", "lines=71", "lines=3", "other=71", "a(=["):
         assert search(admin, text) == []
 
 
