@@ -66,7 +66,7 @@ CREATE TABLE jobs_active (
     held_cost          integer,
     -- The encoded arguments, in the version payload_version.
     payload            jsonb       NOT NULL DEFAULT '{}',
-    -- Tags, the project's metadata, and the keys above.
+    -- Tags, the project's metadata, and the other keys of schema/job_meta.py.
     meta               jsonb,
     -- The running attempt's latest progress report.
     progress           jsonb,

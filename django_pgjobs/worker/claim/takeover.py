@@ -118,5 +118,5 @@ class Takeover:
 
 
 def _is_backing_off(job: RefusedJob) -> bool:
-    """Return whether a job's time is that of its backoff, and not one that somebody has chosen."""
+    """Return whether a job is due at the end of its backoff, and hasn't been rescheduled."""
     return job.scheduled_at - job.refused_at == refusal_delay(job.claims)

@@ -24,7 +24,7 @@ from .finishing import Connection, Finishing, PendingEnding, RecordedAttempt
 
 
 def check_claim(claim: PendingClaim) -> None:
-    """Keep the claimed jobs from starting that must not.
+    """Decide which of the claimed jobs must not start.
 
     A stage either refuses a job, which blocks it at a gate, or drops it from the claim and then
     cancels it.
