@@ -109,7 +109,8 @@ class Builder:
 
     def _build_dataclass(self, data: dict[str, Any], kind: Any) -> Any:
         if self._former is not None and (unknown := _unknown_keys(data, kind)):
-            _check_removed(kind, unknown, data.keys(), self._former)
+            supplied = {*data, *_aliases_in(data, kind).values()}
+            _check_removed(kind, data, unknown, supplied, self._former)
             data = {name: data[name] for name in data if name not in unknown}
         hints = self._hints_of(kind)
         inputs = {name: self.build(item, hints.get(name)) for name, item in data.items()}
@@ -248,21 +249,27 @@ def _is_kept(stored: Any, rebuilt: Any) -> bool:
 
 
 def _unknown_keys(data: dict[str, Any], kind: Any) -> set[str]:
-    """Return the keys that a dataclass has neither a field nor a parameter for."""
+    """Return the keys that a dataclass has no field, parameter or alias for."""
     if not (unknown := data.keys() - input_fields(kind).keys()):
         return unknown
     parameters = read_signature(kind).parameters
     if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()):
         return set()
-    return unknown - parameters.keys()
+    return unknown - parameters.keys() - _aliases_in(data, kind).keys()
+
+
+def _aliases_in(data: dict[str, Any], kind: Any) -> dict[str, str]:
+    """Map the keys that are aliases in a pydantic dataclass to the names of their fields."""
+    declared = getattr(kind, "__pydantic_fields__", {})
+    return {key: name for name in declared for key in aliases_of(declared[name]) if key in data}
 
 
 def _check_removed(
-    kind: Any, unknown: set[str], supplied: Container[str], former: FormerFields | None
+    kind: Any, data: Any, unknown: set[str], supplied: Container[str], former: FormerFields | None
 ) -> None:
     """Raise Misfit unless the ``unknown`` keys are fields that a result's class has lost."""
     lacking = {stored_name(kind, name) for name in input_fields(kind) if name not in supplied}
-    if former is None or not former.ignore(kind, unknown, lacking):
+    if former is None or not former.ignore(kind, data, unknown, lacking):
         raise unknown_field(kind)
 
 
@@ -274,7 +281,7 @@ def _check_used(data: Any, built: Any, former: FormerFields | None) -> None:
     elif isinstance(data, dict) and (is_model(kind) or is_dataclass(kind)):
         used = _used_inputs(built)
         if unknown := data.keys() - used.keys():
-            _check_removed(kind, unknown, used if is_model(kind) else data, former)
+            _check_removed(kind, data, unknown, used if is_model(kind) else data, former)
         for key in data.keys() - unknown:
             _check_used(data[key], used[key], former)
     elif isinstance(data, dict) and isinstance(built, dict):

@@ -32,7 +32,10 @@ class FormerFields:
         """Return whether this is a class of which the result is known to have no instance."""
         if self._noted is None or not isinstance(kind, type):
             return False
-        return has_fields(kind) and kind.__name__ not in self._noted
+        if not has_fields(kind) or kind.__name__ in self._noted:
+            return False
+        # It may be one of the noted classes under a new name.
+        return {stored_name(kind, name) for name in field_names(kind)} not in self._lost_classes
 
     def likeness(self, kind: Any, data: Any) -> tuple[bool, int]:
         """Rank a class as the source of some data: by the notes, then by their common fields."""
@@ -40,7 +43,7 @@ class FormerFields:
         names = field_names(kind) if is_object else ()
         return not self.lacks_class(kind), sum(stored_name(kind, name) in data for name in names)
 
-    def ignore(self, kind: Any, unknown: set[str], lacking: set[str]) -> bool:
+    def ignore(self, kind: Any, data: Any, unknown: set[str], lacking: set[str]) -> bool:
         """Ignore an object's ``unknown`` keys and return True, if they were removed fields.
 
         ``lacking`` has the fields of today's class that the data has no value for.
@@ -49,15 +52,15 @@ class FormerFields:
             # The data of one member of a union could pass for a smaller member.
             is_removed = not lacking and not self._has_alternatives
         else:
-            is_removed = unknown | lacking <= set(self._noted.get(kind.__name__, ()))
+            is_noted = unknown | lacking <= set(self._noted.get(kind.__name__, ()))
+            is_removed = is_noted and not self._has_closer_namesake(kind, data)
         if is_removed:
             self.removed.update(unknown)
         return is_removed
 
     def find_renamed_extra(self, built: Any) -> Any:
         """Return the class of a model that has taken a renamed field for an extra one, if any."""
-        kinds = catalog_of(self._annotation).classes.values()
-        if self._noted is None or not any(map(_allows_extras, kinds)):
+        if self._noted is None or not any(map(_allows_extras, self._classes)):
             return None
         for instance, _ in _objects_in(built):
             kind = type(instance)
@@ -67,6 +70,24 @@ class FormerFields:
                 if any(stored_name(kind, name) not in former for name in unset):
                     return kind
         return None
+
+    def _has_closer_namesake(self, kind: Any, data: Any) -> bool:
+        """The notes don't tell the members of ``cards.Receipt | banks.Receipt`` apart."""
+        return self._has_alternatives and any(
+            self.likeness(other, data) > self.likeness(kind, data)
+            for other in self._classes
+            if other.__name__ == kind.__name__
+        )
+
+    @cached_property
+    def _classes(self) -> list[Any]:
+        return list(catalog_of(self._annotation).classes.values())
+
+    @cached_property
+    def _lost_classes(self) -> list[set[str]]:
+        """The fields of each noted class whose name the annotation no longer has."""
+        names = {kind.__name__ for kind in self._classes}
+        return [set(fields) for name, fields in (self._noted or {}).items() if name not in names]
 
     @cached_property
     def _has_alternatives(self) -> bool:

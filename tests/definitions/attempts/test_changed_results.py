@@ -222,6 +222,63 @@ def test_a_member_that_has_shrunk_does_not_capture_the_next_one(returning):
     assert job.result == declined(1)
 
 
+def receipt(make, owner, **fields):
+    kind = make("Receipt", **fields)
+    kind.__qualname__ = f"{owner}.Receipt"
+    return kind
+
+
+@every_kind
+def test_a_member_is_not_taken_for_a_smaller_one_with_the_same_name(returning, make):
+    cash = receipt(make, "Cash", order=int)
+    bank = receipt(make, "Bank", order=int, iban=str)
+    value = bank(order=1, iban="DE02")
+
+    assert finished(returning(cash | bank, value)).result == value
+
+
+@every_kind
+def test_a_member_can_lose_a_field_that_one_with_the_same_name_keeps(returning, make):
+    bank = receipt(make, "Bank", iban=str, note=str)
+    old = receipt(make, "Card", brand=str, note=str)
+    job = finished(returning(bank | old, old(brand="visa", note="")))
+    new = receipt(make, "Card", brand=str)
+    returning(bank | new)
+
+    assert job.result == new(brand="visa")
+
+
+@pytest.mark.parametrize("make", [record, model])
+def test_a_renamed_member_is_not_taken_for_the_next_one(returning, make):
+    old = make("Sent", order=int)
+    failed = make("Failed", order=int, reason=(str, ""))
+    failure = failed(order=2, reason="expired")
+    job = finished(returning(list[old | failed], [old(order=1), failure]))
+    new = make("Delivered", order=int)
+    returning(list[new | failed])
+
+    assert job.result == [new(order=1), failure]
+
+
+@pytest.mark.parametrize("removed", [{}, {"note": (str, "")}])
+@pytest.mark.parametrize("alias", ["rows", "lines"])
+def test_a_pydantic_dataclass_reads_a_renamed_field_only_by_its_alias(returning, alias, removed):
+    old = validated_record("Export", rows=int, **removed)
+    job = finished(returning(old, old(rows=5)))
+
+    @pydantic.dataclasses.dataclass
+    class Export:
+        count: int = pydantic.Field(0, validation_alias=pydantic.AliasChoices("count", alias))
+
+    returning(Export)
+
+    if alias == "rows":
+        assert job.result.count == 5
+    else:
+        with pytest.raises(ResultNotStored):
+            _ = job.result
+
+
 def test_a_tagged_union_in_a_model_survives_a_removed_field(returning):
     paid = model("Paid", kind=Literal["paid"])
     old = model("Declined", kind=Literal["declined"], code=int)
