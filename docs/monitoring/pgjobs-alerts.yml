@@ -14,7 +14,7 @@ groups:
 
       - alert: JobsWaitTooLong
         # This rule and the next are silent if the health check, which knows deliberate holds, has no problem with the
-        # queue. The kinds in the last line stand for the queues that they delay.
+        # queue. The kinds in the last two lines stand for the queues that they delay.
         expr: >
           pgjobs_queue_oldest_pending_seconds > pgjobs_queue_target_seconds
           and pgjobs_queue_paused == 0
@@ -22,6 +22,7 @@ groups:
             pgjobs_queue_paused
             unless on (job, shard, queue) label_replace(pgjobs_problem{kind=~"late_queue|unserved_queue"}, "queue", "$1", "name", "(.+)")
             unless on (job, shard) pgjobs_problem{kind=~"no_workers|long_running|read_only|standby"}
+            unless on (job, shard) pgjobs_problem{kind="interrupted", severity="error"}
           )
         for: 1m
         labels:

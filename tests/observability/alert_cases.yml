@@ -72,6 +72,17 @@ tests:
               summary: The oldest job in queue crm has been waiting for 15m 0s.
       - {eval_time: 25m, alertname: JobsWaitTooLong, exp_alerts: []}
       - {eval_time: 35m, alertname: JobsWaitTooLong, exp_alerts: *late}
+  - name: a job that keeps being interrupted, first beside a deliberate hold and then filling the slots
+    interval: 1m
+    input_series:
+      - {series: 'pgjobs_queue_oldest_pending_seconds{queue="crm"}', values: 900x20}
+      - {series: 'pgjobs_queue_target_seconds{queue="crm"}', values: 600x20}
+      - {series: 'pgjobs_queue_paused{queue="crm"}', values: 0x20}
+      - {series: 'pgjobs_problem{kind="interrupted", name="shop.export", severity="warning"}', values: 1x9 stale}
+      - {series: 'pgjobs_problem{kind="interrupted", name="shop.export", severity="error"}', values: _x10 1x10}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: JobsWaitTooLong, exp_alerts: []}
+      - {eval_time: 15m, alertname: JobsWaitTooLong, exp_alerts: *late}
   - name: a failed scrape is not a dead job
     interval: 1m
     input_series:
