@@ -23,8 +23,9 @@ from django.core.management.base import CommandError
 from ..conf import PgJobsSettings
 from ..maintenance.maintainer import Maintainer
 from ..store.connections.sessions import RESPONSE_FACTOR
+from ..worker.frames import stack_of_thread
 from ..worker.process_changes import undo_with
-from ..worker.watchdog import CHECK_EVERY, StallDetector, stack_of_thread, vital_loops
+from ..worker.watchdog import CHECK_EVERY, StallDetector, vital_loops
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 

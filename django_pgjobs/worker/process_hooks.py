@@ -12,7 +12,7 @@ from typing import Final
 from django.db import connections
 
 from ..definitions.process_hooks import call_hooks, pending_hooks
-from .watchdog import stack_of_thread
+from .frames import stack_of_thread
 
 logger = logging.getLogger("django_pgjobs.worker")
 

@@ -23,10 +23,10 @@ import django
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import BaseCommand, ManagementUtility
 
+from .frames import frames_of_thread, local_of
 from .monkey_patches import is_patched
 from .parent_databases import receive_databases, use_databases
 from .process_changes import undo_with
-from .watchdog import frames_of_thread, local_of
 
 #: Describes the entry point to a child, and is set only while that runs.
 _CHILD: Final = "DJANGO_PGJOBS_CHILD"

@@ -6,25 +6,21 @@ never run or idling next to a full queue. A thread that hangs, in a signal recei
 handler whose reader is gone, does the same harm without raising. In both cases the process exits,
 so that its process manager can start a new one.
 
-The module also reports on the process's own health: thread stacks and memory use.
+The module also reports the process's memory use.
 """
 
 from __future__ import annotations
 
-import gc
 import logging
 import os
 import sys
 import threading
-import traceback
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, wait
 from contextlib import contextmanager
 from contextvars import Context
 from datetime import timedelta
-from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
 from pathlib import Path
-from types import FrameType
 from typing import Any, Final
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -43,13 +39,6 @@ vital_loops: Final[list[StallDetector]] = []
 
 #: Whether this build of Python can run without the GIL. An import may still turn that on.
 IS_FREE_THREADED: Final = "t" in getattr(sys, "abiflags", "")
-
-#: How often to read a running thread's stack, to get all of it.
-_LOOKS_AT_MOST: Final = 100
-
-_RESUMABLE: Final = CO_GENERATOR | CO_COROUTINE | CO_ASYNC_GENERATOR
-
-_pausing_gc: Final = threading.RLock()
 
 
 def empty_context() -> dict[str, Any]:
@@ -144,62 +133,6 @@ class StallDetector:
             return False
         self._checks += 1
         return self._checks > self._limit
-
-
-@contextmanager
-def reading_frames() -> Iterator[None]:
-    """Make it safe to read ``f_back``, ``f_locals`` and ``cr_frame`` of code in another thread.
-
-    Python 3.11 may collect garbage as it creates these objects. A finalizer then lets the other
-    thread return from the call, and Python reads freed memory, or deadlocks.
-
-    Free-threaded Python has no way to keep the other thread from returning, so a small risk
-    remains there. Look at a handler only to interrupt or inspect it, never for every job.
-    """
-    with _pausing_gc:
-        pauses = sys.version_info < (3, 12) and gc.isenabled()
-        try:
-            if pauses:
-                gc.disable()
-            yield
-        finally:
-            if pauses:
-                gc.enable()
-
-
-def frames_of_thread(ident: int | None) -> list[FrameType]:
-    """Return a thread's frames, innermost first. There are none if it is not running."""
-    frames: list[FrameType] = []
-    for _ in range(_LOOKS_AT_MOST):
-        with reading_frames():
-            frames = list(_outward(sys._current_frames().get(ident or 0)))
-        # A generator or coroutine that has yielded meanwhile no longer leads to its caller.
-        if not (frames and frames[-1].f_code.co_flags & _RESUMABLE):
-            break
-    return frames
-
-
-def _outward(frame: FrameType | None) -> Iterator[FrameType]:
-    while frame is not None:
-        yield frame
-        frame = frame.f_back
-
-
-def local_of(frame: FrameType, name: str) -> Any:
-    """Return a variable of a frame in any thread, or None."""
-    with reading_frames():
-        return frame.f_locals.get(name)
-
-
-def format_frames(frames: Iterable[FrameType]) -> str:
-    """Return frames, given outermost first, in the format of a traceback."""
-    lines = [(frame, frame.f_lineno) for frame in frames]
-    return "".join(traceback.StackSummary.extract(lines).format())
-
-
-def stack_of_thread(ident: int | None) -> str:
-    """Return a thread's current stack as text, or "" if the thread is not running."""
-    return format_frames(reversed(frames_of_thread(ident)))
 
 
 def resident_bytes() -> int:

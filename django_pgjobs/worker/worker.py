@@ -34,6 +34,7 @@ from .attempts import Attempt
 from .capacity import MAX_PREFETCH_WAIT, SPARE, Capacity, Turns
 from .extensions import find_extension
 from .feed import Feed, FeedDependencies
+from .frames import stack_of_thread
 from .memory import MemoryTrimmer
 from .options import WorkerOptions
 from .pools.factory import PoolDependencies, build_pools
@@ -42,7 +43,7 @@ from .process_hooks import prepare_process
 from .run.outcomes.end_attempt import end
 from .run.outcomes.failures import released
 from .run.outcomes.reporting import log_aside
-from .watchdog import CHECK_EVERY, StallDetector, stack_of_thread, thread_deaths, vital_loops
+from .watchdog import CHECK_EVERY, StallDetector, thread_deaths, vital_loops
 
 logger = logging.getLogger("django_pgjobs.worker")
 

@@ -7,7 +7,6 @@ import sys
 
 import pytest
 
-from django_pgjobs.worker.watchdog import IS_FREE_THREADED
 from tests.fixtures.workers import PATIENCE, ROOT
 
 pytestmark = [
@@ -25,9 +24,7 @@ pytestmark = [
     ],
 )
 def test_interrupted_handlers_leave_nothing_behind(count, options):
-    # Without the GIL, about one of a thousand crashes Python. test_cleanup.py still runs some.
-    generated = 0 if IS_FREE_THREADED else 10
-    options = f"--count {count} --generated {generated} --patience {PATIENCE} {options}"
+    options = f"--count {count} --generated 10 --patience {PATIENCE} {options}"
     command = [sys.executable, "-m", "tests.interruptions", *options.split()]
 
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)

@@ -7,7 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.worker.watchdog import CHECK_EVERY, StallDetector, stack_of_thread
+from django_pgjobs.worker.frames import stack_of_thread
+from django_pgjobs.worker.watchdog import CHECK_EVERY, StallDetector
 
 #: Checks for which a thread may make no progress.
 LIMIT = 3

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import logging
-import sys
 import threading
 from contextvars import ContextVar
 
 import pytest
 
-from django_pgjobs.worker.watchdog import VitalThread, frames_of_thread, thread_deaths
+from django_pgjobs.worker.watchdog import VitalThread, thread_deaths
 from tests.worker.in_process import die
 
 
@@ -41,15 +40,6 @@ def test_a_vital_thread_inherits_no_context_variables():
     thread.join()
 
     assert seen == [None]
-
-
-def test_a_stack_is_read_again_if_a_generator_has_yielded_meanwhile(monkeypatch):
-    rows, ident = (row for row in range(2)), threading.get_ident()
-    next(rows)
-    looks = iter([rows.gi_frame, sys._getframe()])
-    monkeypatch.setattr(sys, "_current_frames", lambda: {ident: next(looks)})
-
-    assert sys._getframe() in frames_of_thread(ident)
 
 
 def test_without_a_worker_the_error_of_a_thread_propagates(monkeypatch):

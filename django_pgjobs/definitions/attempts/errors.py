@@ -25,11 +25,14 @@ MAX_TRACEBACK: Final = 50_000
 #: Starts the fingerprints of attempts that lacked their code, key, files or migration.
 NEEDS_NEWER_CODE: Final = "3b4f131a26c2a433"
 
+#: The start of the path of each of this package's files.
+PACKAGE_FOLDER: Final = f"{Path(__file__).parents[2]}{os.sep}"
+
 #: Paths of the frames between a worker and its handler. These vary by pool and by release.
 BETWEEN: Final = tuple(
     os.path.join(path, "")
     for path in (
-        str(Path(__file__).parents[2]),
+        PACKAGE_FOLDER,
         *asgiref.__path__,
         *asyncio.__path__,
         *concurrent.__path__,

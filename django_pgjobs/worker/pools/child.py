@@ -38,6 +38,7 @@ from ...terminal import log_to_stderr
 from ..attempts import Attempt, context_of
 from ..extensions import find_extension
 from ..forks import isolate_forks
+from ..frames import stack_of_thread
 from ..memory import MemoryTrimmer
 from ..process_hooks import prepare_process
 from ..run.connections.cleanup import QueryMonitor, clean_connections
@@ -52,7 +53,7 @@ from ..run.stopping.deadlines import DeadlineWatch
 from ..run.stopping.leftovers import end_leftovers, needs_new_process
 from ..run.stopping.sharing import share_nothing
 from ..startup import run_in_project
-from ..watchdog import resident_bytes, stack_of_thread
+from ..watchdog import resident_bytes
 from .messages import (
     CANCEL,
     END_LEFTOVERS,

@@ -16,15 +16,15 @@ import sys
 from collections import deque
 from collections.abc import Mapping
 from dis import opmap
-from threading import get_ident
 from time import perf_counter
 from typing import Final
 
 from ..attempts import Attempt
+from ..frames import innermost_frames
 from ..run.handler_call import call
 from ..run.outcomes.reporting import log_aside
 from ..run.stacks import is_inside
-from ..watchdog import IS_FREE_THREADED, reading_frames
+from ..watchdog import IS_FREE_THREADED
 
 #: The instructions at which a thread gives up the GIL only if it has to.
 _PREEMPTIONS: Final = frozenset(
@@ -100,13 +100,9 @@ def _find_preempted(running: Mapping[int, Attempt]) -> set[str]:
     if not running or not _is_gil_on():
         return set()
     now = perf_counter()
-    with reading_frames():
-        frames = sys._current_frames()
-    # This call's own frame would form a cycle, which keeps the handlers' variables alive.
-    del frames[get_ident()]
     return {
         attempt.job.job_name
-        for ident, frame in frames.items()
+        for ident, frame in innermost_frames().items()
         if (attempt := running.get(ident))
         and now - (attempt.started_at or now) >= _SHORTEST_RUN
         and frame.f_code.co_code[frame.f_lasti] in _PREEMPTIONS

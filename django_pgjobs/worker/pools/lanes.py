@@ -28,6 +28,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...adapters.asgiref import LANES, context_for
 from ..attempts import Attempt
+from ..frames import stack_of_thread
 from ..run.connections.cleanup import (
     clean_connections,
     close_connections,
@@ -38,7 +39,7 @@ from ..run.outcomes.reporting import errors_logged, log_aside
 from ..run.slots import repair_slot, return_connections
 from ..run.stopping.halts import haltable
 from ..run.stopping.origins import is_fenced
-from ..watchdog import VitalThread, stack_of_thread
+from ..watchdog import VitalThread
 
 #: With more abandoned threads than this, the worker has to restart. Each may hold connections.
 MAX_ABANDONED: Final = 16

@@ -14,11 +14,12 @@ from time import monotonic
 from typing import Any, Final
 
 from ..attempts import Attempt, line_up, take_all
+from ..frames import stack_of_thread
 from ..run.outcomes.end_attempt import end
 from ..run.outcomes.reporting import log_aside
 from ..run.stacks import Snapshot, stack_of_task, take_snapshot
 from ..run.stopping.origins import create_task
-from ..watchdog import VitalThread, run_aside, stack_of_thread
+from ..watchdog import VitalThread, run_aside
 from .lanes import MAX_ABANDONED, ClosingExecutor, Lane
 
 logger = logging.getLogger("django_pgjobs.worker")

@@ -11,12 +11,13 @@ from time import monotonic
 
 from ...exceptions import JobTimeout
 from ..attempts import Attempt, line_up, take_all
+from ..frames import stack_of_thread
 from ..run.connections.cleanup import close_connections
 from ..run.handler_call import call
 from ..run.slots import repair_slot, return_connections
 from ..run.stacks import Snapshot, cancel_noted_task, is_inside, take_snapshot
 from ..run.stopping.interrupts import Interrupt
-from ..watchdog import CHECK_EVERY, VitalThread, run_aside, stack_of_thread
+from ..watchdog import CHECK_EVERY, VitalThread, run_aside
 
 
 class ThreadPool:

@@ -9,17 +9,13 @@ import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from types import CodeType, FrameType
+from types import CodeType
 from typing import Any, Final
 
 from ...definitions.attempts.context import JobContext, captured_log
 from ...definitions.attempts.errors import MAX_TRACEBACK, storable
 from ..attempts import Attempt
-from ..watchdog import format_frames, frames_of_thread, reading_frames, stack_of_thread
-
-#: The attributes that hold the frame and the awaited object of a coroutine, a generator and an
-#: async generator.
-_KINDS: Final = (("cr_frame", "cr_await"), ("gi_frame", "gi_yieldfrom"), ("ag_frame", "ag_await"))
+from ..frames import frames_of_thread, stack_of_coroutine, stack_of_thread
 
 #: A frame as faulthandler writes it.
 _DUMPED: Final = re.compile(r'^  File "(.+)", line (\d+) in (.+)$', re.MULTILINE)
@@ -63,22 +59,7 @@ def stack_of_task(task: asyncio.Task[Any], thread_id: int | None) -> str:
     coroutine = task.get_coro()
     if getattr(coroutine, "cr_running", False):
         return stack_of_thread(thread_id)
-    with reading_frames():
-        frames = list(_frames(coroutine))
-    return format_frames(frames)
-
-
-def _frames(awaited: object) -> Iterator[FrameType]:
-    """Yield the frames of a suspended coroutine, outermost first."""
-    while awaited is not None:
-        for name, waits_for in _KINDS:
-            if (frame := getattr(awaited, name, None)) is not None:
-                yield frame
-                awaited = getattr(awaited, waits_for)
-                break
-        else:
-            # The wrapper in halts.py has no frame of its own.
-            awaited = getattr(awaited, "cr_await", None)
+    return stack_of_coroutine(coroutine)
 
 
 def stack_of_dump(dump: str) -> str:

@@ -17,7 +17,7 @@ import gc, sys, threading, time, django
 django.setup()
 from django_pgjobs.worker.run.stopping.programs import _waits_for
 from django_pgjobs.worker.run.stacks import is_inside
-from django_pgjobs.worker.watchdog import stack_of_thread
+from django_pgjobs.worker.frames import stack_of_thread
 
 def narrow(depth):
     return narrow(depth - 1) if depth else time.sleep(0)

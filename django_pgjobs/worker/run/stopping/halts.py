@@ -24,7 +24,8 @@ from ....definitions.attempts.context import JobContext, running_job
 from ....definitions.attempts.timeouts import has_timed_out, monotonic, uninterruptible
 from ....definitions.steps.branches import call_wrapper
 from ....definitions.steps.records import bind_to_step
-from ...watchdog import VitalThread, frames_of_thread, run_aside
+from ...frames import Frame, frames_of_thread
+from ...watchdog import VitalThread, run_aside
 from .interrupts import Interrupt, may_raise_in
 from .origins import Origin, current_branch
 from .traps import Trap
@@ -88,7 +89,7 @@ class Haltable:
 
     def is_executing(self) -> bool:
         """Return whether its thread is in the block at this moment."""
-        return self._frame in frames_of_thread(self.thread_id)
+        return any(frame.live is self._frame for frame in frames_of_thread(self.thread_id))
 
     def halt(self) -> None:
         """Raise Halted in the block. Safe in any thread."""
@@ -103,7 +104,7 @@ class Haltable:
         if self._trap is None:
             self._trap, self._first_caught_at = Trap(self.thread_id, self._spring), monotonic()
         # Not the frames of this call, which would keep the exception alive.
-        self._trap.set(dropwhile(_is_ours, frames_of_thread(self.thread_id)))
+        self._trap.set(list(dropwhile(_is_ours, frames_of_thread(self.thread_id))))
         if self not in _blocks:
             self._trap.remove()
 
@@ -113,8 +114,8 @@ class Haltable:
             raise Halted
 
 
-def _is_ours(frame: FrameType) -> bool:
-    return frame.f_globals is globals() or frame.f_code is frames_of_thread.__code__
+def _is_ours(frame: Frame) -> bool:
+    return frame.f_globals is globals()
 
 
 class _HaltableCoroutine(Haltable):

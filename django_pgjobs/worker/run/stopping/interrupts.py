@@ -25,7 +25,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from subprocess import Popen
 from time import sleep
-from traceback import walk_stack
 from types import CodeType, FrameType
 from typing import Any, Final
 
@@ -40,8 +39,8 @@ from ....definitions.attempts.timeouts import (
     monotonic,
     uninterruptible,
 )
+from ...frames import Frame, frames_of_thread, own_frames
 from ...process_changes import once, patch, set_log_record_factory
-from ...watchdog import frames_of_thread
 from .safe_points import ARRIVES_LATE, can_raise, can_receive, is_cleaning_up, is_in_call
 from .traps import Trap
 
@@ -141,14 +140,14 @@ class Interrupt:
         sender = ctypes.c_ulong(threading.get_ident())
         if not (frames := frames_of_thread(self.thread_id)):
             return True
-        position = frames[0].f_lasti
         if not self.is_wanted():
             return True
-        if not (_is_allowed(frames) and self._prepare(frames, position, trap)):
+        if not (_is_allowed(frames) and self._prepare(frames, trap)):
             return False
+        position = frames[0].f_lasti
         # The thread may have run meanwhile. Between reading f_lasti and the call, the GIL keeps it
         # from that, or else the trap stops it in raise_here().
-        if frames_of_thread(self.thread_id) == frames and frames[0].f_lasti == position:
+        if frames_of_thread(self.thread_id) == frames and frames[0].live.f_lasti == position:
             _set_async_exception(target, kind)
             if sys.version_info < (3, 12):
                 # Until some thread receives an exception, each one that coverage.py or a debugger
@@ -160,17 +159,17 @@ class Interrupt:
             return True
         return False
 
-    def _prepare(self, frames: list[FrameType], position: int, trap: Trap) -> bool:
+    def _prepare(self, frames: list[Frame], trap: Trap) -> bool:
         """Set the trap if it is needed. Return whether to send the exception from here."""
         # Without the GIL, the thread may have left a safe point when the exception arrives.
-        if _HAS_GIL and can_receive(frames[0], position) and not is_cleaning_up(frames[1:]):
+        if _HAS_GIL and can_receive(frames[0]) and not is_cleaning_up(frames[1:]):
             if ARRIVES_LATE:
                 trap.set(frames[:1])
             return True
         if trap.set(frames):
             # A call that doesn't return would never reach the trap.
-            return _is_late(self.since) and is_in_call(frames[0], position)
-        self._seen_at.add((frames[0].f_code, position))
+            return _is_late(self.since) and is_in_call(frames[0])
+        self._seen_at.add((frames[0].f_code, frames[0].f_lasti))
         return _is_late(self.since, _BUSY_FACTOR if len(self._seen_at) > 1 else 1)
 
 
@@ -178,7 +177,7 @@ def may_raise_in(frame: FrameType, since: float) -> bool:
     """Return whether a trap may raise an exception that has been due from the time ``since``."""
     if not can_raise(frame, in_cleanup=_is_late(since)):
         return False
-    frames = _stack_from(frame)
+    frames = own_frames(frame)
     return _is_allowed(frames) and _spares_cleanup(frames[1:], since)
 
 
@@ -195,23 +194,19 @@ def _is_late(since: float, factor: int = 1) -> bool:
     return monotonic() - since > CLEANUP_WITHIN * factor
 
 
-def _spares_cleanup(frames: list[FrameType], since: float) -> bool:
+def _spares_cleanup(frames: list[Frame], since: float) -> bool:
     return _is_late(since) or not is_cleaning_up(frames)
 
 
-def _is_allowed(frames: list[FrameType]) -> bool:
+def _is_allowed(frames: list[Frame]) -> bool:
     marks = (MAY_INTERRUPT.get(one.f_code) for one in frames)
     is_allowed = next((mark for mark in marks if mark is not None), True)
     return is_allowed and frames[0].f_globals is not vars(logging)
 
 
-def _stack_from(frame: FrameType) -> list[FrameType]:
-    return [one for one, _ in walk_stack(frame)]
-
-
 def _raise_if_due() -> None:
     if due := _waiting.get(threading.get_ident()):
-        frames = _stack_from(sys._getframe())
+        frames = own_frames(sys._getframe())
         if _is_allowed(frames) and _spares_cleanup(frames, due.since):
             due.raise_here()
 

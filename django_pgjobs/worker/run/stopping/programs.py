@@ -25,8 +25,8 @@ from ....definitions.attempts.context import JobContext, running_job
 from ....definitions.attempts.shutdowns import exit_code_readers
 from ....definitions.attempts.timeouts import uninterruptible
 from ....exceptions import JobTimeout, LeaseLost
+from ...frames import frames_of_thread, local_of
 from ...process_changes import once, patch
-from ...watchdog import frames_of_thread, local_of
 from ..outcomes.reporting import log_aside
 from ..stacks import is_inside
 from .halts import Halted

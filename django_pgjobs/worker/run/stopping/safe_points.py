@@ -19,6 +19,8 @@ from itertools import pairwise
 from types import CodeType, FrameType
 from typing import Final
 
+from ...frames import Frame
+
 #: Whether an interrupt can arrive later than at the instruction where its thread was seen.
 ARRIVES_LATE: Final = sys.version_info >= (3, 13)
 
@@ -90,24 +92,26 @@ class _Layout:
 _layout_of: Final = lru_cache(maxsize=512)(_Layout)
 
 
-def is_in_call(frame: FrameType, at: int) -> bool:
+def is_in_call(frame: Frame) -> bool:
     """Return whether the instruction is a call, after which Python checks for an interrupt."""
     names = _layout_of(frame.f_code).names
+    at = frame.f_lasti
     is_call = names.get(at, "").startswith(("CALL", "PRECALL"))
     return is_call and names.get(at - 2) != "LOAD_SPECIAL"
 
 
-def can_receive(frame: FrameType, at: int) -> bool:
-    """Return whether an interrupt from another thread would skip no cleanup at ``at``.
+def can_receive(frame: Frame) -> bool:
+    """Return whether an interrupt from another thread would skip no cleanup of the frame.
 
     With ``ARRIVES_LATE``, the frame also needs a trap, so that its next instruction is a check.
     """
     layout = _layout_of(frame.f_code)
+    at = frame.f_lasti
     handler = layout.handlers.get(at)
     if layout.is_cleanup(at):
         return False
     if ARRIVES_LATE:
-        return is_in_call(frame, at) and layout.handlers.get(layout.following[at]) == handler
+        return is_in_call(frame) and layout.handlers.get(layout.following[at]) == handler
     # Python 3.11 fuses a comparison with its jump, and shows the thread at the former.
     if layout.names.get(at) == "COMPARE_OP" and layout.following[at] in layout.jumps:
         at = layout.following[at]
@@ -115,7 +119,7 @@ def can_receive(frame: FrameType, at: int) -> bool:
         is_same = layout.handlers.get(layout.jumps[at] - 2) == handler
         return is_same and layout.has_right_handler(at)
     # From any other instruction, the thread would go on to an unknown one first.
-    return is_in_call(frame, at) or layout.names.get(at) == "RESUME" or not layout.handlers
+    return is_in_call(frame) or layout.names.get(at) == "RESUME" or not layout.handlers
 
 
 def can_raise(frame: FrameType, *, in_cleanup: bool) -> bool:
@@ -129,6 +133,6 @@ def can_raise(frame: FrameType, *, in_cleanup: bool) -> bool:
     return layout.names.get(at, "").startswith(_READING)
 
 
-def is_cleaning_up(frames: Sequence[FrameType]) -> bool:
+def is_cleaning_up(frames: Sequence[Frame]) -> bool:
     """Return whether any frame is in ``finally`` or ``except``, or enters or exits a ``with``."""
     return any(_layout_of(frame.f_code).is_cleanup(frame.f_lasti) for frame in frames)

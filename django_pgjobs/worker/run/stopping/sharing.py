@@ -17,13 +17,14 @@ from concurrent.futures import Future, ProcessPoolExecutor
 from contextvars import Context
 from multiprocessing.process import BaseProcess
 from subprocess import Popen
-from types import FrameType, ModuleType
+from types import CodeType, FrameType, ModuleType
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
 from ....definitions.attempts.context import JobContext
+from ....definitions.attempts.errors import PACKAGE_FOLDER
 from ....definitions.attempts.timeouts import monotonic
-from ...watchdog import IS_FREE_THREADED, reading_frames
+from ...watchdog import IS_FREE_THREADED
 
 #: The middleware in use, which serves all jobs although no module of the project refers to it.
 middleware_in_use: Final[dict[object, object]] = {}
@@ -103,10 +104,14 @@ def _is_opaque(kind: type) -> bool:
 
 def _runs_handler(one: object) -> bool:
     """Return whether this is the task of a handler or a step, which is never shared."""
-    with reading_frames():
-        frame = isinstance(one, asyncio.Task) and getattr(one.get_coro(), "cr_frame", None)
-    name = f"{frame.f_globals.get('__name__')}.{frame.f_code.co_qualname}" if frame else ""
-    return name.startswith(("django_pgjobs.", "asgiref.sync.AsyncToSync."))
+    if not isinstance(one, asyncio.Task) or one.done():
+        return False
+    # Not its frame, which is safe to read only while all threads are paused.
+    code = getattr(one.get_coro(), "cr_code", None)
+    if not isinstance(code, CodeType):
+        return False
+    is_ours = code.co_filename.startswith(PACKAGE_FOLDER)
+    return is_ours or code.co_qualname.startswith("AsyncToSync.")
 
 
 def _parts_to_follow(one: Any) -> list[object]:

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache
 from types import CodeType, FrameType
 from typing import Any, Final
 
 from ....definitions.attempts.timeouts import uninterruptible
+from ...frames import Frame
 
 _monitoring: Final[Any] = getattr(sys, "monitoring", None)
 
@@ -35,13 +36,13 @@ class Trap:
         self._thread_id = thread_id
         self._restore: Callable[[], None] | None = None
 
-    def set(self, frames: Iterable[FrameType]) -> bool:
+    def set(self, frames: Sequence[Frame]) -> bool:
         """Watch these frames instead of any others. Return False if that is impossible."""
         tool = _tool_id()
         if tool is None and threading.get_ident() != self._thread_id:
             return False
-        self.frames = frozenset(frames)
-        self.codes = {id(frame.f_code): frame.f_code for frame in self.frames}
+        self.frames = frozenset(frame.live for frame in frames)
+        self.codes = {id(frame.f_code): frame.f_code for frame in frames}
         _traps.add(self)
         if tool is not None:
             for code in self.codes.values():

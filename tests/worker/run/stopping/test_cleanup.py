@@ -11,10 +11,10 @@ from asgiref.local import Local
 from django.utils.formats import number_format
 
 from django_pgjobs.exceptions import JobTimeout
+from django_pgjobs.worker.frames import frames_of_thread, own_frames
 from django_pgjobs.worker.run.stopping import interrupts
 from django_pgjobs.worker.run.stopping.halts import Halted
 from django_pgjobs.worker.run.stopping.traps import Trap
-from django_pgjobs.worker.watchdog import frames_of_thread
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.interruptions.generated import Handler, play
 
@@ -212,10 +212,10 @@ def test_without_the_gil_a_call_that_returns_as_it_is_interrupted_leaves_the_loc
 def test_setting_a_trap_again_does_not_stop_all_threads(monkeypatch):
     rows, changes = (row for row in range(2)), []
     trap = Trap(threading.get_ident(), lambda frame: None)
-    trap.set([rows.gi_frame])
+    trap.set(own_frames(rows.gi_frame))
     monkeypatch.setattr(sys.monitoring, "set_local_events", lambda *args: changes.append(args))
 
-    trap.set([rows.gi_frame])
+    trap.set(own_frames(rows.gi_frame))
     trap.remove()
 
     assert changes == []

@@ -1,0 +1,181 @@
+"""Read the stack of a thread or a coroutine that may be running.
+
+A frame object points into its thread's stack. If the thread returns or yields while another one
+follows that pointer, Python reads freed memory and crashes. So this module copies what its callers
+need while no other thread runs. Without the GIL, that pauses the whole process: look at a handler
+only to interrupt or inspect it, never for every job.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import gc
+import sys
+import threading
+import traceback
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from functools import cache, partial
+from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
+from itertools import accumulate, repeat, takewhile, tee
+from operator import attrgetter, call
+from types import AsyncGeneratorType, CodeType, CoroutineType, FrameType, GeneratorType
+from typing import Any, Final, NamedTuple, TypeVar
+
+from .watchdog import IS_FREE_THREADED
+
+_T = TypeVar("_T")
+
+#: Before 3.14.4, reading an object would deadlock if a paused thread had just been given its lock.
+_PAUSES_THREADS: Final = (
+    IS_FREE_THREADED
+    and sys.version_info >= (3, 14, 4)
+    and hasattr(ctypes.pythonapi, "_PyEval_StopTheWorld")
+)
+
+#: How often to read a running thread's stack, to get all of it.
+_LOOKS_AT_MOST: Final = 100
+
+_RESUMABLE: Final = CO_GENERATOR | CO_COROUTINE | CO_ASYNC_GENERATOR
+
+#: The attributes that hold the frame and the awaited object.
+_AWAIT_ATTRIBUTES: Final[dict[type, tuple[str, str]]] = {
+    CoroutineType: ("cr_frame", "cr_await"),
+    GeneratorType: ("gi_frame", "gi_yieldfrom"),
+    AsyncGeneratorType: ("ag_frame", "ag_await"),
+}
+
+_pausing_gc: Final = threading.RLock()
+
+
+class Frame(NamedTuple):
+    """A copy of a frame's attributes. The frame itself, ``live``, may have moved on since."""
+
+    live: FrameType
+    f_code: CodeType
+    f_lasti: int
+    f_lineno: int
+    f_globals: dict[str, Any]
+
+
+_get_attributes: Final = attrgetter(*Frame._fields[1:])
+
+
+def frames_of_thread(ident: int | None) -> list[Frame]:
+    """Return a thread's frames, innermost first. There are none if it is not running."""
+    if ident == threading.get_ident():
+        return own_frames(sys._getframe(1))
+    frames: list[Frame] = []
+    for _ in range(_LOOKS_AT_MOST):
+        frames = _copy(_outward(innermost_frames().get(ident or 0)))
+        # A generator or coroutine that has yielded meanwhile no longer leads to its caller.
+        if not (frames and frames[-1].f_code.co_flags & _RESUMABLE):
+            break
+    return frames
+
+
+def own_frames(innermost: FrameType) -> list[Frame]:
+    """Return a frame of the calling thread and its callers, which pauses no other thread."""
+    return [Frame(live, *_get_attributes(live)) for live in _outward(innermost)]
+
+
+def innermost_frames() -> dict[int, FrameType]:
+    """Return the live frame of each other thread, which is safe to read only with the GIL."""
+    with _gc_paused():
+        frames = sys._current_frames()
+    # This call's own frame would form a cycle, which keeps the handlers' variables alive.
+    del frames[threading.get_ident()]
+    return frames
+
+
+def local_of(frame: Frame, name: str) -> Any:
+    """Return a variable of a frame in any thread, or None."""
+    (variables,) = _read_at_once(map(attrgetter("f_locals"), [frame.live]))
+    (value,) = _read_at_once(map(variables.get, [name]))
+    return value
+
+
+def stack_of_thread(ident: int | None) -> str:
+    """Return a thread's current stack as text, or "" if the thread is not running."""
+    return _format(reversed(frames_of_thread(ident)))
+
+
+def stack_of_coroutine(awaited: object) -> str:
+    """Return the stack of a suspended coroutine as text."""
+    frames = []
+    while awaited is not None:
+        if names := _AWAIT_ATTRIBUTES.get(type(awaited)):
+            frame, awaited = _read_at_once(map(partial(getattr, awaited), names))
+        else:
+            # A compiled coroutine, or a wrapper such as the one in halts.py.
+            frame = getattr(awaited, "cr_frame", None)
+            awaited = getattr(awaited, "cr_await", None)
+        if isinstance(frame, FrameType):
+            frames.append(frame)
+    return _format(_copy(frames))
+
+
+def _format(frames: Iterable[Frame]) -> str:
+    """Return frames, given outermost first, in the format of a traceback."""
+    lines: list[Any] = [(frame, frame.f_lineno) for frame in frames]
+    return "".join(traceback.StackSummary.extract(lines).format())
+
+
+def _outward(frame: Any) -> Iterator[FrameType]:
+    """Iterate over a frame and its callers. A generator wouldn't suit ``_read_at_once``."""
+    return takewhile(bool, accumulate(repeat("f_back"), getattr, initial=frame))
+
+
+def _copy(frames: Iterable[FrameType]) -> list[Frame]:
+    frames, same_frames = tee(frames)
+    pairs = zip(frames, map(_get_attributes, same_frames), strict=True)
+    return [Frame(live, *attributes) for live, attributes in _read_at_once(pairs)]
+
+
+def _read_at_once(values: Iterator[_T]) -> list[_T]:
+    """Exhaust an iterator while no other thread runs. It must consist of built-ins alone.
+
+    Python code could give up the GIL. Without the GIL, it could run a finalizer or a signal
+    handler, which would wait forever for a lock that a paused thread holds.
+    """
+    with _gc_paused():
+        if not _PAUSES_THREADS:
+            return list(values)
+        pause = _interpreter_function("_PyEval_StopTheWorld")
+        resume = _interpreter_function("_PyEval_StartTheWorld")
+        found: list[_T] = []
+        # Even three calls in a row would be Python code.
+        steps = map(call, [pause, partial(found.extend, values), resume])
+        try:
+            list(steps)
+        finally:
+            # This resumes the threads after an error.
+            list(steps)
+        return found
+
+
+@cache
+def _interpreter_function(name: str) -> Callable[[], None]:
+    """Return a function of Python's C API, with the interpreter as its argument."""
+    api = ctypes.pythonapi
+    get_interpreter = ctypes.PYFUNCTYPE(ctypes.c_void_p)(("PyInterpreterState_Get", api))
+    function = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)((name, api))
+    return partial(function, get_interpreter())
+
+
+@contextmanager
+def _gc_paused() -> Iterator[None]:
+    """Keep the garbage collector from running while frames are read.
+
+    Python 3.11 may collect garbage at any allocation, and a finalizer lets other threads run.
+    Later versions may in an audit hook, which deadlocks if the threads are already paused.
+    """
+    with _pausing_gc:
+        pauses = (sys.version_info < (3, 12) or _PAUSES_THREADS) and gc.isenabled()
+        try:
+            if pauses:
+                gc.disable()
+            yield
+        finally:
+            if pauses:
+                gc.enable()
