@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import psycopg
 
+from .connections.stateless import literal_cursor
 from .execute import Executor, JobId, fetch_value, run
 from .sql import statement
 
@@ -47,8 +48,7 @@ def count_attempts_between(
 def measure_ids(connection: psycopg.Connection[Any], partition: Partition) -> None:
     """Record which ids a partition has."""
     bounds = {"starts_at": partition.starts_at, "ends_at": partition.ends_at}
-    # Send literals. With parameters, the session's generic plan would lock every partition.
-    with psycopg.ClientCursor(connection) as cursor:
+    with literal_cursor(connection) as cursor:
         cursor.execute(statement("partitions/measure_ids"), bounds)
 
 

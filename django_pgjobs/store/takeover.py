@@ -9,7 +9,7 @@ from typing import Any
 
 import psycopg
 
-from .connections.stateless import StatelessCursor, is_stateless
+from .connections.stateless import literal_cursor
 from .execute import Executor, JobId, fetch_values
 from .sql import statement
 
@@ -42,10 +42,7 @@ def list_next_refused_jobs(
         "limited": list(limited),
         "walked": walked,
     }
-    # Send literals. With parameters, the session's generic plan would lock every partition.
-    # A stateless connection's own cursor does that anyway, and adds the timeouts.
-    cursor_class = StatelessCursor if is_stateless(connection) else psycopg.ClientCursor
-    with cursor_class(connection) as cursor:
+    with literal_cursor(connection) as cursor:
         cursor.execute(statement("claim/list_next_refused_jobs"), params)
         return [RefusedJob(*row) for row in cursor.fetchall()]
 

@@ -15,9 +15,14 @@ from django_pgjobs.exceptions import JobNotFound
 from django_pgjobs.maintenance.partitions import IdRangeKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.models.internal import IdRange
+from django_pgjobs.store.connections.sessions import SessionOptions, connect
 from django_pgjobs.store.execute import run
-from django_pgjobs.store.history import read_lifetimes
-from django_pgjobs.store.maintenance.partitions import PARTITIONED, create_partition
+from django_pgjobs.store.history import measure_ids, read_lifetimes
+from django_pgjobs.store.maintenance.partitions import (
+    PARTITIONED,
+    create_partition,
+    list_partitions,
+)
 from django_pgjobs.store.shards.ids import find_known_ids
 from django_pgjobs.store.sql.expansion import expand
 from tests import factories
@@ -52,6 +57,12 @@ def dead_job(age, **fields):
     return factories.dead_job(created_at=created_at, completed_at=ago(age), **fields).id
 
 
+def partition_of(connection, age):
+    day = f"{ago(age):%Y%m%d}"
+    partitions = list_partitions(connection, table="jobs_completed")
+    return next(partition for partition in partitions if day in partition.name)
+
+
 def measure(connection, **options):
     return IdRangeKeeper(**options).run_once(connection, batch_size=100)
 
@@ -73,6 +84,34 @@ def locking_only(*ages):
         yield
         cursor.execute(LOCKED_DAYS)
         assert {day for (day,) in cursor} == {f"{ago(age):%Y%m%d}" for age in ages}
+
+
+@pytest.mark.parametrize("keeps_state", [True, False], ids=["direct", "pooler"])
+def test_measuring_has_the_statement_timeout(old, connection, keeps_state):
+    partition = partition_of(connection, 5)
+    options = SessionOptions(
+        keeps_state=keeps_state,
+        statement_timeout=timedelta(milliseconds=200),
+        response_timeout=timedelta(seconds=5),
+    )
+
+    with connect("default", "test", options) as session, connection.transaction():
+        connection.execute("LOCK pgjobs_id_ranges")
+        with pytest.raises(errors.QueryCanceled):
+            measure_ids(session, partition)
+
+
+@pytest.mark.parametrize("keeps_state", [True, False], ids=["direct", "pooler"])
+def test_measuring_needs_only_its_own_partition(old, connection, keeps_state):
+    partition = partition_of(connection, 5)
+    IdRange.objects.update(first_id=None, last_id=None)
+    options = SessionOptions(keeps_state=keeps_state)
+
+    with connect("default", "test", options) as session, connection.transaction():
+        connection.execute(f"LOCK jobs_completed_{ago(4):%Y%m%d}")
+        measure_ids(session, partition)
+
+    assert IdRange.objects.filter(first_id=old).exists()
 
 
 def test_lookups_need_only_the_partition_of_their_job(old, connection):

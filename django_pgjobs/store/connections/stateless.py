@@ -129,6 +129,15 @@ def is_stateless(connection: psycopg.Connection[Any]) -> bool:
     return isinstance(connection, StatelessConnection)
 
 
+def literal_cursor(connection: psycopg.Connection[Any]) -> psycopg.ClientCursor[Any]:
+    """Return a cursor that sends values as literals, with the connection's role and timeouts.
+
+    With parameters, the session's generic plan would lock every partition of a table.
+    """
+    cursor_class = StatelessCursor if is_stateless(connection) else psycopg.ClientCursor
+    return cursor_class(connection)
+
+
 def execute_together(
     connection: psycopg.Connection[Any], statements: Sequence[Statement]
 ) -> list[list[tuple[Any, ...]]]:
