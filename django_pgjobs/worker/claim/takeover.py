@@ -21,7 +21,7 @@ from ...store.finish import AttemptOutcome, Ending
 from ...store.monitoring.server import read_now
 from ...store.takeover import RefusedJob, list_next_refused_jobs, stage_refused_jobs
 from ..attempts import Attempt
-from ..run.outcomes.failures import MAX_REQUEUE_DELAY, refusal_delay
+from ..run.outcomes.failures import MAX_REQUEUE_DELAY, STORAGE_OUTAGE, refusal_delay
 from .finder import WorkFinder
 
 #: Seconds between searches, while a job is waiting. A third of the shortest backoff.
@@ -30,8 +30,9 @@ SEARCH_EVERY: Final = 5.0
 #: The most waiting jobs that a search reads.
 _MAX_WALKED: Final = 1_000
 
-#: The causes with a limited number of free retries, which many workers would use up at once.
-_LIMITED: Final = (UNBUILT, "unmigrated")
+#: The causes for which a try by every worker would harm the job. It would use up the free retries
+#: of the first two, and lengthen the backoff far beyond a short outage of the storage.
+_LIMITED: Final = (UNBUILT, "unmigrated", STORAGE_OUTAGE)
 
 
 class Takeover:

@@ -160,6 +160,31 @@ def test_arguments_that_fit_no_worker_are_tried_once_by_each(new_worker):
     assert [state[:3] for state in states()] == [("retryable", 2, 0)]
 
 
+def job_with_file():
+    return pending_job(payload={"text": {"$file": [f"pgjobs/2026-07-01/{'a' * 32}.json", 1, "0"]}})
+
+
+def test_a_job_whose_storage_has_failed_keeps_its_first_backoff(new_worker, settings):
+    empty = {"BACKEND": "django.core.files.storage.InMemoryStorage"}
+    settings.STORAGES = {**settings.STORAGES, "jobs": empty}
+    settings.PGJOBS = {"PAYLOAD_STORAGE": "jobs"}
+    job_with_file()
+    refuse(new_worker(registry_of()))
+    refusal = JobAttempt.objects.get(error_class__endswith="StorageUnavailable")
+
+    assert started_by(new_worker(registry_of())) == []
+    assert states() == [("retryable", 1, 0, refusal.finished_at + timedelta(seconds=15))]
+
+
+def test_a_job_is_taken_over_from_a_worker_without_a_storage(new_worker, settings):
+    settings.PGJOBS = {"PAYLOAD_STORAGE": None}
+    job = job_with_file()
+    refuse(new_worker(registry_of()))
+    assert JobAttempt.objects.get().error_class.endswith("StorageUnavailable")
+
+    assert [attempt.job.id for attempt in started_by(new_worker(registry_of()))] == [job.id]
+
+
 def postpone():
     ActiveJob.objects.update(scheduled_at=F("scheduled_at") + timedelta(seconds=1))
 

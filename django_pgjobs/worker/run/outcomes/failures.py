@@ -68,6 +68,9 @@ from .uncounted_attempts import may_repeat, uncounted, uncounted_after_shutdown
 _REQUEUE_DELAY: Final = timedelta(seconds=15)
 MAX_REQUEUE_DELAY: Final = timedelta(minutes=10)
 
+#: The cause of a free retry after the storage for large arguments has failed.
+STORAGE_OUTAGE: Final = "storage"
+
 #: A job that reports its limit as exhausted more than this many times in a row may be the cause
 #: itself, like a prompt that exceeds a token limit. It then gets its own growing delay, because
 #: each of its reports blocks all the other jobs under that limit.
@@ -110,8 +113,7 @@ def _classify(attempt: Attempt, error: BaseException) -> Ending:
         case EncryptionKeyMissing() | NewerPayload():
             return for_newer_code(attempt, class_path(error), str(error))
         case StorageUnavailable():
-            log(logging.WARNING, "%s The job is requeued. id=%s", error, job_id)
-            return _postponed(attempt, class_path(error), str(error))
+            return _until_storage_works(attempt, error)
     return _unbuilt(attempt, error) or _failed(attempt, error)
 
 
@@ -217,6 +219,16 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
     if may_repeat(attempt, failure) and (migration := awaited_migration(chain_of(error))):
         return _until_migrated(attempt, failure, migration)
     return uncounted(attempt, failure, error)
+
+
+def _until_storage_works(attempt: Attempt, error: StorageUnavailable) -> Ending:
+    """Requeue a job whose files can't be read, and record if the storage itself has failed."""
+    log(logging.WARNING, "%s The job is requeued. id=%s", error, attempt.job.id)
+    ending = _postponed(attempt, class_path(error), str(error))
+    if get_settings().payload_storage is None:
+        # A worker with newer settings can take the job over.
+        return ending
+    return replace(ending, outages=count_retry(attempt.context, STORAGE_OUTAGE).counts)
 
 
 def _until_upcast(attempt: Attempt, error_class: str, problem: str) -> Ending:
