@@ -35,6 +35,9 @@ from .worker import worker
 _WORKER_SECONDS: Final = 3.0
 _LOOP_SECONDS: Final = 0.5
 
+#: How long each build of Python runs. A worker's checks at startup compete with its first jobs.
+_BUILD_SECONDS: Final = 9.0
+
 #: The backlog, and that of jobs that run one at a time. A worker that empties it is measured for
 #: a shorter time.
 _JOBS: Final = 3_000
@@ -127,7 +130,7 @@ def _measure_build(interpreter: str) -> tuple[float, int]:
     started = _ours(count=2 * _JOBS, interpreter=interpreter)
     _vacuum()
     with started as child:
-        return _wait_for_rate(), peak_megabytes(child.pid)
+        return _wait_for_rate(_BUILD_SECONDS), peak_megabytes(child.pid)
 
 
 def _measure_loop() -> float:
@@ -144,7 +147,7 @@ def _measure_worker(case: Case) -> float:
     filled = case()
     _vacuum()
     with filled:
-        return _wait_for_rate()
+        return _wait_for_rate(_WORKER_SECONDS)
 
 
 def _vacuum() -> None:
@@ -152,11 +155,11 @@ def _vacuum() -> None:
         cursor.execute("VACUUM ANALYZE jobs_active, job_places, job_dependencies")
 
 
-def _wait_for_rate() -> float:
+def _wait_for_rate(seconds: float) -> float:
     from .models import Order  # noqa: PLC0415
 
     wait_until(Order.objects.exclude(saved_at=None).exists)
-    sleep(_WORKER_SECONDS)
+    sleep(seconds)
     return _read_rate()
 
 
