@@ -67,9 +67,12 @@ def frames_of_thread(ident: int | None) -> list[Frame]:
         return own_frames(sys._getframe(1))
     frames: list[Frame] = []
     for _ in range(_LOOKS_AT_MOST):
-        frames = _copy(_outward(innermost_frames().get(ident or 0)))
+        innermost = innermost_frames().get(ident or 0)
+        if innermost is None:
+            return []
+        frames = _copy(_outward(innermost))
         # A generator or coroutine that has yielded meanwhile no longer leads to its caller.
-        if not (frames and frames[-1].f_code.co_flags & _RESUMABLE):
+        if not frames[-1].f_code.co_flags & _RESUMABLE:
             break
     return frames
 
@@ -121,7 +124,7 @@ def _format(frames: Iterable[Frame]) -> str:
     return "".join(traceback.StackSummary.extract(lines).format())
 
 
-def _outward(frame: Any) -> Iterator[FrameType]:
+def _outward(frame: FrameType) -> Iterator[FrameType]:
     """Iterate over a frame and its callers. A generator wouldn't suit ``_read_at_once``."""
     return takewhile(bool, accumulate(repeat("f_back"), getattr, initial=frame))
 

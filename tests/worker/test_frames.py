@@ -97,6 +97,11 @@ def test_a_copy_keeps_the_position_at_which_the_thread_waited():
     assert caller.f_code.co_qualname == "Thread.run"
 
 
+@pytest.mark.parametrize("ident", [None, 1])
+def test_a_thread_that_is_not_running_has_no_frames(ident):
+    assert frames_of_thread(ident) == []
+
+
 def test_a_stack_is_read_again_if_a_generator_has_yielded_meanwhile(monkeypatch):
     rows = (row for row in range(2))
     next(rows)
