@@ -206,7 +206,7 @@ class PgJobsSettings:
     #: Name of this codebase. If several share the tables, ``migrate`` removes only its schedules.
     schedule_owner: str = "project"
     #: Name of this site, such as ``"production"``. ``migrate`` marks an unmarked database with it,
-    #: and workers and maintenance refuse a database that has another mark.
+    #: and workers and maintenance refuse a database that has another mark, even if this is empty.
     environment: str = ""
     #: Outbox targets, by name.
     outbox: Mapping[str, Mapping[str, Any]] | None = dataclasses.field(default=None, repr=False)
