@@ -147,8 +147,9 @@ def _read_at_once(values: Iterator[_T]) -> list[_T]:
         pause = _interpreter_function("_PyEval_StopTheWorld")
         resume = _interpreter_function("_PyEval_StartTheWorld")
         found: list[_T] = []
+        read: Callable[[], None] = partial(found.extend, values)
         # Even three calls in a row would be Python code.
-        steps = map(call, [pause, partial(found.extend, values), resume])
+        steps: Iterator[None] = map(call, [pause, read, resume])
         try:
             list(steps)
         finally:
