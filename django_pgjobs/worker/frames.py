@@ -45,7 +45,9 @@ _AWAIT_ATTRIBUTES: Final[dict[type, tuple[str, str]]] = {
     AsyncGeneratorType: ("ag_frame", "ag_await"),
 }
 
-_pausing_gc: Final = threading.RLock()
+#: Held across the reads of one stack. A pause that directly follows another one is cheap, because
+#: few threads have resumed.
+_reading: Final = threading.RLock()
 
 
 class Frame(NamedTuple):
@@ -67,10 +69,11 @@ def frames_of_thread(ident: int | None) -> list[Frame]:
         return own_frames(sys._getframe(1))
     frames: list[Frame] = []
     for _ in range(_LOOKS_AT_MOST):
-        innermost = innermost_frames().get(ident or 0)
-        if innermost is None:
-            return []
-        frames = _copy(_outward(innermost))
+        with _reading:
+            innermost = innermost_frames().get(ident or 0)
+            if innermost is None:
+                return []
+            frames = _copy(_outward(innermost))
         # A generator or coroutine that has yielded meanwhile no longer leads to its caller.
         if not frames[-1].f_code.co_flags & _RESUMABLE:
             break
@@ -93,8 +96,9 @@ def innermost_frames() -> dict[int, FrameType]:
 
 def local_of(frame: Frame, name: str) -> Any:
     """Return a variable of a frame in any thread, or None."""
-    (variables,) = _read_at_once(map(attrgetter("f_locals"), [frame.live]))
-    (value,) = _read_at_once(map(variables.get, [name]))
+    with _reading:
+        (variables,) = _read_at_once(map(attrgetter("f_locals"), [frame.live]))
+        (value,) = _read_at_once(map(variables.get, [name]))
     return value
 
 
@@ -103,8 +107,14 @@ def stack_of_thread(ident: int | None) -> str:
     return _format(reversed(frames_of_thread(ident)))
 
 
-def stack_of_coroutine(awaited: object) -> str:
+def stack_of_coroutine(coroutine: object) -> str:
     """Return the stack of a suspended coroutine as text."""
+    with _reading:
+        frames = _copy(_follow_awaits(coroutine))
+    return _format(frames)
+
+
+def _follow_awaits(awaited: object) -> list[FrameType]:
     frames = []
     while awaited is not None:
         if names := _AWAIT_ATTRIBUTES.get(type(awaited)):
@@ -115,7 +125,7 @@ def stack_of_coroutine(awaited: object) -> str:
             awaited = getattr(awaited, "cr_await", None)
         if isinstance(frame, FrameType):
             frames.append(frame)
-    return _format(_copy(frames))
+    return frames
 
 
 def _format(frames: Iterable[Frame]) -> str:
@@ -174,7 +184,7 @@ def _gc_paused() -> Iterator[None]:
     Python 3.11 may collect garbage at any allocation, and a finalizer lets other threads run.
     Later versions may in an audit hook, which deadlocks if the threads are already paused.
     """
-    with _pausing_gc:
+    with _reading:
         pauses = (sys.version_info < (3, 12) or _PAUSES_THREADS) and gc.isenabled()
         try:
             if pauses:
