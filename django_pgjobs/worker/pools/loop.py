@@ -80,7 +80,7 @@ class LoopPool:
         # Both the loop's thread and abandon() remove entries.
         self._running: dict[Attempt, tuple[asyncio.Task[None], Lane]] = {}
         self._interrupted: set[Attempt] = set()
-        self._abandoned: set[Attempt] = set()
+        self._abandoned: dict[Attempt, Lane] = {}
         self._is_paused = False
         self._is_ending = False
         self._is_stuck = False
@@ -145,7 +145,7 @@ class LoopPool:
         task, lane = self._running.pop(attempt, (None, None))
         if task is None or lane is None:
             return None
-        self._abandoned.add(attempt)
+        self._abandoned[attempt] = lane
         self.call(lane.clean_if_needed)
         self.call(self._fill)
         return stack_of_task(task, self._thread.ident)
@@ -285,7 +285,9 @@ class LoopPool:
         _, lane = self._running.pop(attempt, (None, None))
         self._interrupted.discard(attempt)
         if lane is None:
-            self._abandoned.discard(attempt)
+            # The handler may have taken a lock after abandon(), before its queries were refused.
+            if lane := self._abandoned.pop(attempt, None):
+                lane.clean_if_needed()
             return
         lane.clean_if_needed()
         self._fill()

@@ -17,9 +17,12 @@ from django_pgjobs.definitions.attempts.context import mark_cancelled
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.pools import lanes
+from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
 from django_pgjobs.worker.run.outcomes import end_attempt
 from tests.fixtures.workers import wait_until
-from tests.worker.event_loop import PATIENCE, Loop
+from tests.worker.event_loop import PATIENCE, Loop, make_loop
+
+__all__ = ["make_loop"]
 
 
 class Calls:
@@ -193,6 +196,47 @@ def test_an_abandoned_thread_closes_its_connection(loop, calls):
     wait_until(lambda: not thread.is_alive(), "the abandoned thread exits")
 
     assert opened[0].closed
+
+
+def query_after_being_abandoned(loop, sql):
+    """Return the session of a handler that sends one last query before it can be fenced."""
+    started, abandoned, sessions = threading.Event(), asyncio.Event(), []
+
+    def query():
+        with connection.cursor() as cursor:
+            # As with CONN_MAX_AGE = None.
+            connection.close_at = None
+            with connection.execute_wrapper(QueryMonitor(comments=False).execute):
+                cursor.execute(sql)
+        sessions.append(connection.connection)
+
+    async def handler():
+        started.set()
+        await abandoned.wait()
+        await sync_to_async(query)()
+
+    [attempt] = loop.submit(handler)
+    assert started.wait(PATIENCE)
+    loop.pool.abandon(attempt)
+    loop.pool.call(abandoned.set)
+    wait_until(lambda: not loop.pool.stuck, "the handler has returned")
+    return sessions[0]
+
+
+@pytest.mark.django_db(transaction=True)
+def test_an_abandoned_handlers_last_lock_is_released_without_a_next_job(make_loop):
+    session = query_after_being_abandoned(make_loop(threads=1), "SELECT pg_advisory_lock(1)")
+
+    wait_until(lambda: session.closed, "the session is closed")
+
+
+@pytest.mark.django_db(transaction=True)
+def test_an_abandoned_handlers_unchanged_session_is_kept(make_loop):
+    loop = make_loop(threads=1)
+    session = query_after_being_abandoned(loop, "SELECT 1")
+    loop.run(healthy)
+
+    assert not session.closed
 
 
 def test_too_many_abandoned_threads_stop_the_worker(loop, calls, monkeypatch):
