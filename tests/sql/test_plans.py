@@ -12,7 +12,7 @@ from datetime import timedelta
 import psycopg
 import pytest
 
-from django_pgjobs.observability.database.plans import judge_statements, nodes
+from django_pgjobs.observability.database.plans import _problems_of, judge_statements, nodes
 from django_pgjobs.store.connections.sessions import connect as connect_worker
 from django_pgjobs.store.sql import statement
 from tests.fixtures.database import database
@@ -101,6 +101,19 @@ def test_the_plan_check_finds_no_problems(db, planning):
     verdicts = judge_statements(planning, queue="default")
 
     assert [verdict for verdict in verdicts if verdict.problems] == []
+
+
+@pytest.mark.parametrize(
+    ("jobs", "is_reported"), [("locked_at IS NOT NULL", False), ("status = 'pending'", True)]
+)
+def test_the_plan_check_reports_a_sort_only_if_it_grows_with_the_queue(filled, jobs, is_reported):
+    # The join makes the sort large even without statistics.
+    query = f"SELECT FROM jobs_active, generate_series(1, 99) AS n WHERE {jobs} ORDER BY id + n"
+    with filled.transaction():
+        filled.execute("SET LOCAL enable_seqscan = off")
+        [(plans,)] = filled.execute(f"EXPLAIN (FORMAT JSON) {query}")
+
+    assert any(_problems_of(plans[0]["Plan"], {"jobs_active": 1_000})) == is_reported
 
 
 # The contents of the table at its last ANALYZE, which may be far from its contents now.

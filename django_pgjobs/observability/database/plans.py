@@ -104,17 +104,18 @@ def _problems_of(plan: Plan, large: Mapping[str, int]) -> Iterator[str]:
         if node["Node Type"] in {"Sort", "Incremental Sort"} and node["Plan Rows"] > SMALL_SORT:
             for source in sources(node):
                 name = source.get("Relation Name", "")
-                if name in large and not _is_by_id(source):
+                if name in large and not _is_bounded(source):
                     yield f"Sort of about {node['Plan Rows']:,} rows from {name}."
 
 
-def _is_by_id(scan: Plan) -> bool:
-    """Return whether a scan looks up rows by primary key, and so returns few of them.
+def _is_bounded(scan: Plan) -> bool:
+    """Return whether a scan reads rows by primary key or only running jobs, which are few.
 
-    Without statistics, the planner wrongly expects many rows for each id.
+    Without statistics, the planner wrongly expects many rows for each id. Running jobs are limited
+    by the workers' slots, however long the queue is.
     """
     indexes = (node.get("Index Name", "") for node in (scan, *scan.get("Plans", ())))
-    return any(index.endswith("_pkey") for index in indexes)
+    return any(index.endswith("_pkey") or index == "jobs_active_running" for index in indexes)
 
 
 def nodes(plan: Plan) -> Iterator[Plan]:
