@@ -106,7 +106,9 @@ def test_the_plan_check_finds_no_problems(db, planning):
 @pytest.mark.parametrize(
     ("jobs", "is_reported"), [("locked_at IS NOT NULL", False), ("status = 'pending'", True)]
 )
-def test_the_plan_check_reports_a_sort_only_if_it_grows_with_the_queue(filled, jobs, is_reported):
+def test_the_plan_check_reports_only_a_sort_that_grows_with_the_queue(
+    db, filled, jobs, is_reported
+):
     # The join makes the sort large even without statistics.
     query = f"SELECT FROM jobs_active, generate_series(1, 99) AS n WHERE {jobs} ORDER BY id + n"
     with filled.transaction():
