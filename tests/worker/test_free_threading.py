@@ -7,16 +7,21 @@ import subprocess
 import sys
 import sysconfig
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
 from threading import Event, Thread
 
 import pytest
 
+from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.pools.gil_watch import GilWatch
-from tests.fixtures.workers import PATIENCE, ROOT
+from django_pgjobs.worker.run.stacks import is_inside
+from django_pgjobs.worker.run.stopping.deadlines import Deadline
+from tests.fixtures.workers import PATIENCE, ROOT, wait_until
 from tests.worker.in_process import MOMENT, wait_for_all, worker
+from tests.worker.watches import watch
 
-__all__ = ["worker"]
+__all__ = ["watch", "worker"]
 
 free_threaded = pytest.mark.skipif(
     not sysconfig.get_config_var("Py_GIL_DISABLED"), reason="needs free-threaded Python"
@@ -65,6 +70,32 @@ def test_a_shared_executor_can_run_programs_after_its_first_job_has_timed_out(de
             ran = SHARED["executor"].submit(subprocess.call, ["true"])
 
     assert ran.result() == 0
+
+
+class Finalized:
+    def __del__(self):
+        pass
+
+
+def test_a_handler_does_not_go_on_after_its_program_is_killed(watch):
+    """Without the GIL, it wakes up in the finalizers of what other threads have dropped."""
+    objects, exit_codes = [Finalized(), Finalized()], []
+
+    @contextmanager
+    def killing_the_program(thread_id):
+        wait_until(lambda: is_inside(thread_id, program._try_wait.__code__), "the handler waits")
+        objects.clear()
+        yield
+        program.kill()
+
+    with (
+        subprocess.Popen(["sleep", "600"]) as program,
+        pytest.raises(JobTimeout),
+        Deadline(watch, 0.1, around=killing_the_program),
+    ):
+        exit_codes.append(program.wait())
+
+    assert exit_codes == []
 
 
 # In a process of its own, because nothing turns the GIL off again.

@@ -6,7 +6,8 @@ period is reported as overdue, and pools/stuck_handlers.py abandons and halts it
 
 The next bytecode may belong to a destructor, or to a weakref or garbage collector callback. Python
 swallows their exceptions after passing them to ``sys.unraisablehook``, so a hook there detects the
-lost timeout and raises it again.
+lost timeout and raises it again. That is common on free-threaded Python, where a thread that wakes
+up first finalizes those of its objects that other threads have dropped.
 
 Known limit on Python 3.11: a thread that fails to start leaves its state registered under the id
 of the thread that tried to start it, and receives that thread's exceptions. A handler in that
@@ -24,6 +25,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from operator import itemgetter
 from queue import Empty, SimpleQueue
+from types import FrameType
 from typing import Final, Protocol, Self
 
 from ....definitions.attempts.timeouts import NO_OVERTIME, Overtime, monotonic, uninterruptible
@@ -35,6 +37,7 @@ from ...watchdog import StallDetector, VitalThread, run_aside
 from ..executors import cancel_late_calls
 from .interrupts import Interrupt
 from .programs import kill_programs, waits_ended
+from .traps import Trap
 
 #: Seconds that the timer thread sleeps at most, so that a later deadline need not wake it.
 _LONGEST_SLEEP: Final = 1.0
@@ -143,18 +146,26 @@ class Deadline:
                 return
             self.has_passed = True
             _interrupted[thread_id] = self
-        run_aside(self._interrupt, thread_id)
+        run_aside(self._send, self._interrupt_for(thread_id))
 
-    def raise_again(self) -> None:
-        """Raise JobTimeout again shortly, unless the block has finished by then."""
-        self._watch.add(monotonic() + _RAISE_AGAIN_AFTER, Alarm(self.expire))
+    def raise_again(self, frame: FrameType) -> None:
+        """Raise JobTimeout again, after this thread has lost it in a callback of ``frame``."""
+        interrupt = self._interrupt_for(threading.get_ident())
+        # Until the alarm, the handler would go on as if a program that was killed had finished.
+        trap = interrupt.set_own_trap(frame)
+        alarm = Alarm(lambda: run_aside(self._send, interrupt, trap))
+        self._watch.add(monotonic() + _RAISE_AGAIN_AFTER, alarm)
 
-    def _interrupt(self, thread_id: int) -> None:
+    def _interrupt_for(self, thread_id: int) -> Interrupt:
         def is_wanted() -> bool:
             return self._thread_id is not None and self._is_wanted()
 
-        with self._around(thread_id):
-            Interrupt(thread_id, JobTimeout, self._lock, is_wanted).send()
+        return Interrupt(thread_id, JobTimeout, self._lock, is_wanted)
+
+    def _send(self, interrupt: Interrupt, trap: Trap | None = None) -> None:
+        is_over = interrupt.is_raised or self._thread_id is None
+        with nullcontext() if is_over else self._around(interrupt.thread_id):
+            interrupt.send(trap)
 
 
 @dataclass(slots=True, eq=False)
@@ -263,7 +274,7 @@ def _catch_lost_timeouts() -> None:
     def hook(lost: sys.UnraisableHookArgs) -> None:
         deadline = _interrupted.get(threading.get_ident())
         if deadline is not None and issubclass(lost.exc_type, JobTimeout):
-            deadline.raise_again()
+            deadline.raise_again(sys._getframe(1))
         else:
             previous(lost)
 

@@ -84,7 +84,7 @@ interruptible(psycopg.Connection.connect)
 interruptible(BaseDatabaseWrapper.run_and_clear_commit_hooks)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, eq=False)
 class Interrupt:
     """An exception for a thread. The sender holds ``lock`` from ``is_wanted`` until it is set."""
 
@@ -93,26 +93,40 @@ class Interrupt:
     lock: threading.Lock
     is_wanted: Callable[[], bool]
     since: float = field(default_factory=monotonic)
+    #: Whether the thread has raised the exception itself.
+    is_raised: bool = field(default=False, init=False)
     _seen_at: set[tuple[CodeType, int]] = field(default_factory=set, init=False)
     # Decides whether the sender or the thread raises it. Without the GIL, the sender's exception
     # can arrive just as the thread takes this lock, which then stays held. So it isn't ``lock``.
     _turn: threading.Lock = field(default_factory=threading.Lock, init=False)
 
-    def send(self) -> None:
+    def set_own_trap(self, frame: FrameType) -> Trap:
+        """Have the calling thread raise the exception in ``frame`` or one of its callers.
+
+        Pass the trap to ``send``, which removes it, and takes over if it is never reached.
+        """
+        trap = Trap(self.thread_id, self._spring)
+        # On Python 3.11, another thread couldn't remove it.
+        if sys.version_info >= (3, 12):
+            _waiting[self.thread_id] = self
+            trap.set(own_frames(frame))
+        return trap
+
+    def send(self, trap: Trap | None = None) -> None:
         """Wait until the exception is raised, or no longer wanted."""
         _hook_log_records()
         _hook_locals()
-        with self.lock:
-            if self.is_wanted():
+        with self.lock, self._turn:
+            if not self.is_raised and self.is_wanted():
                 _waiting[self.thread_id] = self
-        trap = Trap(self.thread_id, self._spring)
+        trap = trap or Trap(self.thread_id, self._spring)
         try:
             while True:
                 with self.lock, self._turn:
                     if _waiting.get(self.thread_id) is not self:
                         return
                     if self._try(trap):
-                        _waiting.pop(self.thread_id, None)
+                        self._stop_waiting()
                         return
                 # Without the GIL, each look stops all threads, and the trap does the work.
                 if _is_late(self.since, _BUSY_FACTOR) or not _HAS_GIL:
@@ -132,8 +146,16 @@ class Interrupt:
     def raise_here(self) -> None:
         """Raise the exception in its own thread, unless it has been sent meanwhile."""
         with self._turn:
-            if _waiting.pop(self.thread_id, None) and self.is_wanted():
+            if self._stop_waiting() and self.is_wanted():
+                self.is_raised = True
                 raise self.kind
+
+    def _stop_waiting(self) -> bool:
+        """Return whether this was waiting. If its exception was lost, another may be instead."""
+        is_waiting = _waiting.get(self.thread_id) is self
+        if is_waiting:
+            _waiting.pop(self.thread_id, None)
+        return is_waiting
 
     def _try(self, trap: Trap) -> bool:
         target, kind = ctypes.c_ulong(self.thread_id), ctypes.py_object(self.kind)

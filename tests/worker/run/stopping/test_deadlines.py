@@ -13,7 +13,7 @@ import pytest
 
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.run.stopping.deadlines import Alarm, Deadline
-from tests.worker.watches import watch
+from tests.worker.watches import settled, watch
 
 pytestmark = pytest.mark.quick
 
@@ -59,6 +59,26 @@ def test_a_timeout_lost_in_a_destructor_is_raised_again(watch):
 
     with pytest.raises(JobTimeout), Deadline(watch, 0.01):
         handler()
+
+
+def test_a_lost_timeout_leaves_the_code_that_catches_it_alone(watch):
+    steps, is_later = [], threading.Event()
+
+    @contextmanager
+    def killing_programs(thread_id):
+        steps.append("kill")
+        yield
+
+    with Deadline(watch, 0.01, around=killing_programs), settled():
+        try:
+            Spinning()
+            spin()
+        except JobTimeout:
+            steps.append("caught")
+        watch.add(monotonic() + 0.1, Alarm(is_later.set))
+        is_later.wait()
+
+    assert steps[-1] == "caught"
 
 
 def test_a_timeout_lost_in_the_garbage_collector_is_raised_again(watch, spinning_collector):
