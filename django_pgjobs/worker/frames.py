@@ -90,7 +90,8 @@ def innermost_frames() -> dict[int, FrameType]:
     with _gc_paused():
         frames = sys._current_frames()
     # This call's own frame would form a cycle, which keeps the handlers' variables alive.
-    del frames[threading.get_ident()]
+    # Under gevent and eventlet, the id is a greenlet's, and isn't there.
+    frames.pop(threading.get_ident(), None)
     return frames
 
 
