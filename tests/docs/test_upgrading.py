@@ -9,6 +9,7 @@ from django.core.mail import EmailMessage
 
 from django_pgjobs.mail import EmailBackend, email_options
 from tests.docs.blocks import DOCS
+from tests.mail.sending import QUEUE, use_backend
 
 
 @dataclass
@@ -16,7 +17,9 @@ class Layout:
     columns: int
 
 
-def test_the_query_lists_only_the_jobs_that_old_workers_leave(db, declare, capsys):
+def test_the_query_lists_only_the_jobs_that_old_workers_leave(db, declare, capsys, settings):
+    use_backend(settings, QUEUE)
+
     @declare
     def export(layout: Layout | None = None, ids: tuple[int, ...] = ()) -> None: ...
 
@@ -25,7 +28,7 @@ def test_the_query_lists_only_the_jobs_that_old_workers_leave(db, declare, capsy
     export.enqueue()
     for is_bulk in (True, False):
         with email_options(bulk=is_bulk):
-            EmailBackend().send_messages([EmailMessage(to=["ann@example.com"])])
+            EmailBackend(using="real").send_messages([EmailMessage(to=["ann@example.com"])])
     page = (DOCS / "reference/upgrading.md").read_text(encoding="utf-8")
     code = page.split("```python\n")[1].split("```")[0]
 

@@ -15,9 +15,10 @@ from typing_extensions import TypeAliasType, TypedDict
 
 from django_pgjobs import aget_job, aget_jobs, get_job, get_jobs
 from django_pgjobs.exceptions import InvalidPayload, ResultNotStored
-from tests.definitions.attempts.returned import DATA, LINE, Line, Plan, finished, returning
+from tests.definitions.attempts.returned import DATA, LINE, Line, Plan, Size, finished, returning
 
-__all__ = ["returning"]
+# pydantic 2.4 looks here for the names in the annotations of Line.
+__all__ = ["Size", "returning"]
 
 pytestmark = pytest.mark.django_db
 

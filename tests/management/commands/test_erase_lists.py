@@ -6,13 +6,15 @@ import io
 import json
 
 import pytest
-from django.core.mail import get_connection, send_mail
+from django.core.mail import EmailMessage
 from django.core.management import CommandError
 
 from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.mail import EmailBackend
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import collect
+from tests.mail.sending import QUEUE, use_backend
 from tests.management.calls import answer
 
 ANN = "ann@example.com"
@@ -92,10 +94,11 @@ def test_a_name_passes_beside_senders_footers_and_copies(erase_list, settings):
     assert erase_list("Ann Lee\n@") == 5
 
 
-def test_queued_mail_counts_for_its_recipient_alone(erase_list):
-    backend = get_connection("django_pgjobs.mail.EmailBackend")
+def test_queued_mail_counts_for_its_recipient_alone(erase_list, settings):
+    use_backend(settings, QUEUE)
     for sender in ("billing@example.org", "news@example.org"):
-        send_mail("Hi", "Hi", sender, ["Ann Lee <lee@example.net>"], connection=backend)
+        message = EmailMessage("Hi", "Hi", sender, ["Ann Lee <lee@example.net>"])
+        EmailBackend(using="real").send_messages([message])
 
     assert erase_list("Ann Lee\n@") == 3
 
