@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.releases.catalog import extract
+from tests.releases.catalog import extract, git
 from tests.releases.sites import TODAY
 from tools.postgres_binaries import home
 
@@ -39,6 +39,7 @@ def exceptions_of(release):
 def stage(release, folder, listed=()):
     """Extract a release, and replace its package, which its tests also build wheels from."""
     extract(release, folder)
+    _share_history(folder)
     # As root, the tests run their servers as another user.
     folder.chmod(0o755)
     shutil.rmtree(folder / "django_pgjobs")
@@ -53,6 +54,13 @@ def stage(release, folder, listed=()):
             source = source.replace(old, new)
         path.write_text(source, encoding="utf-8")
     return folder
+
+
+def _share_history(folder):
+    """Let the release's tests extract earlier releases. In CI, they fail if they can't."""
+    objects = git("rev-parse", "--path-format=absolute", "--git-path", "objects")
+    git("init", str(folder))
+    (folder / ".git/objects/info/alternates").write_bytes(objects)
 
 
 def run_tests(folder, *arguments):
