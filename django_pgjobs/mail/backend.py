@@ -106,23 +106,25 @@ class EmailBackend(BaseEmailBackend):
 
     def _insert(self, jobs: list[PreparedJob]) -> None:
         busy = list_transactions() if self.fail_silently and get_settings().shards else []
-        now: list[PreparedJob] = []
-        later: list[PreparedJob] = []
-        for job in jobs:
-            if busy and shard_for(tenant=job.row.tenant_id, queue=job.row.queue) not in busy:
-                later.append(job)
-            else:
-                now.append(job)
-        if now:
-            enqueue_many(now)
-        if later:
-            # Their shards can't join the transaction, and a silent caller wouldn't see a refusal.
-            after_commits(busy, partial(self._insert_after_commit, later))
-
-    def _insert_after_commit(self, jobs: list[PreparedJob]) -> None:
-        try:
+        if not busy:
             enqueue_many(jobs)
-        except (DatabaseError, EnqueueError):
+            return
+        by_shard: dict[str, list[PreparedJob]] = {}
+        for job in jobs:
+            alias = shard_for(tenant=job.row.tenant_id, queue=job.row.queue)
+            by_shard.setdefault(alias, []).append(job)
+        if joining := [job for alias in busy for job in by_shard.pop(alias, ())]:
+            enqueue_many(joining)
+        # The other shards can't join the transaction, and a silent caller wouldn't see a refusal.
+        for alias, others in by_shard.items():
+            after_commits(busy, partial(self._insert_separately, alias, others))
+
+    def _insert_separately(self, alias: str, jobs: list[PreparedJob]) -> None:
+        try:
+            with transaction.atomic(alias):
+                enqueue_many(jobs)
+        except Exception:
+            # Any error would make Django skip the project's commit hooks.
             logger.exception("Could not enqueue %d email(s)", len(jobs))
 
     def _query(self, function: Callable[[], _T]) -> _T:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from functools import partial
+from dataclasses import dataclass
 
-from django.db import DEFAULT_DB_ALIAS, connections, transaction
+from django.db import DEFAULT_DB_ALIAS, connections
 
 from ..conf import get_shards
 from ..exceptions import EnqueueError
@@ -35,16 +35,37 @@ def list_transactions() -> list[str]:
 
 
 def after_commits(aliases: Iterable[str], function: Callable[[], object]) -> None:
-    """Call a function once the transactions on all of these databases have committed."""
-    waiting = set(aliases)
+    """Call a function once the transactions on all of these databases have committed.
 
-    def note_commit(alias: str) -> None:
-        waiting.discard(alias)
-        if not waiting:
-            function()
-
+    It doesn't wait for a database with ``AUTOCOMMIT = False``, where Django runs no commit hooks.
+    """
+    waiting = {alias for alias in aliases if connections.settings[alias]["AUTOCOMMIT"]}
+    if not waiting:
+        function()
     for alias in list(waiting):
-        transaction.on_commit(partial(note_commit, alias), using=alias)
+        _CommitHook(alias, waiting, function).register()
+
+
+@dataclass(frozen=True, eq=False)
+class _CommitHook:
+    """Calls the function if its database is the last of ``waiting`` to commit."""
+
+    alias: str
+    waiting: set[str]
+    function: Callable[[], object]
+
+    def register(self) -> None:
+        connection = connections[self.alias]
+        connection.on_commit(self)
+        # captureOnCommitCallbacks() finds the hooks of its block by their position.
+        if not _is_from_testcase(connection.atomic_blocks[0]):
+            # Go ahead of the project's hooks, because one that raises skips those after it.
+            connection.run_on_commit.sort(key=lambda hook: not isinstance(hook[1], _CommitHook))
+
+    def __call__(self) -> None:
+        self.waiting.discard(self.alias)
+        if not self.waiting:
+            self.function()
 
 
 def has_transaction(alias: str) -> bool:
@@ -53,5 +74,8 @@ def has_transaction(alias: str) -> bool:
         # Not get_autocommit(), which would connect to each shard.
         return connection.connection is not None and not connection.autocommit
     # Ignore the blocks that TestCase opens on every database, so tests fail as production would.
-    blocks = connection.atomic_blocks
-    return any(not getattr(block, "_from_testcase", False) for block in blocks)
+    return not all(map(_is_from_testcase, connection.atomic_blocks))
+
+
+def _is_from_testcase(block: object) -> bool:
+    return getattr(block, "_from_testcase", False)

@@ -83,6 +83,68 @@ def test_silent_mail_waits_for_every_open_transaction(failing, django_capture_on
     assert counts() == (0, failing is None)
 
 
+def test_silent_mail_outlasts_a_commit_hook_that_raises():
+    @transaction.atomic(using="eu")
+    def place_order():
+        transaction.on_commit(lambda: 1 / 0, using="eu")
+        send(AT_HOME)
+        send(0)
+
+    with pytest.raises(ZeroDivisionError):
+        place_order()
+
+    jobs = ActiveJob.objects.using("home").order_by("id")
+    assert [job.tenant_id for job in jobs] == [AT_HOME, 0]
+
+
+def test_commit_hooks_keep_their_order_and_a_savepoint_undoes_its_mail():
+    calls = []
+    with transaction.atomic(using="eu"):
+        transaction.on_commit(lambda: calls.append(1), using="eu")
+        send(AT_HOME)
+        transaction.on_commit(lambda: calls.append(2), using="eu")
+        with transaction.atomic(using="eu"):
+            send(AT_HOME)
+            transaction.set_rollback(True, using="eu")
+
+    assert calls == [1, 2]
+    assert counts() == (1, 0)
+
+
+def test_a_test_captures_the_mail_and_no_earlier_hook(django_capture_on_commit_callbacks):
+    transaction.on_commit(lambda: 1 / 0)
+
+    with django_capture_on_commit_callbacks(execute=True), transaction.atomic():
+        send(ABROAD)
+
+    assert counts() == (0, 1)
+
+
+@pytest.mark.parametrize(("end", "count"), [(transaction.commit, 1), (transaction.rollback, 0)])
+def test_silent_mail_follows_a_manual_transaction(end, count):
+    transaction.set_autocommit(False, using="eu")
+    try:
+        send(AT_HOME)
+    finally:
+        end(using="eu")
+        transaction.set_autocommit(True, using="eu")
+
+    assert counts() == (count, 0)
+
+
+def test_silent_mail_does_not_wait_where_autocommit_is_always_off(monkeypatch):
+    monkeypatch.setitem(connections.settings["eu"], "AUTOCOMMIT", False)
+    transaction.set_autocommit(False, using="eu")
+    try:
+        assert send(AT_HOME) == 1
+        transaction.commit(using="eu")
+
+        assert counts() == (1, 0)
+    finally:
+        transaction.rollback(using="eu")
+        transaction.set_autocommit(True, using="eu")
+
+
 def test_a_silenced_error_leaves_the_transaction_usable(caplog):
     with transaction.atomic(using="eu"), connections["eu"].cursor() as cursor:
         cursor.execute("SET TRANSACTION READ ONLY")
