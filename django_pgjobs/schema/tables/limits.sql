@@ -48,9 +48,10 @@ CREATE TABLE job_seats (
     autovacuum_vacuum_cost_delay = 0
 );
 
--- Recent use of rate limits.
+-- Recent use of limits.
 --
 -- Written by workers. `total` is a running sum of `cost`, so the use in a period is the difference of two rows.
+-- A turn that uses no rate has a row with a cost of 0, but only while another tenant is waiting.
 --
 -- Also: a gate that starts with `exhausted` instead of `limit` is a handler's report that the limit is exhausted. Then
 -- `used_at` is when it opens again, `total` is the attempt's fencing token, and `cost` is the length of the streak of

@@ -107,6 +107,23 @@ def admit_by_limits(
     return [Refusal(*row) for row in rows]
 
 
+def skip_tenants(
+    connection: psycopg.Connection[Any], entries: Sequence[Entry], *, timeout: str
+) -> None:
+    """End the turns at limits that jobs couldn't use, because another gate has refused them."""
+    params = {
+        "ids": bigints(entry.id for entry in entries),
+        "gates": [entry.gate for entry in entries],
+    }
+    execute_together(
+        connection,
+        [
+            (statement("gates/lock_gates"), {"gates": _gates(entries), "timeout": timeout}),
+            (statement("gates/skip_tenants"), params),
+        ],
+    )
+
+
 def admit_by_groups(
     connection: psycopg.Connection[Any],
     entries: Sequence[Entry],

@@ -58,7 +58,8 @@ def unblock_limits(
 ) -> list[UnblockedLimit]:
     """Unblock as many jobs as the limits have capacity for.
 
-    ``gates`` maps each limit to the tenant that was served last. Only tests pass ``now``.
+    ``gates`` maps each limit to the tenant to start after if it has no recorded turn. Only tests
+    pass ``now``.
     """
     params = {"gates": list(gates), "after_tenants": bigints(gates.values()), "now": now}
     return fetch_rows(connection, "gates/unblock_limits", params, UnblockedLimit)

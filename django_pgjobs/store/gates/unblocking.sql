@@ -1,7 +1,7 @@
 -- gates/unblock_limits: unblock as many jobs at the given limits as there is capacity for.
 --
 -- gates          text[]       'limit NAME' or 'limit NAME/KEY', without duplicates
--- after_tenants  bigint[]     for each gate, the tenant that was served last, as far as the caller knows
+-- after_tenants  bigint[]     for each gate, the tenant to start after if take_permits has recorded no turn
 -- now            timestamptz  null for the server's clock; only tests pass a value
 --
 -- This is a hint: an unblocked job is claimed like any other, and its limits are checked again. So it
@@ -32,21 +32,7 @@ reserved AS MATERIALIZED (
 ),
 rooms AS MATERIALIZED (
     SELECT named.gate,
-        -- A rate has one turn for all processes. A concurrency permit passes on from the tenant that has freed it.
-        -- Jobs that cost more than the concurrency wait for the rate even if it has more permits left.
-        coalesce(
-            CASE
-                WHEN room.uses IS NULL THEN NULL
-                WHEN room.uses = least(room.seats, room.uses) OR room.concurrency < (
-                    SELECT jobs_active.held_cost
-                    FROM jobs_active
-                    WHERE jobs_active.held_by = named.gate
-                    ORDER BY jobs_active.tenant_id, jobs_active.claim_order, jobs_active.id
-                    LIMIT 1
-                ) THEN @last_served(named.gate)
-            END,
-            named.after_tenant
-        ) AS after_tenant,
+        coalesce(latest.last_tenant, named.after_tenant) AS after_tenant,
         room.seats - coalesce(reserved.cost, 0) AS seats,
         room.uses - coalesce(reserved.cost, 0) AS uses,
         room.concurrency,
@@ -61,6 +47,7 @@ rooms AS MATERIALIZED (
         %(after_tenants)s::bigint[]
     ) AS named (gate, after_tenant)
     LEFT JOIN LATERAL @usable_room(named.gate, clock.now) AS room ON true
+    LEFT JOIN LATERAL @latest_use(named.gate) AS latest ON true
     LEFT JOIN reserved ON reserved.gate = named.gate
 ),
 tenants AS MATERIALIZED (

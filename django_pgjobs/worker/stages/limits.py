@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from time import monotonic
 from typing import Final
 
@@ -22,6 +23,7 @@ from ...store.gates.admission import (
     admit_by_limits,
     exhaust_limits,
     reserve_limits,
+    skip_tenants,
 )
 from ..unblocker import gate_arguments
 from .claim import PendingClaim
@@ -53,11 +55,12 @@ def check_groups_and_limits(claim: PendingClaim) -> None:
     if groups:
         claim.refusals |= claim.gate_locks.ask(admit_by_groups, claim, groups)
     # Limits come after groups, so that no job holds a permit while it waits for its group.
-    if limits := [entry for entry in limits if entry.id not in claim.refusals]:
-        closed = claim.gate_locks.ask(admit_by_limits, claim, limits)
+    if asked := [entry for entry in limits if entry.id not in claim.refusals]:
+        closed = claim.gate_locks.ask(admit_by_limits, claim, asked)
         _note_missing(claim, closed)
-        _reserve(claim.connection, limits, closed)
+        _reserve(claim.connection, asked, closed)
         claim.refusals |= closed
+    _skip_refused(claim, limits)
 
 
 def close_exhausted(
@@ -124,6 +127,16 @@ def _note_missing(claim: PendingClaim, refusals: Mapping[JobId, Refusal]) -> Non
     for job in claim.jobs:
         job.gates = [gate for gate in job.gates if gate != missing.get(job.id)]
     claim.declared.note_missing_limit()
+
+
+def _skip_refused(claim: PendingClaim, limits: Sequence[Entry]) -> None:
+    """Move on to the next tenant at each limit whose jobs were all refused at other gates."""
+    decided = {refusal.gate for refusal in claim.refusals.values()}
+    decided.update(entry.gate for entry in limits if entry.id not in claim.refusals)
+    if unused := [entry for entry in limits if entry.gate not in decided]:
+        # Without the lock, the tenant merely keeps its turn.
+        with suppress(errors.LockNotAvailable):
+            skip_tenants(claim.connection, unused, timeout=_SHORT_LOCK_TIMEOUT)
 
 
 def _reserve(

@@ -242,12 +242,13 @@ def test_resumed_workflows_pass_a_used_up_rate_in_order():
     assert rows.pending_ids() == [jobs[0].id]
 
 
-def test_a_concurrency_permit_passes_on_from_the_tenant_that_freed_it():
+@pytest.mark.parametrize(("recorded", "given"), [(1, 2), (None, 1)])
+def test_a_concurrency_permit_passes_on_from_the_recorded_turn_if_any(recorded, given):
     factories.LimitFactory(per_period=9)
-    rows.add_use(BANK, last_tenant=2)
+    rows.add_use(BANK, last_tenant=recorded)
     jobs = [blocked_job(BANK, tenant_id=tenant) for tenant in (1, 2, 3)]
 
-    unblocking.unblock_limits(connection, {BANK: 1})
+    unblocking.unblock_limits(connection, {BANK: given})
 
     assert rows.pending_ids() == [jobs[1].id]
 

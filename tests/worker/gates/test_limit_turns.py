@@ -1,4 +1,4 @@
-"""Tenants take turns at a rate limit, whichever process unblocks their jobs."""
+"""Tenants take turns at a limit, whichever process unblocks their jobs."""
 
 from __future__ import annotations
 
@@ -8,8 +8,11 @@ import pytest
 
 from django_pgjobs import Limit
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
+from django_pgjobs.store.execute import execute
+from django_pgjobs.store.finish import Success, complete_jobs
 from django_pgjobs.store.gates.admission import prune_uses
 from tests import factories
+from tests.store import rows
 from tests.worker.turns import Turns, registry_of
 
 
@@ -73,3 +76,168 @@ def test_only_the_last_use_is_kept_and_only_while_jobs_wait(connection):
     connection.execute("DELETE FROM jobs_active WHERE status = 'blocked'")
 
     assert count_kept() == 0
+
+
+API = "limit api"
+ONE = Limit("api", concurrency=1)
+ONE_WITH_RATE = Limit("api", concurrency=1, per_hour=1000)
+OWN = Limit("own", per_hour=100, per_tenant=True)
+
+
+def start_first(connection, *limits, tenants=(1, 2, 3, 4), **fields):
+    """Return a worker and the first tenant's running job, behind which each tenant has a line."""
+    worker = Turns(connection, registry_of(limits=limits))
+    for tenant in tenants * 8:
+        rows.blocked_job(API, tenant_id=tenant, held_cost=1, **fields)
+    worker.admission.prepare(connection)
+    worker.unblocker.unblock_all(connection)
+    (job,) = worker.begin()
+    return worker, job
+
+
+def complete_without_unblocking(worker, job):
+    success = Success(job.id, job.fence_token, None)
+    complete_jobs(worker.connection, [success], worker_id=worker.name)
+
+
+def use_up_own_limit(tenant):
+    rows.add_use(OWN.gate_of(tenant, {}), used_at=rows.FUTURE, total=100, cost=100)
+
+
+def sweep(worker, job):
+    GateKeeper(listen=False).run_once(worker.connection, batch_size=10)
+
+
+def finish(worker, job):
+    worker.unblocker.unblock_after(worker.connection, [job])
+
+
+def refuse_a_new_job(worker, job):
+    factories.pending_job(tenant_id=1)
+    assert worker.begin() == []
+
+
+@pytest.mark.parametrize("limit", [ONE, ONE_WITH_RATE], ids=["concurrency", "both"])
+@pytest.mark.parametrize("meta", [{}, {"prepaid": True}], ids=["job", "workflow"])
+@pytest.mark.parametrize("unblock", [finish, sweep, refuse_a_new_job])
+def test_any_process_gives_a_free_permit_to_the_next_tenant(connection, limit, meta, unblock):
+    worker, job = start_first(connection, limit, meta=meta)
+    served = []
+    for _ in range(6):
+        complete_without_unblocking(worker, job)
+        unblock(worker, job)
+        (job,) = worker.begin()
+        served.append(job.tenant_id)
+
+    assert served == [2, 3, 4, 1, 2, 3]
+
+
+def test_a_chain_of_single_jobs_shares_the_permit_with_a_backlog(connection):
+    worker, job = start_first(connection, ONE, tenants=(1,))
+    served = []
+    for _ in range(8):
+        if not served or job.tenant_id == 2:
+            rows.blocked_job(API, tenant_id=2, held_cost=1)
+        worker.end(job)
+        (job,) = worker.begin()
+        served.append(job.tenant_id)
+
+    assert served == [2, 1] * 4
+
+
+@pytest.mark.parametrize("limit", [ONE, ONE_WITH_RATE], ids=["concurrency", "both"])
+def test_a_permit_passes_tenants_that_another_limit_refuses(connection, limit):
+    worker, job = start_first(connection, limit, OWN)
+    use_up_own_limit(2)
+    use_up_own_limit(3)
+
+    worker.end(job)
+
+    assert [job.tenant_id for _ in range(3) for job in worker.begin()] == [4]
+
+
+def test_a_permit_passes_a_tenant_whose_jobs_wait_for_their_group(connection):
+    worker, job = start_first(connection, ONE)
+    connection.execute("UPDATE jobs_active SET group_key = 'g' WHERE tenant_id = 2")
+    rows.add_position("group 2/g", factories.running_job(tenant_id=2).id, 1)
+
+    worker.end(job)
+
+    assert [job.tenant_id for _ in range(2) for job in worker.begin()] == [3]
+
+
+@pytest.mark.parametrize(("tenant", "held_cost"), [(2, None), (3, 1)])
+def test_a_refused_job_that_had_no_turn_ends_none(connection, tenant, held_cost):
+    worker, job = start_first(connection, ONE, OWN)
+    use_up_own_limit(tenant)
+    complete_without_unblocking(worker, job)
+    factories.pending_job(tenant_id=tenant, held_cost=held_cost, priority=9)
+
+    assert worker.begin() == []
+    assert rows.select("tenant_id", "jobs_active", "status = 'pending'") == [2]
+
+
+@pytest.mark.parametrize("concurrency", [None, 5])
+def test_a_tenant_keeps_its_turn_at_a_rate_when_another_limit_refuses(connection, concurrency):
+    worker, job = start_first(connection, Limit("api", per_hour=1, concurrency=concurrency), OWN)
+    pass_period(connection)
+    use_up_own_limit(2)
+    worker.end(job)
+
+    assert worker.begin() == []
+    assert rows.select("tenant_id", "jobs_active", "status = 'pending'") == [2]
+
+
+def test_a_workflow_that_passes_a_used_up_rate_takes_no_turn(connection):
+    worker, job = start_first(connection, Limit("api", per_hour=1, concurrency=5))
+    factories.pending_job(tenant_id=3, claims=1, meta={"prepaid": True})
+    (resumed,) = worker.begin()
+    pass_period(connection)
+
+    worker.end(job, resumed)
+
+    assert [job.tenant_id for job in worker.begin()] == [2]
+
+
+def test_a_tenant_whose_queue_has_no_worker_does_not_keep_the_permit(connection):
+    worker, job = start_first(connection, ONE)
+    connection.execute("UPDATE jobs_active SET queue_name = 'other' WHERE tenant_id = 2")
+    worker.end(job)
+    keeper = GateKeeper(listen=False)
+
+    for _ in range(2):
+        keeper.run_once(connection, batch_size=10)
+
+    assert len(worker.begin()) == 1
+
+
+def test_a_single_tenant_records_no_turns(connection):
+    worker, job = start_first(connection, ONE, tenants=(1,))
+    worker.end(job)
+
+    assert len(worker.drain()) == 7
+    assert rows.select("gate", "limit_uses") == []
+
+
+def test_turns_keep_the_meter_of_a_rate_that_is_lifted_for_a_while(connection):
+    # In the future, as after the clock has gone back.
+    rows.add_use(API, used_at=rows.FUTURE, total=50, cost=5)
+    worker, job = start_first(connection, ONE)
+    connection.execute("UPDATE limits SET per_period_override = 6")
+    worker.end(job)
+
+    assert len(worker.drain()) == 1
+
+
+def test_a_locked_limit_does_not_fail_the_claim_of_a_job_refused_elsewhere(connection, connect):
+    worker, job = start_first(connection, ONE)
+    connection.execute("UPDATE jobs_active SET group_key = 'g' WHERE tenant_id = 2")
+    rows.add_position("group 2/g", factories.running_job(tenant_id=2).id, 1)
+    worker.end(job)
+    other = connect()
+
+    with other.transaction():
+        execute(other, "gates/lock_gates", {"gates": [API], "timeout": "1s"})
+        assert worker.begin() == []
+
+    assert rows.select("tenant_id", "jobs_active", "held_by = 'group 2/g'") == [2]

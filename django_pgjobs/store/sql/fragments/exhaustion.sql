@@ -19,8 +19,6 @@
         free.concurrency,
         free.per_period,
         free.period,
-        free.total,
-        free.used_at,
         coalesce(exhausted.until, free.opens_at) AS opens_at
     FROM (
         SELECT @room_columns(),

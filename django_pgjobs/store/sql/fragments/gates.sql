@@ -12,15 +12,6 @@ coalesce(starts_with(@gate, @JOB_GATE) OR starts_with(@gate, @BATCH_GATE), false
 -- parent_of_gate(gate): the id in the gate of a job or batch.
 split_part(@gate, ' ', 2)::bigint
 
--- last_served(gate): the tenant that a rate limit has served last, or null.
-(
-    SELECT latest.last_tenant
-    FROM limit_uses AS latest
-    WHERE latest.gate = @gate
-    ORDER BY latest.used_at DESC, latest.total DESC
-    LIMIT 1
-)
-
 -- gate_prefix(gate): the prefix of a gate, which gives its kind.
 (split_part(@gate, ' ', 1) || ' ')
 
