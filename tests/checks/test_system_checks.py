@@ -172,7 +172,7 @@ def test_django_dbbackup_gets_a_warning_with_the_documented_step(tmp_path, monke
 
     (hint,) = [one.hint for one in run_checks() if one.id == "pgjobs.W012"]
 
-    blocks = blocks_of(DOCS / "operate/databases.md")
+    blocks = blocks_of(DOCS / "operate/backups.md")
     assert hint.split('"')[1].split() in [block.code.split() for block in blocks]
 
 

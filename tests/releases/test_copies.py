@@ -78,7 +78,7 @@ def contents(site):
 
 @pytest.mark.exhaustive
 def test_the_guides_step_lets_a_backup_replace_an_existing_database(site, tmp_path):
-    blocks = [block.code for block in blocks_of(DOCS / "operate/databases.md")]
+    blocks = [block.code for block in blocks_of(DOCS / "operate/backups.md")]
     (drop_keys,) = [code for code in blocks if "DROP CONSTRAINT" in code]
     (add_keys,) = [code for code in blocks if "ADD PRIMARY KEY" in code]
     site.manage("migrate")

@@ -46,7 +46,7 @@ def test_the_advice_on_a_renamed_argument_fixes_it_afterward(site, declare, admi
     assert fix_of(admin_client)[0].label == "View jobs"
 
     registry.remove(renamed.definition)
-    blocks = blocks_of(DOCS / "operate" / "deployment.md")
+    blocks = blocks_of(DOCS / "operate" / "zero-downtime.md")
     (recipe,) = (block.code for block in blocks if "def upcast" in block.code)
     code = recipe.replace("@job(", "@job(name='shop.charge', ").replace("...", "return cents")
     exec(code, {"job": declare, "__name__": __name__})  # noqa: S102
