@@ -6,6 +6,7 @@ from typing import Any, Final, NamedTuple
 
 from django import forms
 from django.contrib import messages
+from django.contrib.admin.utils import flatten_fieldsets
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 from django.utils.translation import gettext as _
@@ -15,12 +16,14 @@ from ..administration.access.actors import may
 from ..administration.access.tenants import is_own
 from ..administration.operations.tenant_caps import ADD_TENANT, CHANGE_TENANT, set_cap
 from ..exceptions import OperationError
+from ..models import TenantConfig
 from ..observability.tenant_keys import names_or_keys
 from ..observability.tenant_names import label_of, tenant_in
 from .common.base import LinkedAdmin, may_see_payloads, reason_field
 from .common.fields import IntegerField
 from .common.links import id_in, url_of_overview
 from .confirmations.base import Confirmation
+from .tenants import is_held
 
 
 class Tenant(NamedTuple):
@@ -52,7 +55,10 @@ class _CapConfirmation(Confirmation[Tenant]):
         if tenant_id is None or not is_own(request.user, tenant_id):
             raise Http404("There is no such tenant.")
         config = page.get_object(request, str(tenant_id))
-        if config is None and not may(request.user, ADD_TENANT):
+        if config is None and TenantConfig.objects.filter(pk=tenant_id).exists():
+            # A subclass's get_queryset() hides the row.
+            raise Http404("There is no such tenant.")
+        if not _may_edit_cap(page, request, config):
             raise PermissionDenied
         names = names_or_keys([tenant_id], shows_payloads=may_see_payloads(request))
         tenant = Tenant(
@@ -74,6 +80,18 @@ class _CapConfirmation(Confirmation[Tenant]):
             return None
         page.message_user(request, describe_cap(subject.label, most), messages.SUCCESS)
         return HttpResponseRedirect(url_of_overview(request))
+
+
+def _may_edit_cap(page: LinkedAdmin, request: HttpRequest, config: TenantConfig | None) -> bool:
+    """Return whether the tenant's form allows it, which a project's subclass may restrict."""
+    if config is None:
+        may_save = may(request.user, ADD_TENANT) and page.has_add_permission(request)
+    else:
+        # set_cap() refuses a tenant that is being moved, and says why.
+        may_save = page.has_change_permission(request, None if is_held(config) else config)
+    shown = set(flatten_fieldsets(page.get_fieldsets(request, config)))
+    editable = shown.difference(page.get_readonly_fields(request, config))
+    return may_save and "max_concurrent_jobs" in editable
 
 
 class _Cap(_CapConfirmation):

@@ -402,15 +402,15 @@ MUTANTS = {
     ),
     "a first cap without the permission to add it": Mutant(
         "admin/tenant_caps.py",
-        "if config is None and not may(request.user, ADD_TENANT):",
-        "if False:",
+        "may(request.user, ADD_TENANT) and page.has_add_permission(request)",
+        "True",
         HOLDS + "a_tenants_first_cap_needs_the_permission_to_add_its_settings",
     ),
     "the page of a cap without its permission": Mutant(
         "admin/tenant_caps.py",
         "permission=CHANGE_TENANT",
         'permission="django_pgjobs.view_tenantconfig"',
-        HOLDS + "a_viewer_can_change_no_hold",
+        HOLDS + "a_tenants_first_cap_needs_the_permission_to_change_settings_too",
     ),
     "the cap of a tenant that is being moved": Mutant(
         "administration/operations/tenant_caps.py",

@@ -43,6 +43,14 @@ def admin_url(
     return f"{url}?{urlencode(given)}" if given else url
 
 
+def optional_url(request: HttpRequest, model: str, page: str, *args: Any, **query: Any) -> str:
+    """Like ``admin_url``, but empty if a project's subclass has left out the page."""
+    try:
+        return admin_url(request, model, page, *args, **query)
+    except NoReverseMatch:
+        return ""
+
+
 def is_on_site(request: HttpRequest, model: str | None) -> bool:
     """Return whether the admin site has the pages of a model."""
     return admin_url(request, model) != NO_PAGE

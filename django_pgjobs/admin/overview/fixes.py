@@ -34,7 +34,7 @@ from ...observability.status.problems import Problem, Subject
 from ...observability.status.remedies import Action, Remedy
 from ...schema.gate_names import BREAKER, split_gate
 from ...states import EVENT_JOBS, EXPIRED, JobStatus
-from ..common.links import admin_url, is_on_site
+from ..common.links import admin_url, is_on_site, optional_url
 from ..common.shards import with_shard
 from ..job_names.actions import PAUSE_JOB
 
@@ -219,7 +219,8 @@ def _delete(problem: Problem, request: HttpRequest) -> Fix | None:
         return None
     # Jobs with another name can have the same fingerprint.
     query = _filter_of_lost_jobs(problem, request) | {"job": problem.job_name}
-    return Fix(_("Delete jobs") + "…", admin_url(request, "completedjob", "purge", **query))
+    url = optional_url(request, "completedjob", "purge", **query)
+    return Fix(_("Delete jobs") + "…", url) if url else None
 
 
 def _filter_of_lost_jobs(problem: Problem, request: HttpRequest) -> dict[str, str]:
@@ -257,7 +258,8 @@ def _button_of(remedy: Remedy, request: HttpRequest) -> Fix | None:
         return None
     query = dict(remedy.arguments)
     row = [query.pop("id")] if "id" in query else []
-    return Fix(str(label), admin_url(request, model, page, *row, **query))
+    url = optional_url(request, model, page, *row, **query)
+    return Fix(str(label), url) if url else None
 
 
 def _link(problem: Problem, request: HttpRequest) -> Fix | None:

@@ -27,7 +27,7 @@ from ...store.monitoring.queues import QueueState
 from ...store.monitoring.server import ServerMode
 from ...store.monitoring.stuck import BlockedJobs
 from ...store.pauses import JobPauseState
-from ..common.links import admin_url
+from ..common.links import optional_url
 from ..gates.limit_pages import label_key
 from ..tenant_caps import describe_cap
 from .pauses import PauseNotice, describe_paused_name, describe_paused_queue
@@ -204,7 +204,7 @@ def _of_limit(
     else:
         text = _("Limit %(name)s is lowered for %(key)s.")
     # A lowered limit may be a customer's plan, so it is changed instead of removed.
-    url = admin_url(
+    url = optional_url(
         request, "limit", "resume" if hold.is_pause else "override", name=name, key=key
     )
     return HoldNotice(
@@ -218,7 +218,7 @@ def _of_limit(
 
 
 def _of_tenant(request: HttpRequest, hold: StoredHold, tenant: str) -> HoldNotice:
-    url = admin_url(request, "tenantconfig", "uncap", tenant=hold.subject)
+    url = optional_url(request, "tenantconfig", "uncap", tenant=hold.subject)
     return HoldNotice(
         text=describe_cap(tenant, hold.concurrency),
         **_attribution(request, hold),

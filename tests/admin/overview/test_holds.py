@@ -181,6 +181,12 @@ def test_a_user_of_one_tenant_can_change_only_its_cap(client_of, settings):
     assert list(TenantConfig.objects.values_list("pk", "max_concurrent_jobs")) == [(7, 2)]
 
 
+def test_a_tenants_first_cap_needs_the_permission_to_change_settings_too(client_of):
+    client = client_of(*VIEW_ALL, "add_tenantconfig")
+
+    assert client.get(url("tenantconfig", "cap"), {"tenant": 7}).status_code == 403
+
+
 def test_a_tenants_first_cap_needs_the_permission_to_add_its_settings(client_of):
     client = client_of(*VIEW_ALL, "change_tenantconfig")
 
