@@ -10,11 +10,13 @@ from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.translation import gettext as _
 
+from ...administration.access.actors import Actor
 from ...administration.operations.limit_keys import override_key
 from ...administration.operations.limits import CHANGE_LIMIT, COLUMNS, override_limit
+from ...conf import get_shards
 from ...exceptions import OperationError
 from ...models import Limit
-from ...shards import on_shard
+from ...shards import ask_each
 from ..common.base import LinkedAdmin
 from ..common.links import url_of_overview
 from ..confirmations.base import Confirmation
@@ -29,12 +31,22 @@ class Paused(NamedTuple):
     key: str
 
     def read_zeros(self) -> list[str]:
-        """Return the numbers that are overridden with 0."""
+        """Return the numbers that are overridden with 0 on the current shard."""
         if self.key:
             numbers = read_override(self.limit, self.key)
         else:
-            numbers = {option: getattr(self.limit, column) for option, column in COLUMNS.items()}
+            row = Limit.objects.filter(pk=self.limit.pk).first()
+            numbers = {option: getattr(row, column, None) for option, column in COLUMNS.items()}
         return [option for option, number in numbers.items() if number == 0]
+
+    def resume(self, actor: Actor, reason: str) -> bool:
+        """Remove the zeros on the current shard, and return whether there were any."""
+        lifted: dict[str, Any] = dict.fromkeys(self.read_zeros())
+        if lifted and self.key:
+            override_key(actor, self.limit.name, self.key, reason, **lifted)
+        elif lifted:
+            override_limit(actor, self.limit.name, reason, **lifted)
+        return bool(lifted)
 
 
 class _Resume(Confirmation[Paused]):
@@ -68,16 +80,13 @@ class _Resume(Confirmation[Paused]):
     ) -> HttpResponse | None:
         limit, key = subject
         reason = form.cleaned_data["reason"]
-        lifted: dict[str, Any] = dict.fromkeys(subject.read_zeros())
         try:
-            with on_shard(None):
-                if lifted and key:
-                    override_key(request.user, limit.name, key, reason, **lifted)
-                elif lifted:
-                    override_limit(request.user, limit.name, reason, **lifted)
+            # A shard that was down during an earlier attempt has zeros that the others don't.
+            answers = ask_each(lambda: subject.resume(request.user, reason), get_shards())
         except OperationError as error:
             form.add_error(None, str(error))
             return None
+        lifted = any(answers.values())
         if not warn_if_paused(page, request, limit, key):
             text = _("The jobs were resumed.") if lifted else _("The jobs were not paused.")
             page.message_user(request, text, messages.SUCCESS if lifted else messages.INFO)
