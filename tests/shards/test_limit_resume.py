@@ -8,9 +8,8 @@ from django_pgjobs import Limit, models
 from django_pgjobs.models.internal import LimitOverride
 from django_pgjobs.operations import change_limit
 from tests.night import ADMIN
-from tests.shards.conftest import ABROAD, addresses, down, shards
 
-__all__ = ["addresses", "shards"]
+from .conftest import ABROAD, down
 
 pytestmark = [pytest.mark.usefixtures("shards"), pytest.mark.slow]
 
