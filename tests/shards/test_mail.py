@@ -111,6 +111,16 @@ def test_commit_hooks_keep_their_order_and_a_savepoint_undoes_its_mail():
     assert counts() == (1, 0)
 
 
+def test_a_routing_error_after_the_commit_skips_no_commit_hook(settings):
+    calls = []
+    with transaction.atomic(using="eu"):
+        transaction.on_commit(lambda: calls.append(1), using="eu")
+        send(AT_HOME)
+        settings.PGJOBS = layout(SHARD_OF_TENANT="builtins.len")
+
+    assert calls == [1]
+
+
 def test_a_test_captures_the_mail_and_no_earlier_hook(django_capture_on_commit_callbacks):
     transaction.on_commit(lambda: 1 / 0)
 

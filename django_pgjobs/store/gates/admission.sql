@@ -118,8 +118,7 @@ skipped AS MATERIALIZED (
     CROSS JOIN LATERAL @latest_use(refused.gate) AS latest
     CROSS JOIN LATERAL @usable_room(refused.gate, statement_timestamp()) AS room
     WHERE refused.tenant_id = @next_in_line(refused.gate, latest.last_tenant)
-        AND room.seats > 0
-        AND (room.seats < room.uses) IS NOT FALSE
+        AND @is_concurrency_lower(room)
 )
 @record_turns(skipped)
 RETURNING limit_uses.gate

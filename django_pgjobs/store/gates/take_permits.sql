@@ -165,7 +165,7 @@ turns AS MATERIALIZED (
     JOIN rooms ON rooms.gate = passed.gate
     -- A resumed workflow that has passed the line for the rate has started out of turn.
     WHERE NOT passed.is_prepaid
-        OR rooms.seats IS NOT NULL AND (passed.uses <= rooms.uses) IS NOT FALSE
+        OR @is_concurrency_lower(rooms) AND (passed.uses <= rooms.uses) IS NOT FALSE
     GROUP BY passed.gate, passed.tenant_id, rooms.last_tenant
     -- Claims have their own order, so work out where the round robin of unblock_limits has stopped.
     ORDER BY passed.gate, count(*) DESC, passed.tenant_id <= rooms.last_tenant DESC, passed.tenant_id DESC
@@ -191,7 +191,7 @@ unrecorded AS MATERIALIZED (
     SELECT turns.gate, turns.last_tenant, rooms.total, rooms.now
     FROM turns
     JOIN rooms ON rooms.gate = turns.gate
-    WHERE rooms.seats IS NOT NULL
+    WHERE @is_concurrency_lower(rooms)
         AND turns.gate NOT IN (SELECT used.gate FROM used)
 ),
 recorded AS (@record_turns(unrecorded))

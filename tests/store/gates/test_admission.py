@@ -90,6 +90,16 @@ def test_uses_add_up_and_last_for_their_period_even_if_the_clock_goes_back():
     assert lasting == [(PAST, 4, 4), (PAST, 8, 4)]
 
 
+@pytest.mark.parametrize(("left", "cost", "meta"), [(0, 0, {}), (3, 5, PREPAID)])
+def test_a_job_that_passes_the_line_for_a_rate_takes_no_turn(left, cost, meta):
+    factories.LimitFactory(at_a_time=1, per_period=9, period=HOUR)
+    rows.add_use(BANK, total=9, cost=9 - left, last_tenant=1)
+    blocked_job(BANK, tenant_id=2, held_cost=5)
+
+    assert refusals(running_job(tenant_id=3, meta=meta), cost=cost) == []
+    assert select("last_tenant", "limit_uses") == [1]
+
+
 def test_a_rate_remembers_where_its_round_of_tenants_stopped():
     factories.LimitFactory(**RATE | {"per_period": 9})
 

@@ -241,3 +241,24 @@ def test_a_locked_limit_does_not_fail_the_claim_of_a_job_refused_elsewhere(conne
         assert worker.begin() == []
 
     assert rows.select("tenant_id", "jobs_active", "held_by = 'group 2/g'") == [2]
+
+
+def test_a_tenant_keeps_its_turn_when_the_limit_itself_refuses(connection):
+    worker, job = start_first(connection, ONE)
+    factories.pending_job(tenant_id=2, held_cost=1)
+    assert worker.begin() == []
+
+    worker.end(job)
+
+    assert [job.tenant_id for job in worker.begin()] == [2]
+
+
+def test_jobs_that_start_together_end_one_turn_each(connection):
+    worker, job = start_first(connection, ONE, tenants=(1, 2))
+    connection.execute("UPDATE limits SET at_a_time_override = 2")
+    worker.end(job)
+    running = {job.tenant_id: job for job in worker.begin()}
+
+    worker.end(running[1])
+
+    assert [job.tenant_id for job in worker.begin()] == [2]

@@ -28,6 +28,9 @@ coalesce(
     )
 )
 
+-- is_concurrency_lower(room): whether the jobs at a usable_room wait for its concurrency, and not for its rate.
+coalesce(@room.seats < @room.uses, @room.seats IS NOT NULL)
+
 -- record_turns(turns): write a use of cost 0 for each `gate` and `last_tenant`, if another tenant is waiting.
 -- `total` and `now` must continue the latest use, so the caller needs the gate's lock.
 INSERT INTO limit_uses (gate, used_at, total, cost, expires_at, last_tenant)
