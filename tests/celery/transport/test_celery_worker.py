@@ -139,7 +139,8 @@ def test_crashes_and_time_limits_end_the_job(processes, start, events, tmp_path)
     assert [ended(one).status for one in (crashed, slow, late)] == ["dead", "dead", "completed"]
     assert (len(events("crash")), len(events("errback"))) == (1, 1)
     assert isinstance(error_of(hopeless), WorkerLostError)
-    assert ended(hopeless).claims == 10
+    # Not its claims: one that meets a lock timeout is undone without running the task.
+    assert ended(hopeless).attempt == 10
     # As on a broker, acks_late alone doesn't cover the death of a child.
     assert isinstance(error_of(only_late), WorkerLostError)
     assert (ended(only_late).status, len(events("gated"))) == ("dead", 1)
