@@ -46,7 +46,9 @@ class GateKeeper:
         unblocked = Counter(self._recall_stalled(connection, batch_size))
         called = unblock_waiting(connection, dict.fromkeys(lines, 0))
         self._last_unblocked = {one.job_id: one.gate for one in called.limits if one.job_id}
-        queues, is_full = unblocked + called.queues, len(refilled) >= batch_size
+        queues = unblocked + called.queues
+        has_more_paused = any(limit.paused_tenant is not None for limit in called.limits)
+        is_full = len(refilled) >= batch_size or has_more_paused
         report = report_unblocked(connection, queues, listen=self.listen, is_full=is_full)
         # A locked dependent was skipped, and the end of the lock would not wake the service.
         parents = [gate for gate in lines if gate.startswith((JOB, BATCH))]

@@ -17,12 +17,20 @@ from ...states import SUPERSEDED_BY, EndReason, JobStatus
 from ...store.administer import CancelledJob, Cause, cancel_jobs
 from ...store.children import check_children
 from ...store.execute import Executor, JobId, open_transaction
-from ...store.gates.unblocking import UnblockedLimit, unblock_groups, unblock_limits
+from ...store.gates.unblocking import (
+    UnblockedLimit,
+    unblock_groups,
+    unblock_limits,
+    unblock_stalled,
+)
 from ...store.replacement import hand_over_dependents, lock_duplicates
 from .dependents import unblock_dependents
 
 #: The most gates to check in one call.
 GATES_AT_MOST: Final = 500
+
+#: How many jobs one call unblocks to get past paused ones.
+_PAUSED_AT_MOST: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +54,13 @@ def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked
     parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
     opened = unblock_limits(connection, limits) if limits else []
     queues = Counter(queue for limit in opened for queue in limit.queues)
+    paused = {one.gate: one.paused_tenant for one in opened if one.paused_tenant is not None}
+    if paused:
+        # The turn moves on only when a job starts, so take the paused jobs out of the line.
+        queues.update(unblock_stalled(connection, paused, limit=_PAUSED_AT_MOST))
+        reopened = unblock_limits(connection, paused)
+        queues.update(queue for limit in reopened for queue in limit.queues)
+        opened = [limit for limit in opened if limit.gate not in paused] + reopened
     if groups:
         queues.update(unblock_groups(connection, groups))
     if parents:

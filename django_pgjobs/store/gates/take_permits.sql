@@ -158,17 +158,43 @@ seated AS (
     JOIN rooms ON rooms.gate = passed.gate
     WHERE rooms.seats IS NOT NULL
 ),
+-- The last tenant that the free concurrency permits reach. There is no row if they reach all that wait.
+horizons AS MATERIALIZED (
+    WITH RECURSIVE walk AS (
+        SELECT rooms.gate, rooms.last_tenant, rooms.seats, rooms.last_tenant AS tenant_id, 0 AS step
+        FROM rooms
+        WHERE @is_concurrency_lower(rooms)
+            AND rooms.last_tenant IS NOT NULL
+        UNION ALL
+        SELECT walk.gate, walk.last_tenant, walk.seats, next.tenant_id, walk.step + 1
+        FROM walk
+        -- OFFSET keeps the planner from repeating the lookup for each mention.
+        CROSS JOIN LATERAL (SELECT @next_in_line(walk.gate, walk.tenant_id) AS tenant_id OFFSET 0) AS next
+        WHERE walk.step < least(walk.seats, 1000)
+            AND (
+                walk.step = 0
+                OR @position_in_round(next.tenant_id, walk.last_tenant) > @position_in_round(walk.tenant_id, walk.last_tenant)
+            )
+    )
+    SELECT walk.gate, walk.tenant_id
+    FROM walk
+    WHERE walk.step = walk.seats
+),
 turns AS MATERIALIZED (
     SELECT DISTINCT ON (passed.gate) passed.gate,
         passed.tenant_id AS last_tenant
     FROM passed
     JOIN rooms ON rooms.gate = passed.gate
-    -- A resumed workflow that has passed the line for the rate has started out of turn.
-    WHERE NOT passed.is_prepaid
-        OR @is_concurrency_lower(rooms) AND (passed.uses <= rooms.uses) IS NOT FALSE
+    LEFT JOIN horizons ON horizons.gate = passed.gate
+    -- A job that starts out of turn must not move the round. It was pending already, as under a tenant's cap,
+    -- or it is a resumed workflow that has passed the line for the rate.
+    WHERE (
+            @position_in_round(passed.tenant_id, rooms.last_tenant) <= @position_in_round(horizons.tenant_id, rooms.last_tenant)
+        ) IS NOT FALSE
+        AND (NOT passed.is_prepaid OR @is_concurrency_lower(rooms) AND (passed.uses <= rooms.uses) IS NOT FALSE)
     GROUP BY passed.gate, passed.tenant_id, rooms.last_tenant
     -- Claims have their own order, so work out where the round robin of unblock_limits has stopped.
-    ORDER BY passed.gate, count(*) DESC, passed.tenant_id <= rooms.last_tenant DESC, passed.tenant_id DESC
+    ORDER BY passed.gate, count(*) DESC, @position_in_round(passed.tenant_id, rooms.last_tenant) DESC
 ),
 used AS (
     INSERT INTO limit_uses (gate, used_at, total, cost, expires_at, last_tenant)
@@ -177,13 +203,13 @@ used AS (
         rooms.total + sum(passed.uses),
         sum(passed.uses),
         rooms.now + rooms.period,
-        turns.last_tenant
+        coalesce(turns.last_tenant, rooms.last_tenant)
     FROM passed
     JOIN rooms ON rooms.gate = passed.gate
-    JOIN turns ON turns.gate = passed.gate
+    LEFT JOIN turns ON turns.gate = passed.gate
     WHERE rooms.uses IS NOT NULL
         AND NOT passed.is_prepaid
-    GROUP BY rooms.gate, rooms.now, rooms.total, rooms.period, turns.last_tenant
+    GROUP BY rooms.gate, rooms.now, rooms.total, rooms.period, rooms.last_tenant, turns.last_tenant
     HAVING sum(passed.uses) > 0
     RETURNING limit_uses.gate
 ),

@@ -26,12 +26,15 @@ class UnblockedLimit:
         queues: the queue of each unblocked job.
         job_id: one of the unblocked jobs.
         opens_in: the time until a rate limit may have capacity again.
+        paused_tenant: a tenant that can't use its turn, because it or its job's queue is paused.
+            None if no other tenant is waiting.
     """
 
     gate: str
     queues: list[str]
     job_id: JobId | None
     opens_in: timedelta | None
+    paused_tenant: int | None
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,8 +15,8 @@
 -- Bulk mail gives its turns to its tenant's other mail in the line, unless that has a lower priority. Other
 -- jobs keep their turns.
 --
--- Returns for each limit `gate`, `queues` (of the unblocked jobs), `job_id` (one of them, or null)
--- and `opens_in` (the time until a counted use or an exhaustion expires, or null).
+-- Returns for each limit `gate`, `queues` (of the unblocked jobs), `job_id` (one of them, or null),
+-- `opens_in` (the time until a counted use or an exhaustion expires, or null) and `paused_tenant` (see UnblockedLimit).
 -- Locks   jobs_active rows, and job_seats rows of finished attempts, SKIP LOCKED, until commit.
 -- Index   jobs_active_lines, jobs_active_mail, limit_uses_pkey
 WITH clock AS MATERIALIZED (
@@ -220,6 +220,7 @@ unblocked AS (
         AND jobs_active.status = 'blocked'
     RETURNING chosen.gate,
         chosen.id,
+        jobs_active.tenant_id,
         jobs_active.queue_name
 ),
 gone AS MATERIALIZED (
@@ -242,7 +243,17 @@ SELECT rooms.gate,
     (SELECT unblocked.id FROM unblocked WHERE unblocked.gate = rooms.gate LIMIT 1) AS job_id,
     CASE WHEN EXISTS (SELECT FROM tenants WHERE tenants.gate = rooms.gate) OR least(rooms.seats, rooms.uses) <= 0
         THEN rooms.opens_in
-    END AS opens_in
+    END AS opens_in,
+    (
+        SELECT min(unblocked.tenant_id)
+        FROM unblocked
+        WHERE unblocked.gate = rooms.gate
+            AND (
+                @is_paused(unblocked.queue_name)
+                OR (SELECT config.max_concurrent_jobs FROM tenant_config AS config WHERE config.tenant_id = unblocked.tenant_id) = 0
+            )
+            AND @next_in_line(rooms.gate, unblocked.tenant_id) <> unblocked.tenant_id
+    ) AS paused_tenant
 FROM rooms
 
 

@@ -257,8 +257,57 @@ def test_jobs_that_start_together_end_one_turn_each(connection):
     worker, job = start_first(connection, ONE, tenants=(1, 2))
     connection.execute("UPDATE limits SET at_a_time_override = 2")
     worker.end(job)
-    running = {job.tenant_id: job for job in worker.begin()}
+    jobs = [job for _ in range(2) for job in worker.claims.claim(connection, 2)]
+    running = {job.tenant_id: job for job in worker.admission.admit(connection, jobs)}
+    assert running.keys() == {1, 2}
 
     worker.end(running[1])
 
     assert [job.tenant_id for job in worker.begin()] == [2]
+
+
+@pytest.mark.parametrize("limit", [ONE, ONE_WITH_RATE], ids=["concurrency", "both"])
+def test_a_job_that_starts_out_of_turn_does_not_move_the_round(connection, limit):
+    worker, job = start_first(connection, limit)
+    complete_without_unblocking(worker, job)
+    factories.pending_job(tenant_id=99)
+    (job,) = worker.begin()
+
+    worker.end(job)
+
+    assert [job.tenant_id for job in worker.begin()] == [2]
+
+
+@pytest.mark.parametrize("paused", ["queue", "tenant"])
+def test_a_permit_passes_paused_jobs_without_waiting_for_maintenance(connection, paused):
+    worker, job = start_first(connection, ONE, tenants=(1, 2))
+    if paused == "queue":
+        connection.execute("UPDATE jobs_active SET queue_name = 'bonus' WHERE tenant_id = 2")
+        factories.PausedQueueFactory(queue_name="bonus")
+    else:
+        factories.TenantConfigFactory(tenant_id=2, max_concurrent_jobs=0)
+
+    worker.end(job)
+
+    assert [job.tenant_id for job in worker.begin()] == [1]
+
+
+def test_maintenance_gets_past_a_long_paused_line_without_sleeping(connection, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.producer.gates.unblocking._PAUSED_AT_MOST", 1)
+    worker, job = start_first(connection, ONE, tenants=(1, 2))
+    factories.TenantConfigFactory(tenant_id=2, max_concurrent_jobs=0)
+    complete_without_unblocking(worker, job)
+
+    reports = [GateKeeper(listen=False).run_once(connection, batch_size=10) for _ in range(3)]
+
+    assert [report.is_full for report in reports] == [True, True, False]
+    assert [job.tenant_id for job in worker.begin()] == [1]
+
+
+def test_a_paused_line_stays_blocked_if_no_other_tenant_waits(connection):
+    worker, job = start_first(connection, ONE, tenants=(1,))
+    factories.TenantConfigFactory(tenant_id=1, max_concurrent_jobs=0)
+
+    worker.end(job)
+
+    assert len(rows.pending_ids()) == 1

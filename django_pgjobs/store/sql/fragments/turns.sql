@@ -28,6 +28,9 @@ coalesce(
     )
 )
 
+-- position_in_round(tenant, last): sorts tenants in the order of their turns after the `last` one.
+(@tenant <= @last, @tenant)
+
 -- is_concurrency_lower(room): whether the jobs at a usable_room wait for its concurrency, and not for its rate.
 coalesce(@room.seats < @room.uses, @room.seats IS NOT NULL)
 
