@@ -13,6 +13,7 @@ from django.test import override_settings
 
 from django_pgjobs.backend import PgJobsBackend
 from django_pgjobs.models import ActiveJob
+from tests.fixtures.database import empty_tables
 from tests.fixtures.workers import wait_until
 from tools.upstream_tests import FetchError, find_tests
 
@@ -29,7 +30,12 @@ except FetchError as error:
 
 from tasks import test_dummy_backend, test_immediate_backend, test_tasks
 
-pytestmark = pytest.mark.usefixtures("tables")
+
+@pytest.fixture(autouse=True)
+def leave_no_jobs(tables, conninfo):
+    """Django's classes are SimpleTestCases, which lack the teardown that ``tables`` relies on."""
+    yield
+    empty_tables(conninfo)
 
 
 class ListingBackend(PgJobsBackend):
