@@ -167,6 +167,8 @@ def crash():
 
 @task(bind=True, acks_late=True, reject_on_worker_lost=True)
 def crash_late(self, always):
+    if always:
+        note("hopeless")
     if always or not self.request.delivery_info["redelivered"]:
         os.kill(os.getpid(), signal.SIGKILL)
     return "redelivered"

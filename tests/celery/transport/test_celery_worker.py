@@ -141,6 +141,7 @@ def test_crashes_and_time_limits_end_the_job(processes, start, events, tmp_path)
     assert isinstance(error_of(hopeless), WorkerLostError)
     # Not its claims: one that meets a lock timeout is undone without running the task.
     assert ended(hopeless).attempt == 10
+    assert len(events("hopeless")) == 2
     # As on a broker, acks_late alone doesn't cover the death of a child.
     assert isinstance(error_of(only_late), WorkerLostError)
     assert (ended(only_late).status, len(events("gated"))) == ("dead", 1)
