@@ -311,3 +311,10 @@ def test_a_paused_line_stays_blocked_if_no_other_tenant_waits(connection):
     worker.end(job)
 
     assert len(rows.pending_ids()) == 1
+
+
+def test_turns_at_the_concurrency_count_toward_the_rate(connection):
+    worker, job = start_first(connection, Limit("api", concurrency=1, per_hour=5))
+    worker.end(job)
+
+    assert len(worker.drain()) == 4
