@@ -35,9 +35,9 @@ LONG = 120
 #: The first key of the handlers' advisory locks.
 LOCK_CLASS = 4711
 
-#: It has no operator in a condition, where Django would swallow the timeout.
+#: Django swallows the exceptions of an operator in a condition.
 REPORT = Template(
-    "{% load i18n %}{% for row in rows %}{% if row %}"
+    "{% load i18n %}{% for row in rows %}{% if row > 0 %}"
     "{% translate 'Yes' %} {{ row|floatformat:2 }} {{ now|date }}"
     "{% endif %}{% endfor %}"
 )

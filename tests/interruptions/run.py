@@ -21,7 +21,7 @@ STATUS = """
     UNION ALL SELECT status::text FROM jobs_completed WHERE id = %(id)s
 """
 FAILURE = """
-    SELECT outcome::text, error_message FROM job_attempts
+    SELECT outcome::text, concat_ws(chr(10), error_message, traceback) FROM job_attempts
     WHERE job_id = %s AND outcome::text IN ('failed', 'timeout', 'lost') ORDER BY finished_at
 """
 SESSIONS = f"""
@@ -158,7 +158,7 @@ class Site:
         if outcome != expected and not (is_aborted or is_suspended):
             yield f"is {outcome} instead of {expected}: {message}"
         if case.kind == "timeout" and "kept running" in message:
-            yield "was not interrupted"
+            yield f"was not interrupted: {message}"
         effects = self.connection.execute("SELECT FROM effects WHERE id = %s", [job_id]).rowcount
         if effects != (case.shape == "atomic" and outcome == "completed"):
             yield f"is {outcome} with {effects} effects"
@@ -169,6 +169,6 @@ class Site:
                 yield "a handler, program or task is still running"
 
     def _outcome(self, job_id):
-        """Return the outcome and message of the job's first failure, or else its status."""
+        """Return the outcome and error of the job's first failure, or else its status."""
         (status,) = self.connection.execute(STATUS, {"id": job_id}).fetchone()
         return self.connection.execute(FAILURE, [job_id]).fetchone() or (status, "")

@@ -9,6 +9,9 @@ swallows their exceptions after passing them to ``sys.unraisablehook``, so a hoo
 lost timeout and raises it again. That is common on free-threaded Python, where a thread that wakes
 up first finalizes those of its objects that other threads have dropped.
 
+Some libraries swallow every exception too, so that their own faults don't reach the application.
+A timeout that one of them discards is also raised again. One that the handler catches is not.
+
 Known limit on Python 3.11: a thread that fails to start leaves its state registered under the id
 of the thread that tried to start it, and receives that thread's exceptions. A handler in that
 thread never gets its timeout.
@@ -43,6 +46,10 @@ from .traps import Trap
 _LONGEST_SLEEP: Final = 1.0
 #: Seconds before a lost timeout is raised again, so that the callback that lost it can finish.
 _RAISE_AGAIN_AFTER: Final = 0.02
+
+#: Packages that catch a timeout only by accident: while they trace a query, create a log record
+#: or evaluate the operator in ``{% if a > b %}``.
+_SWALLOWING_PACKAGES: Final = ("sentry_sdk.", "logging.", "django.template.")
 
 #: The deadline that last raised JobTimeout in each thread, by thread id.
 _interrupted: Final[dict[int, Deadline]] = {}
@@ -149,7 +156,7 @@ class Deadline:
         run_aside(self._send, self._interrupt_for(thread_id))
 
     def raise_again(self, frame: FrameType) -> None:
-        """Raise JobTimeout again, after this thread has lost it in a callback of ``frame``."""
+        """Raise JobTimeout again, after this thread has lost it in ``frame`` or a callback."""
         interrupt = self._interrupt_for(threading.get_ident())
         # Until the alarm, the handler would go on as if a program that was killed had finished.
         trap = interrupt.set_own_trap(frame)
@@ -279,6 +286,21 @@ def _catch_lost_timeouts() -> None:
             previous(lost)
 
     patch(sys, "unraisablehook", hook)
+
+
+@uninterruptible
+def _raise_again_if_swallowed(error: JobTimeout) -> None:
+    """Finalize a timeout. Its traceback starts at the frame that caught it last."""
+    deadline = _interrupted.get(threading.get_ident())
+    if deadline is None or error.__traceback__ is None:
+        return
+    frame = sys._getframe(1)
+    is_library = f"{frame.f_globals.get('__name__')}.".startswith(_SWALLOWING_PACKAGES)
+    if is_library and frame is error.__traceback__.tb_frame:
+        deadline.raise_again(frame)
+
+
+JobTimeout.__del__ = _raise_again_if_swallowed  # type: ignore[attr-defined]
 
 
 # The timer of a slot, which its attempts share, so that a timeout costs little until it fires.

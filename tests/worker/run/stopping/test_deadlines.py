@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 import gc
+import logging
 import threading
 import weakref
 from contextlib import contextmanager
 from functools import partial
 from time import monotonic
+from types import SimpleNamespace
+from unittest import mock
 
 import pytest
+import sentry_sdk
+from django.template import Context, Template
+from sentry_sdk.tracing_utils import record_sql_queries
 
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.run.stopping.deadlines import Alarm, Deadline
@@ -88,6 +94,71 @@ def test_a_timeout_lost_in_the_garbage_collector_is_raised_again(watch, spinning
 
     with pytest.raises(JobTimeout), Deadline(watch, 0.01):
         handler()
+
+
+def call_in_sentry(function):
+    cursor = SimpleNamespace(mogrify=lambda sql: function())
+    # Sentry 1 takes its hub first.
+    hub = [sentry_sdk.Hub.current] if sentry_sdk.VERSION.startswith("1.") else []
+    with record_sql_queries(*hub, cursor, "SELECT 1", None, "format", executemany=False):
+        pass
+
+
+def call_in_log_record(function):
+    with mock.patch("multiprocessing.current_process", function):
+        logging.makeLogRecord({})
+
+
+def call_in_condition(function):
+    Template("{% if total > 0 and paid %}{% endif %}").render(Context({"total": function}))
+
+
+def time_out(watch, deadline):
+    watch.add(monotonic(), deadline)
+    spin()
+
+
+def wait_for_alarms(watch):
+    """Give a timeout that is raised again the time to arrive."""
+    is_later = threading.Event()
+    with settled():
+        watch.add(monotonic() + 0.1, Alarm(is_later.set))
+        is_later.wait()
+
+
+@pytest.mark.parametrize("call_in", [call_in_sentry, call_in_log_record, call_in_condition])
+def test_a_timeout_that_a_library_swallows_is_raised_again(watch, call_in):
+    def handler(deadline):
+        call_in(lambda: time_out(watch, deadline))
+        spin()
+
+    with pytest.raises(JobTimeout), Deadline(watch, 3600.0) as deadline:
+        handler(deadline)
+
+
+def test_a_timeout_that_passes_through_such_a_library_is_raised_once(watch):
+    is_caught = False
+    with Deadline(watch, 3600.0) as deadline:
+        try:
+            Template("{{ total }}").render(Context({"total": lambda: time_out(watch, deadline)}))
+        except JobTimeout:
+            is_caught = True
+        wait_for_alarms(watch)
+
+    assert is_caught
+
+
+def test_a_caught_timeout_that_is_freed_in_such_a_library_is_not_raised_again(watch):
+    errors = []
+    with Deadline(watch, 3600.0) as deadline:
+        try:
+            time_out(watch, deadline)
+        except JobTimeout as error:
+            errors.append(error)
+        call_in_condition(errors.clear)
+        wait_for_alarms(watch)
+
+    assert not errors
 
 
 def test_a_block_that_ends_in_time_is_left_alone(watch):
