@@ -15,7 +15,13 @@ from ...schema.gate_names import BATCH, JOB, LIMIT
 from ...store.cursors import prune_cursors
 from ...store.enqueue import wake_workers
 from ...store.execute import JobId
-from ...store.gates.admission import prune_permits, prune_positions, prune_reservations, prune_uses
+from ...store.gates.admission import (
+    prune_permits,
+    prune_positions,
+    prune_reservations,
+    prune_uses,
+    skip_tenants,
+)
 from ...store.gates.dependencies import find_unsettled
 from ...store.gates.unblocking import find_unclaimed, list_blocked_gates, unblock_stalled
 from ...store.keys import prune_keys
@@ -45,7 +51,7 @@ class GateKeeper:
         lines = [*self._next_lines(connection), *refilled]
         unblocked = Counter(self._recall_stalled(connection, batch_size))
         called = unblock_waiting(connection, dict.fromkeys(lines, 0))
-        self._last_unblocked = {one.job_id: one.gate for one in called.limits if one.job_id}
+        self._last_unblocked |= {one.job_id: one.gate for one in called.limits if one.job_id}
         queues = unblocked + called.queues
         has_more_paused = any(limit.paused_tenant is not None for limit in called.limits)
         is_full = len(refilled) >= batch_size or has_more_paused
@@ -68,13 +74,20 @@ class GateKeeper:
         """Unblock a whole batch at each limit where the job unblocked last time is still pending.
 
         That job's queue is paused or has no worker, or its tenant is at its cap. Thousands like it
-        may be next in line, and would keep other jobs from using the limit's free capacity.
+        may be next in line, and would keep other jobs from using the limit's free capacity. The
+        tenant's turn ends too, in case a batch isn't enough.
         """
-        unclaimed = (
-            find_unclaimed(connection, self._last_unblocked) if self._last_unblocked else []
-        )
-        stalled = {self._last_unblocked[job.id]: job.tenant_id for job in unclaimed}
-        return unblock_stalled(connection, stalled, limit=batch_size) if stalled else []
+        gates, self._last_unblocked = self._last_unblocked, {}
+        unclaimed = find_unclaimed(connection, gates) if gates else []
+        if not unclaimed:
+            return []
+        stalled = {gates[job.id]: job.tenant_id for job in unclaimed}
+        queues = unblock_stalled(connection, stalled, limit=batch_size)
+        jobs = {gates[job.id]: job.id for job in unclaimed}
+        skipped = skip_tenants(connection, [(job_id, gate) for gate, job_id in jobs.items()])
+        # The round will soon be back at these tenants, so check their jobs again next time.
+        self._last_unblocked = {jobs[gate]: gate for gate in skipped}
+        return queues
 
 
 def report_unblocked(

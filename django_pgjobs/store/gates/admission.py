@@ -30,6 +30,9 @@ from ..sql import statement
 #: How long to wait for a gate's lock. Workers only hold one briefly.
 GATE_LOCK_TIMEOUT: Final = "10s"
 
+#: Short, because without the lock a tenant merely keeps its turn.
+_SKIP_LOCK_TIMEOUT: Final = "100ms"
+
 
 @dataclass(frozen=True, slots=True)
 class DeclaredLimit:
@@ -108,20 +111,22 @@ def admit_by_limits(
 
 
 def skip_tenants(
-    connection: psycopg.Connection[Any], entries: Sequence[Entry], *, timeout: str
-) -> None:
-    """End the turns at limits that jobs couldn't use, because another gate has refused them."""
-    params = {
-        "ids": bigints(entry.id for entry in entries),
-        "gates": [entry.gate for entry in entries],
-    }
-    execute_together(
-        connection,
-        [
-            (statement("gates/lock_gates"), {"gates": _gates(entries), "timeout": timeout}),
-            (statement("gates/skip_tenants"), params),
-        ],
-    )
+    connection: psycopg.Connection[Any], unused: Sequence[tuple[JobId, str]]
+) -> set[str]:
+    """End the turns that these jobs haven't used at these gates. Return where a turn has ended."""
+    ids, gates = bigints(job_id for job_id, _ in unused), [gate for _, gate in unused]
+    locks = {"gates": list(set(gates)), "timeout": _SKIP_LOCK_TIMEOUT}
+    try:
+        _, rows = execute_together(
+            connection,
+            [
+                (statement("gates/lock_gates"), locks),
+                (statement("gates/skip_tenants"), {"ids": ids, "gates": gates}),
+            ],
+        )
+    except psycopg.errors.LockNotAvailable:
+        return set()
+    return {gate for (gate,) in rows}
 
 
 def admit_by_groups(

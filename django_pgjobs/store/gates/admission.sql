@@ -85,12 +85,12 @@ CROSS JOIN (
 ) AS ordered
 
 
--- gates/skip_tenants: end the turns of tenants whose unblocked job has been refused at another gate.
+-- gates/skip_tenants: end the turns of tenants whose unblocked job has been refused at another gate, or isn't claimed.
 --
--- ids    bigint[]  the refused jobs, which are still claimed
+-- ids    bigint[]  those jobs, before they are blocked again
 -- gates  text[]    for each, a limit that it has not used
 --
--- Otherwise a concurrency permit would be idle while the tenant's whole line moves to that gate, one job at a time.
+-- Otherwise a concurrency permit would be idle until all of the tenant's jobs have left the line.
 -- At a rate, the tenant keeps its turn, because its next one may be hours away.
 --
 -- Runs after lock_gates in the same transaction.
@@ -98,7 +98,7 @@ CROSS JOIN (
 -- Returns `gate` of each turn that was ended.
 -- Locks   only the new rows.
 -- Index   jobs_active_pkey, jobs_active_lines, limit_uses_pkey
-WITH refused AS MATERIALIZED (
+WITH unused AS MATERIALIZED (
     SELECT DISTINCT given.gate, job.tenant_id
     FROM unnest(%(ids)s::bigint[], %(gates)s::text[]) AS given (id, gate)
     CROSS JOIN LATERAL (
@@ -110,14 +110,14 @@ WITH refused AS MATERIALIZED (
     WHERE job.held_cost IS NOT NULL
 ),
 skipped AS MATERIALIZED (
-    SELECT refused.gate,
-        refused.tenant_id AS last_tenant,
+    SELECT unused.gate,
+        unused.tenant_id AS last_tenant,
         latest.total,
         greatest(latest.used_at, statement_timestamp()) AS now
-    FROM refused
-    CROSS JOIN LATERAL @latest_use(refused.gate) AS latest
-    CROSS JOIN LATERAL @usable_room(refused.gate, statement_timestamp()) AS room
-    WHERE refused.tenant_id = @next_in_line(refused.gate, latest.last_tenant)
+    FROM unused
+    CROSS JOIN LATERAL @latest_use(unused.gate) AS latest
+    CROSS JOIN LATERAL @usable_room(unused.gate, statement_timestamp()) AS room
+    WHERE unused.tenant_id = @next_in_line(unused.gate, latest.last_tenant)
         AND @is_concurrency_lower(room)
 )
 @record_turns(skipped)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from time import monotonic
 from typing import Final
 
@@ -133,10 +132,8 @@ def _skip_refused(claim: PendingClaim, limits: Sequence[Entry]) -> None:
     """Move on to the next tenant at each limit whose jobs were all refused at other gates."""
     decided = {refusal.gate for refusal in claim.refusals.values()}
     decided.update(entry.gate for entry in limits if entry.id not in claim.refusals)
-    if unused := [entry for entry in limits if entry.gate not in decided]:
-        # Without the lock, the tenant merely keeps its turn.
-        with suppress(errors.LockNotAvailable):
-            skip_tenants(claim.connection, unused, timeout=_SHORT_LOCK_TIMEOUT)
+    if unused := [(entry.id, entry.gate) for entry in limits if entry.gate not in decided]:
+        skip_tenants(claim.connection, unused)
 
 
 def _reserve(

@@ -211,6 +211,37 @@ def test_a_tenant_whose_queue_has_no_worker_does_not_keep_the_permit(connection)
     assert len(worker.begin()) == 1
 
 
+@pytest.mark.parametrize("obstacle", ["queue", "cap"])
+def test_a_permit_passes_a_stalled_line_that_is_longer_than_a_batch(connection, obstacle):
+    worker, job = start_first(connection, ONE, tenants=(1, 2))
+    if obstacle == "queue":
+        connection.execute("UPDATE jobs_active SET queue_name = 'other' WHERE tenant_id = 2")
+    else:
+        factories.TenantConfigFactory(tenant_id=2, max_concurrent_jobs=1)
+        factories.running_job(tenant_id=2)
+    worker.end(job)
+    keeper = GateKeeper(listen=False)
+    keeper.run_once(connection, batch_size=1)
+
+    for _ in range(2):
+        keeper.run_once(connection, batch_size=1)
+        (job,) = worker.begin()
+        assert job.tenant_id == 1
+        worker.end(job)
+
+
+def test_a_stalled_tenant_keeps_its_turn_at_a_rate(connection):
+    worker, job = start_first(connection, Limit("api", per_hour=1), tenants=(1, 2))
+    pass_period(connection)
+    worker.end(job)
+    keeper = GateKeeper(listen=False)
+
+    for _ in range(2):
+        keeper.run_once(connection, batch_size=1)
+
+    assert set(rows.select("tenant_id", "jobs_active", "status = 'pending'")) == {2}
+
+
 def test_a_single_tenant_records_no_turns(connection):
     worker, job = start_first(connection, ONE, tenants=(1,))
     worker.end(job)
