@@ -85,9 +85,10 @@ class Deadline:
         self._thread_id: int | None = None
         self._overtime = NO_OVERTIME
         self._afterwards = afterwards
-        self._at = self._rings_at = math.inf
+        self._at = self._rings_at = self._expired_at = math.inf
         self._alarm = Alarm(self._ring)
         self._later_alarms: list[Alarm] = []
+        self._traps: list[Trap] = []
         self.has_passed = False
 
     def start(self, seconds: float, overtime: Overtime) -> None:
@@ -125,6 +126,8 @@ class Deadline:
             self._thread_id = None
         if self.has_passed:
             _interrupted.pop(threading.get_ident(), None)
+            while self._traps:
+                self._traps.pop().remove()
         if not self._afterwards:
             self._watch.drop(self._alarm)
 
@@ -151,15 +154,16 @@ class Deadline:
         with self._lock:
             if (thread_id := self._thread_id) is None:
                 return
-            self.has_passed = True
+            self.has_passed, self._expired_at = True, monotonic()
             _interrupted[thread_id] = self
         run_aside(self._send, self._interrupt_for(thread_id))
 
     def raise_again(self, frame: FrameType) -> None:
         """Raise JobTimeout again, after this thread has lost it in ``frame`` or a callback."""
         interrupt = self._interrupt_for(threading.get_ident())
-        # Until the alarm, the handler would go on as if a program that was killed had finished.
-        trap = interrupt.set_own_trap(frame)
+        # Until the alarm, the handler would go on as if a killed program had finished, or an
+        # interrupted condition were false.
+        self._traps.append(trap := interrupt.set_own_trap(frame))
         alarm = Alarm(lambda: run_aside(self._send, interrupt, trap))
         self._watch.add(monotonic() + _RAISE_AGAIN_AFTER, alarm)
 
@@ -167,7 +171,7 @@ class Deadline:
         def is_wanted() -> bool:
             return self._thread_id is not None and self._is_wanted()
 
-        return Interrupt(thread_id, JobTimeout, self._lock, is_wanted)
+        return Interrupt(thread_id, JobTimeout, self._lock, is_wanted, since=self._expired_at)
 
     def _send(self, interrupt: Interrupt, trap: Trap | None = None) -> None:
         is_over = interrupt.is_raised or self._thread_id is None

@@ -103,13 +103,12 @@ class Interrupt:
     def set_own_trap(self, frame: FrameType) -> Trap:
         """Have the calling thread raise the exception in ``frame`` or one of its callers.
 
-        Pass the trap to ``send``, which removes it, and takes over if it is never reached.
+        Pass the trap to ``send``, which takes over if it is never reached. Later, remove it
+        in this thread.
         """
         trap = Trap(self.thread_id, self._spring)
-        # On Python 3.11, another thread couldn't remove it.
-        if sys.version_info >= (3, 12):
-            _waiting[self.thread_id] = self
-            trap.set(own_frames(frame))
+        _waiting[self.thread_id] = self
+        trap.set(own_frames(frame))
         return trap
 
     def send(self, trap: Trap | None = None) -> None:

@@ -58,10 +58,10 @@ class Trap:
         return True
 
     def remove(self) -> None:
-        """Stop watching. Call this in the thread that has set the trap."""
+        """Stop watching. Only the watched thread can also restore its own trace function."""
         _traps.discard(self)
         self.frames = frozenset()
-        if self._restore:
+        if self._restore and threading.get_ident() == self._thread_id:
             self._restore()
 
 

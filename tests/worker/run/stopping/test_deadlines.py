@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import logging
+import sys
 import threading
 import weakref
 from contextlib import contextmanager
@@ -127,13 +128,46 @@ def wait_for_alarms(watch):
 
 
 @pytest.mark.parametrize("call_in", [call_in_sentry, call_in_log_record, call_in_condition])
-def test_a_timeout_that_a_library_swallows_is_raised_again(watch, call_in):
+def test_a_timeout_that_a_library_swallows_is_raised_before_the_next_statement(watch, call_in):
     def handler(deadline):
         call_in(lambda: time_out(watch, deadline))
-        spin()
+        pytest.fail("The handler went on.")
 
     with pytest.raises(JobTimeout), Deadline(watch, 3600.0) as deadline:
         handler(deadline)
+
+
+def test_a_swallowed_timeout_does_not_wait_for_cleanup_code_again(watch, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.worker.run.stopping.interrupts.CLEANUP_WITHIN", 0.1)
+
+    def handler(deadline):
+        try:
+            int("")
+        except ValueError:
+            call_in_condition(lambda: time_out(watch, deadline))
+            pytest.fail("The handler went on.")
+
+    with pytest.raises(JobTimeout), Deadline(watch, 3600.0) as deadline:
+        handler(deadline)
+
+
+def test_a_debugger_gets_its_thread_back_after_a_swallowed_timeout(watch):
+    threads = set()
+
+    def debugger(frame, event, argument):
+        threads.add(threading.get_ident())
+
+    previous = sys.gettrace()
+    sys.settrace(debugger)
+    try:
+        with pytest.raises(JobTimeout), Deadline(watch, 3600.0) as deadline:
+            call_in_condition(lambda: time_out(watch, deadline))
+        assert sys.gettrace() is debugger
+    finally:
+        sys.settrace(previous)
+    wait_for_alarms(watch)
+
+    assert threads == {threading.get_ident()}
 
 
 def test_a_timeout_that_passes_through_such_a_library_is_raised_once(watch):
