@@ -69,7 +69,7 @@ def test_a_timeout_lost_in_a_destructor_is_raised_again(watch):
 
 
 def test_a_lost_timeout_leaves_the_code_that_catches_it_alone(watch):
-    steps, is_later = [], threading.Event()
+    steps = []
 
     @contextmanager
     def killing_programs(thread_id):
@@ -82,8 +82,7 @@ def test_a_lost_timeout_leaves_the_code_that_catches_it_alone(watch):
             spin()
         except JobTimeout:
             steps.append("caught")
-        watch.add(monotonic() + 0.1, Alarm(is_later.set))
-        is_later.wait()
+        wait_for_alarms(watch)
 
     assert steps[-1] == "caught"
 
