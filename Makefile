@@ -148,13 +148,16 @@ help: ## show this list
 	    /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ### Long searches: the queue (tests/README.md says which to run after which change)
-.PHONY: model combinations replays explore interruptions outages chaos kills failover soak brokers anymail-suite tour old-bugs
+.PHONY: model combinations fairness replays explore interruptions outages chaos kills failover soak brokers anymail-suite tour old-bugs
 
 model: $(READY) ## compare the queue's rules with their model: make model SEED="1 2"
 	$(BIN)/python -m tests.model --seed $(SEED)
 
 combinations: $(READY) ## check job options in random combinations: make combinations SEED="1 2"
 	$(BIN)/python -m tests.combinations --seed $(SEED)
+
+fairness: $(READY) ## check who waits and what idles, on real workers: make fairness SEED="1 2"
+	$(BIN)/python -m tests.fairness --seed $(SEED)
 
 replays: $(READY) ## interrupt generated workflows at every point: make replays SEED="1 2"
 	$(BIN)/python -m tests.replays --seed $(SEED)

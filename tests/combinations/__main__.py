@@ -5,15 +5,13 @@ from __future__ import annotations
 import argparse
 import shutil
 import signal
-import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
 from tests.combinations import ledger
 from tests.combinations.report import count_events, describe, find_violations
-from tests.combinations.run import CURRENT_CODE, play
-from tests.fixtures.workers import ROOT
+from tests.combinations.run import CURRENT_CODE, copy_package, play
 
 
 def parse_options():
@@ -30,17 +28,6 @@ def parse_options():
         "--recheck", type=Path, metavar="FOLDER", help="only check the ledger of an earlier run"
     )
     return parser.parse_args()
-
-
-def copy_package(options, code):
-    """Copy the package to test: workers restart during a run, and must not pick up edits."""
-    code.mkdir()
-    if options.revision:
-        command = ["git", "archive", options.revision, "django_pgjobs"]
-        archive = subprocess.check_output(command, cwd=ROOT)
-        subprocess.run(["tar", "-x"], input=archive, cwd=code, check=True)
-    else:
-        shutil.copytree(options.checkout / "django_pgjobs", code / "django_pgjobs")
 
 
 def check(folder, examples):

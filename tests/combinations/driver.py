@@ -81,7 +81,7 @@ def wait_for_jobs():
 
 def check_reports(first_tenant):
     """Log each misreport for its job's scenario. Metrics have no job, and go to the first."""
-    folder = Path(os.environ[ledger.FOLDER])
+    folder = ledger.folder()
     if found := find_misreports(connection.connection, folder):
         tenants = {line.get("job"): line["tenant"] for line in ledger.read(folder)}
         for one in found:
@@ -113,7 +113,7 @@ def main(numbers):
                 tenant_id=scenario.tenant, max_concurrent_jobs=scenario.cap
             )
             ledger.write("cap", scenario.tenant, cap=scenario.cap)
-    workers = Workers(Path(os.environ[ledger.FOLDER]))
+    workers = Workers(ledger.folder())
     players = [ScenarioPlayer(scenario, workers) for scenario in scenarios]
     with ThreadPoolExecutor(CONCURRENT_SCENARIOS) as pool:
         list(pool.map(ScenarioPlayer.play, players))

@@ -18,9 +18,14 @@ SEED = "PGJOBS_COMBINATIONS_SEED"
 WORKER = "PGJOBS_COMBINATIONS_WORKER"
 
 
+def folder():
+    """Return the folder of the run that this process takes part in."""
+    return Path(os.environ[FOLDER])
+
+
 def append(name, text):
     """Append to a file of the run in one write, which a kill cannot split; return the new size."""
-    descriptor = os.open(Path(os.environ[FOLDER], name), os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+    descriptor = os.open(folder() / name, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
     try:
         os.write(descriptor, text.encode())
         return os.lseek(descriptor, 0, os.SEEK_CUR)

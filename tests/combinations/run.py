@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -20,6 +21,24 @@ from tools.postgres_binaries import DEFAULT_VERSION
 CURRENT_CODE = Path(django_pgjobs.__file__).parent.parent
 
 
+def copy_package(options, code):
+    """Copy the package to test: workers restart during a run, and must not pick up edits."""
+    code.mkdir()
+    if options.revision:
+        command = ["git", "archive", options.revision, "django_pgjobs"]
+        archive = subprocess.check_output(command, cwd=ROOT)
+        subprocess.run(["tar", "-x"], input=archive, cwd=code, check=True)
+    else:
+        shutil.copytree(options.checkout / "django_pgjobs", code / "django_pgjobs")
+
+
+def own_server():
+    """Return a context manager for a PostgreSQL server that doesn't wait for its disk."""
+    version = os.environ.get("PGJOBS_TEST_PG_VERSION") or DEFAULT_VERSION
+    settings = {"fsync": False, "full_page_writes": False}
+    return PostgresServer.ephemeral(version=version, settings=settings)
+
+
 def play(folder, seed, scenarios, code=CURRENT_CODE, *, is_copy=False):
     """Play some scenarios of a seed; return the lines of the ledger.
 
@@ -34,9 +53,7 @@ def play(folder, seed, scenarios, code=CURRENT_CODE, *, is_copy=False):
     # Only the package goes on the path: another checkout has tests of its own.
     package = folder / "django_pgjobs"
     package.symlink_to(code / "django_pgjobs")
-    version = os.environ.get("PGJOBS_TEST_PG_VERSION") or DEFAULT_VERSION
-    settings = {"fsync": False, "full_page_writes": False}
-    with PostgresServer.ephemeral(version=version, settings=settings) as server:
+    with own_server() as server:
         environment = os.environ | {
             **({} if is_copy or code == CURRENT_CODE else ORIGINAL),
             "DATABASE_URL": server.url(),
@@ -46,17 +63,18 @@ def play(folder, seed, scenarios, code=CURRENT_CODE, *, is_copy=False):
             ledger.SEED: str(seed),
             observer.FOLDER: str(folder),
         }
-        _run_driver(folder, environment, scenarios)
+        run_driver("tests.combinations.driver", folder, environment, scenarios)
     lines = ledger.read(folder)
     assert package.samefile(lines[0]["path"]), f"the driver imported {lines[0]['path']}"
     return lines
 
 
-def _run_driver(folder, environment, scenarios):
+def run_driver(module, folder, environment, arguments=()):
+    """Run a module to its end, and then kill the processes that it has started."""
     log = folder / "driver.log"
     with log.open("wb") as output:
         driver = subprocess.Popen(
-            [sys.executable, "-m", "tests.combinations.driver", *map(str, scenarios)],
+            [sys.executable, "-m", module, *map(str, arguments)],
             cwd=folder,
             env=environment,
             stdout=output,
