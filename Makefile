@@ -197,7 +197,7 @@ tour: $(READY) ## use the main features beside other Django packages; needs redi
 	$(BIN)/tox run -e tour
 
 old-bugs: $(READY) ## check that the generated suites still find the bugs of old releases
-	$(PYTEST) --tier exhaustive -k bugs tests/combinations tests/model tests/replays $(PYTEST_OPTIONS)
+	$(PYTEST) --tier exhaustive -k bugs tests/combinations tests/fairness tests/model tests/replays $(PYTEST_OPTIONS)
 
 ### Long searches: the admin and alerts
 .PHONY: browser budgets mutants incidents

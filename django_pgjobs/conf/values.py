@@ -131,6 +131,8 @@ class PgJobsSettings:
     concurrency: int = 10
     #: Whether a saturated worker makes room for job names other than those that fill its slots.
     fair_names: bool = False
+    #: Whether ``--until-empty`` waits for a rate limit that has room within a minute.
+    wait_for_rate_limits: bool = False
     #: Number of jobs that a worker runs at once in processes. None uses the number of CPUs, and
     #: gives scheduled commands as many processes of their own, but at least four.
     process_concurrency: int | None = None

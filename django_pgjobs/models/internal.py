@@ -208,6 +208,18 @@ class BatchOutcome(InternalModel):
         db_table = "pgjobs_batch_outcomes"
 
 
+class Ticket(InternalModel):
+    pk = models.CompositePrimaryKey("job_id", "gate")
+    job_id = models.BigIntegerField()
+    gate = models.TextField(db_collation="C")
+    cost = models.IntegerField()
+    has_turn = models.BooleanField()
+    expires_at = models.DateTimeField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_tickets"
+
+
 class Reservation(InternalModel):
     job_id = models.BigIntegerField(primary_key=True)
     waits_for = models.TextField()

@@ -91,6 +91,7 @@ PLACES: Final = (
     Place("pgjobs_output", PART, sealed=("text",)),
     Place("job_places", GATE, ("gate",)),
     Place("job_seats", GATE, ("gate",)),
+    Place("pgjobs_tickets", GATE, ("gate",)),
     Place("pgjobs_reservations", GATE, ("waits_for", "costs")),
     Place("job_dependencies", TRACE, sealed=("result",)),
     Place("pgjobs_batch_outcomes", TRACE, sealed=("result",)),

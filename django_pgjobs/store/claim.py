@@ -71,6 +71,20 @@ class Staged:
     next_due: timedelta | None
 
 
+@dataclass(frozen=True, slots=True)
+class LimitedJobs:
+    """The jobs that a limit blocks.
+
+    Attributes:
+        opens_in: The time until its rate has room for some of them. None if they wait for its
+            concurrency, or if it is exhausted or set to 0.
+    """
+
+    name: str
+    jobs: int
+    opens_in: timedelta | None
+
+
 def tenants_walked(limit: int) -> int:
     """Return the maximum number of tenants that a claim of up to ``limit`` jobs scans.
 
@@ -190,6 +204,11 @@ def find_orphaned_claims(
 def find_work_left(connection: Executor, queues: list[str] | None) -> bool:
     """Return whether any job could run now."""
     return bool(fetch_value(connection, "claim/find_work_left", {"queues": queues}))
+
+
+def count_limited_jobs(connection: Executor, queues: list[str] | None) -> list[LimitedJobs]:
+    """Return how many jobs of these queues each limit blocks."""
+    return fetch_rows(connection, "claim/count_limited_jobs", {"queues": queues}, LimitedJobs)
 
 
 def list_queues(connection: Executor, *, limit: int | None = None) -> list[str]:

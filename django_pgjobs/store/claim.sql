@@ -224,9 +224,36 @@ OR EXISTS (
             SELECT (taken.seats <= room.seats) IS NOT FALSE AND (taken.uses <= room.uses) IS NOT FALSE
             FROM @usable_room(line.gate, statement_timestamp()) AS room
             CROSS JOIN LATERAL @taken_by(greatest(line.cost, 1), room) AS taken
+            WHERE NOT EXISTS (@tickets_at_wider_limits(line.gate))
         )
     END
 ) AS is_left
+
+
+-- claim/count_limited_jobs: count the jobs that each limit blocks, for a worker that is about to exit.
+--
+-- queues  text[]  the queues that the worker serves; null for all
+--
+-- It reads all jobs that are blocked at limits.
+--
+-- Returns `name`, `jobs` and `opens_in` of each limit; see LimitedJobs.
+SELECT split_part(@gate_subject(line.gate), '/', 1) AS name,
+    sum(line.jobs)::bigint AS jobs,
+    min(awaited.used_at + room.period) - statement_timestamp() AS opens_in
+FROM (
+    SELECT job.held_by AS gate, count(*) AS jobs, max(job.held_cost) AS cost
+    FROM jobs_active AS job
+    WHERE starts_with(job.held_by, @LIMIT_GATE)
+        AND (%(queues)s::text[] IS NULL OR job.queue_name = ANY (%(queues)s::text[]))
+        AND NOT @is_job_paused(job)
+    GROUP BY job.held_by
+) AS line
+LEFT JOIN LATERAL @usable_room(line.gate, statement_timestamp()) AS room ON true
+CROSS JOIN LATERAL @taken_by(greatest(line.cost, 1), room) AS taken
+LEFT JOIN LATERAL @last_use_to_expire(line.gate, room, (room.per_period - taken.uses), statement_timestamp()) AS awaited
+    ON room.uses >= 0 AND room.uses < taken.uses
+GROUP BY 1
+ORDER BY 1
 
 
 -- claim/list_queues: list the queues that have pending jobs.

@@ -236,6 +236,7 @@ waits AS (
         AND step.result IS NOT NULL
         AND NOT step.timed_out
 ),
+tickets AS (@delete_for_jobs(pgjobs_tickets, %(ids)s::bigint[])),
 reservations AS (@delete_for_jobs(pgjobs_reservations, %(ids)s::bigint[]))
 SELECT count(*) AS jobs
 FROM jobs

@@ -20,6 +20,7 @@ from .connections.bounded import BoundedConnection
 from .connections.execute_wrappers import single_statements
 from .connections.hidden_values import cursors_of
 from .connections.placeholders import NumberedCursor
+from .connections.stateless import execute_together
 from .failures import noting_failure
 from .sql import read_all, statement
 
@@ -66,6 +67,22 @@ def run(
         _send(cursor, getattr(connection, "statement", statement)(name), params)
         rows: list[tuple[Any, ...]] = cursor.fetchall()
         return rows
+
+
+def run_after_lock(
+    connection: psycopg.Connection[Any],
+    lock: tuple[str, Mapping[str, Any]],
+    name: str,
+    params: Mapping[str, Any],
+) -> list[tuple[Any, ...]]:
+    """Like ``run``, in a snapshot that is taken after the statement ``lock`` has its locks.
+
+    Both share a transaction and a round trip.
+    """
+    lock_name, lock_params = lock
+    statements = [(statement(lock_name), lock_params), (statement(name), params)]
+    _, rows = execute_together(connection, statements)
+    return rows
 
 
 def fetch_rows(

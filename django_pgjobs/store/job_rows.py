@@ -174,6 +174,15 @@ class UrlBreaker:
     is_host_open: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class Payment:
+    """The permits of a rate limit that an admitted job has spent."""
+
+    gate: str
+    paid_at: datetime
+    uses: int
+
+
 @dataclass(slots=True)
 class ClaimedJob:
     """A job that a worker has claimed. ``payload`` and ``meta`` are JSON text.
@@ -187,6 +196,7 @@ class ClaimedJob:
         has_key: It has a unique key, so its handler may enqueue a duplicate of it.
         is_capped: Its tenant has a cap, so another job can start when this attempt ends.
         gates: The gates that the end of this attempt can open: its limits, its group, and itself.
+        payments: What it has spent of rate limits, which is refunded if it doesn't start.
         breaker: Its circuit breaker, if that is a keyed one.
         is_watched: The keyed breaker counts successes too, not only failures.
         shard: The alias of its database, if the project has shards.
@@ -218,6 +228,7 @@ class ClaimedJob:
     _: KW_ONLY
     is_capped: bool = False
     gates: Sequence[str] = ()
+    payments: Sequence[Payment] = ()
     breaker: str | None = None
     is_watched: bool = False
     shard: str | None = None

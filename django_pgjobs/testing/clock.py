@@ -31,7 +31,7 @@ from ..models import (
     QueueConfig,
     Quota,
 )
-from ..models.internal import EnqueueCount, JobKey, LimitUse, OutcomeCount, Reservation
+from ..models.internal import EnqueueCount, JobKey, LimitUse, OutcomeCount, Reservation, Ticket
 from ..models.job_names import JobPause
 from ..models.steps import JobMessage, JobStep
 from ..parsing import Duration, parse_duration
@@ -58,6 +58,7 @@ _AGING: Final = (
     JobKey,
     LimitUse,
     Reservation,
+    Ticket,
     JobStep,
     JobMessage,
 )

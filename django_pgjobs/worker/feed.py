@@ -228,9 +228,8 @@ class Feed:
     def _find_slow(self, jobs: list[ClaimedJob]) -> list[ClaimedJob]:
         names, worker = {job.job_name for job in jobs}, self._worker
         loads = {name: worker.capacity.loads[worker.routing.pool_of(name)] for name in names}
-        # A rate limit has already counted its job, and the jobs of a chunk share one slot.
-        known = {name: one for name in names if (one := self._chunks.registry.peek(name))}
-        staying = {name for name, one in known.items() if one.limits or one.chunk}
+        # The jobs of a chunk share one slot.
+        staying = {name for name in names if self._chunks.size_of(name)}
         return find_slow_surplus(jobs, loads, staying)
 
     def _new_claimer(self, registry: Registry) -> Claimer:

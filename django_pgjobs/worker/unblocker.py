@@ -24,6 +24,7 @@ from ..store.gates.unblocking import (
     UnblockedLimit,
     list_blocked_gates,
     read_heads,
+    release_tickets,
     unblock_stalled,
 )
 
@@ -96,9 +97,10 @@ class Unblocker:
             wake_workers(connection, queue=queue, count=jobs)
 
     def unblock_all(self, connection: psycopg.Connection[Any]) -> int:
-        """Unblock jobs at every gate, like the maintenance process, and return how many."""
+        """Unblock jobs at every gate, and return how many. For a worker with nothing to claim."""
         unblocked, after = 0, ""
         while lines := list_blocked_gates(connection, after=after, limit=GATES_AT_MOST):
+            release_tickets(connection, lines)
             unblocked += self.unblock(connection, dict.fromkeys(lines, 0))
             after = lines[-1]
         return unblocked

@@ -27,10 +27,12 @@ from typing import ClassVar, Final
 from ..definitions.pools import ASYNC, THREADS
 from ..definitions.registry import Registry
 from ..sentry import require_scrubbing
+from ..store.claim import LimitedJobs
 from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
 from ..store.execute import WorkerId, read_statements
 from ..store.outages import LONGEST_OUTAGE
 from .attempts import Attempt
+from .burst import report_left_behind, seconds_until_room
 from .capacity import MAX_PREFETCH_WAIT, SPARE, Capacity, Turns
 from .extensions import find_extension
 from .feed import Feed, FeedDependencies
@@ -58,6 +60,9 @@ _JOBS_NAMED: Final = 20
 
 #: Seconds between checks of an empty shard while --until-empty waits for the other shards.
 _RECHECK_EMPTY_EVERY: Final = 0.1
+
+#: Seconds between its checks for other jobs while it waits for a rate limit.
+_RECHECK_RATES_EVERY: Final = 1.0
 
 #: Delay before a suspect job is claimed again after it timed out waiting for a child process.
 _SUSPECT_DELAY: Final = timedelta(seconds=10)
@@ -113,6 +118,7 @@ class Worker:
         self._turns = Turns(last=options.stolen_from)
         self._drained_by: set[Feed] = set()
         self._found_empty: Counter[Feed] = Counter()
+        self._limited: dict[Feed, list[LimitedJobs]] = {}
         self._stopping = threading.Event()
         self._exit_reason: ExitReason | None = None
         self._restart_by: float | None = None
@@ -296,8 +302,12 @@ class Worker:
 
     def _stop_as_empty(self, feed: Feed) -> None:
         """Stop once no shard has a job that could run now. Runs in the feed's claimer thread."""
-        has_work_left = feed.claimer.finder.has_work_left()
+        # In this order, or a rate could get room between the two checks and escape both.
+        limited = feed.claimer.finder.count_limited()
+        room_in = seconds_until_room(limited) if self._settings.wait_for_rate_limits else None
+        has_work_left = room_in is not None or feed.claimer.finder.has_work_left()
         with self._turns.changed:
+            self._limited[feed] = limited
             if has_work_left:
                 self._found_empty[feed] = 0
             elif not any(one.in_flight for one in self._feeds):
@@ -306,11 +316,15 @@ class Worker:
             checks = min(2, len(self._feeds))
             is_over = all(self._found_empty[one] >= checks for one in self._feeds)
         if is_over:
+            report_left_behind([limit for found in self._limited.values() for limit in found])
             logger.info(
                 "nothing is left to run: worker=%s dead_jobs=%s", self.worker_id, self._deaths
             )
             self.stop()
-        self._stopping.wait(CHECK_EVERY if is_over else _RECHECK_EMPTY_EVERY)
+        if room_in is None:
+            self._stopping.wait(CHECK_EVERY if is_over else _RECHECK_EMPTY_EVERY)
+        else:
+            self._stopping.wait(min(room_in, feed.unblocker.due_in(), _RECHECK_RATES_EVERY))
 
     def _stop_as_isolated(self) -> None:
         """Stop because the database is unreachable, unless the worker serves other shards."""

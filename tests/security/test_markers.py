@@ -28,6 +28,7 @@ NOT_PLANTED = {
     "pgjobs_celery_bus",
     "pgjobs_gate_changes",
     "pgjobs_reservations",
+    "pgjobs_tickets",
 }
 
 

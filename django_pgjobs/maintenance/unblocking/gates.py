@@ -23,7 +23,13 @@ from ...store.gates.admission import (
     skip_tenants,
 )
 from ...store.gates.dependencies import find_unsettled
-from ...store.gates.unblocking import find_unclaimed, list_blocked_gates, unblock_stalled
+from ...store.gates.unblocking import (
+    find_unclaimed,
+    list_blocked_gates,
+    prune_tickets,
+    release_tickets,
+    unblock_stalled,
+)
 from ...store.keys import prune_keys
 from ..service import Report
 
@@ -82,6 +88,7 @@ class GateKeeper:
         if not unclaimed:
             return []
         stalled = {gates[job.id]: job.tenant_id for job in unclaimed}
+        release_tickets(connection, stalled)
         queues = unblock_stalled(connection, stalled, limit=batch_size)
         jobs = {gates[job.id]: job.id for job in unclaimed}
         skipped = skip_tenants(connection, [(job_id, gate) for gate, job_id in jobs.items()])
@@ -109,9 +116,13 @@ class GatePruner:
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Delete one batch of each."""
-        permits = prune_permits(connection, limit=batch_size)
-        positions = prune_positions(connection, limit=batch_size)
-        keys = prune_keys(connection, limit=batch_size)
-        cursors = prune_cursors(connection, limit=batch_size)
-        reservations = prune_reservations(connection, limit=batch_size)
-        return Report(is_full=max(permits, positions, keys, cursors, reservations) >= batch_size)
+        pruners = (
+            prune_permits,
+            prune_positions,
+            prune_keys,
+            prune_cursors,
+            prune_reservations,
+            prune_tickets,
+        )
+        deleted = [prune(connection, limit=batch_size) for prune in pruners]
+        return Report(is_full=max(deleted) >= batch_size)

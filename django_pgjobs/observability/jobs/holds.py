@@ -26,7 +26,12 @@ from ...schema.gate_names import (
 )
 from ...store.breakers import BreakerState
 from ...store.execute import Executor
-from ...store.monitoring.gates import LimitCapacity, find_next_of_group, read_limit_capacity
+from ...store.monitoring.gates import (
+    LimitCapacity,
+    find_job_ahead,
+    find_next_of_group,
+    read_limit_capacity,
+)
 from ...store.monitoring.stuck import LimitRule, list_limit_rules
 from ...store.pauses import read_job_pauses
 from ..database.findings import grouped
@@ -147,9 +152,20 @@ def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) 
         if shortage and free.opens_in and free.opens_in > free.exhausted_for:
             return replace(hold, details=shortage)
         return hold
+    shortage = shortage or _explain_position(connection, job)
     if shortage is None:
         return _over(job, _("limit '%(name)s'") % {"name": gate})
     return Hold(_blocked_by_limit(job, gate), shortage)
+
+
+def _explain_position(connection: Executor, job: ActiveJob) -> str | None:
+    gate = str(job.held_by)
+    ahead = find_job_ahead(connection, gate, tenant_id=job.tenant_id, job_name=job.job_name)
+    text = _(
+        "It is in line behind job #%(id)d, which needs more permits or waits for another limit: "
+        "manage.py pgjobs_why %(id)d"
+    )
+    return None if ahead is None else text % {"id": ahead}
 
 
 def _blocked_by_limit(job: ActiveJob, gate: str) -> str:

@@ -141,6 +141,10 @@ CREATE INDEX jobs_active_held_by ON jobs_active (held_by, (max_attempts = 1), cl
 CREATE INDEX jobs_active_lines ON jobs_active (held_by, tenant_id, claim_order, id)
     WHERE held_by IS NOT NULL;
 
+-- The lines of limits by job name, to get past the names that can't use a permit.
+CREATE INDEX jobs_active_line_names ON jobs_active (coalesce(held_by, ''), tenant_id, job_name, claim_order, id)
+    WHERE starts_with(held_by, 'limit ');
+
 -- Finds the email that waits behind a newsletter at a limit. Other jobs have no entry.
 CREATE INDEX jobs_active_mail ON jobs_active (job_name, coalesce(held_by, ''), tenant_id, claim_order, id)
     WHERE job_name IN ('django_pgjobs.mail.send_email', 'django_pgjobs.mail.send_bulk_email');

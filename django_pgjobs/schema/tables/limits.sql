@@ -75,6 +75,27 @@ CREATE TABLE limit_uses (
 
 CREATE INDEX limit_uses_expiry ON limit_uses (expires_at);
 
+-- The jobs that a limit has unblocked, and that haven't started yet.
+--
+-- Written by any process that unblocks jobs; see `unblock_limits`. Admission deletes them.
+CREATE UNLOGGED TABLE pgjobs_tickets (
+    job_id      bigint      NOT NULL,
+    gate        text        COLLATE "C" NOT NULL,
+    cost        integer     NOT NULL,
+    -- Its start moves the round of tenants on.
+    has_turn    boolean     NOT NULL,
+    -- Until when its permits are set aside. A limit's tickets expire in the order of their turns.
+    expires_at  timestamptz NOT NULL,
+
+    CONSTRAINT pgjobs_tickets_pkey PRIMARY KEY (job_id, gate)
+) WITH (
+    autovacuum_vacuum_scale_factor = 0.0,
+    autovacuum_vacuum_threshold = 5000,
+    autovacuum_vacuum_cost_delay = 0
+);
+
+CREATE INDEX pgjobs_tickets_gate ON pgjobs_tickets (gate, expires_at);
+
 -- Permits reserved by jobs with several limits that were unblocked and then refused again.
 --
 -- Written by workers; see `reserve_limits`.

@@ -1,7 +1,7 @@
 """Admission control: check claimed jobs against their limits and groups.
 
 Admission is strict: it runs under a lock, in a snapshot taken after the lock was acquired.
-Unblocking is only a hint: any process may do it at any time, without a lock. The jobs that are
+Unblocking is only a hint: any process may do it at any time. The jobs that are
 blocked at one gate form its *line*. See docs/internals/gates.md.
 """
 
@@ -15,7 +15,6 @@ from typing import Any, Final
 import psycopg
 
 from ..connections.placeholders import bigints
-from ..connections.stateless import execute_together
 from ..execute import (
     Executor,
     FenceToken,
@@ -23,15 +22,19 @@ from ..execute import (
     WorkerId,
     execute,
     fetch_values,
+    run_after_lock,
 )
 from ..finish import Ending
-from ..sql import statement
+from ..job_rows import Payment
 
 #: How long to wait for a gate's lock. Workers only hold one briefly.
 GATE_LOCK_TIMEOUT: Final = "10s"
 
 #: Short, because without the lock a tenant merely keeps its turn.
 _SKIP_LOCK_TIMEOUT: Final = "100ms"
+
+#: Other jobs' outcomes wait meanwhile, also in a worker that is shutting down.
+_REFUND_LOCK_TIMEOUT: Final = "2s"
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,12 +54,14 @@ class Entry:
     Attributes:
         gate: ``limit NAME``, ``limit NAME/KEY`` or ``group TENANT/KEY``.
         cost: the number of permits that it needs from a limit.
+        payment: what it has spent of the limit's rate. ``admit_by_limits`` sets it.
     """
 
     id: JobId
     fence_token: FenceToken
     gate: str
     cost: int = 1
+    payment: Payment | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,14 +105,27 @@ def admit_by_limits(
     trip. The second takes its snapshot after the first has the lock, which is what makes limits
     strict. ``timeout`` bounds the wait for a lock. Only tests pass ``now``.
     """
-    _, rows = execute_together(
-        connection,
-        [
-            (statement("gates/lock_gates"), {"gates": _gates(entries), "timeout": timeout}),
-            (statement("gates/take_permits"), _permit_params(entries, now)),
-        ],
-    )
-    return [Refusal(*row) for row in rows]
+    lock = _lock((entry.gate for entry in entries), timeout)
+    rows = run_after_lock(connection, lock, "gates/take_permits", _permit_params(entries, now))
+    asked = {(entry.id, entry.gate): entry for entry in entries}
+    refusals = []
+    for job_id, gate, cost, has_row, paid_at in rows:
+        if paid_at is None:
+            refusals.append(Refusal(job_id, gate, cost, has_row))
+        else:
+            asked[job_id, gate].payment = Payment(gate, paid_at, cost)
+    return refusals
+
+
+def refund_uses(connection: psycopg.Connection[Any], payments: Sequence[Payment]) -> None:
+    """Give payments back to their rate limits. The caller must never repeat one."""
+    gates = [payment.gate for payment in payments]
+    params = {
+        "gates": gates,
+        "paid_ats": [payment.paid_at for payment in payments],
+        "uses": bigints(payment.uses for payment in payments),
+    }
+    run_after_lock(connection, _lock(gates, _REFUND_LOCK_TIMEOUT), "gates/refund_uses", params)
 
 
 def skip_tenants(
@@ -115,15 +133,9 @@ def skip_tenants(
 ) -> set[str]:
     """End the turns that these jobs haven't used at these gates. Return where a turn has ended."""
     ids, gates = bigints(job_id for job_id, _ in unused), [gate for _, gate in unused]
-    locks = {"gates": list(set(gates)), "timeout": _SKIP_LOCK_TIMEOUT}
+    lock = _lock(gates, _SKIP_LOCK_TIMEOUT)
     try:
-        _, rows = execute_together(
-            connection,
-            [
-                (statement("gates/lock_gates"), locks),
-                (statement("gates/skip_tenants"), {"ids": ids, "gates": gates}),
-            ],
-        )
+        rows = run_after_lock(connection, lock, "gates/skip_tenants", {"ids": ids, "gates": gates})
     except psycopg.errors.LockNotAvailable:
         return set()
     return {gate for (gate,) in rows}
@@ -139,13 +151,8 @@ def admit_by_groups(
 
     See lock_gates and take_turns, and ``admit_by_limits``.
     """
-    _, rows = execute_together(
-        connection,
-        [
-            (statement("gates/lock_gates"), {"gates": _gates(entries), "timeout": timeout}),
-            (statement("gates/take_turns"), _entry_params(entries)),
-        ],
-    )
+    lock = _lock((entry.gate for entry in entries), timeout)
+    rows = run_after_lock(connection, lock, "gates/take_turns", _entry_params(entries))
     return [Refusal(*row) for row in rows]
 
 
@@ -213,8 +220,8 @@ def prune_reservations(connection: Executor, *, limit: int) -> int:
     return len(fetch_values(connection, "gates/prune_reservations", {"limit": limit}))
 
 
-def _gates(entries: Sequence[Entry]) -> list[str]:
-    return list({entry.gate for entry in entries})
+def _lock(gates: Iterable[str], timeout: str) -> tuple[str, dict[str, Any]]:
+    return "gates/lock_gates", {"gates": list(set(gates)), "timeout": timeout}
 
 
 def _permit_params(entries: Sequence[Entry], now: datetime | None) -> dict[str, Any]:

@@ -78,11 +78,49 @@ WHERE (limits.at_a_time, limits.per_period, limits.period)
 -- Locks   advisory locks of the class 1785160052 ('jgat' in ASCII), until commit.
 SELECT pg_advisory_xact_lock(1785160052, ordered.bucket)
 FROM (SELECT set_config('lock_timeout', %(timeout)s::text, true)) AS patience
-CROSS JOIN (
-    SELECT DISTINCT hashtext(named.gate) & 1023 AS bucket
-    FROM unnest(%(gates)s::text[]) AS named (gate)
-    ORDER BY 1
-) AS ordered
+CROSS JOIN @lock_buckets(%(gates)s::text[], true) AS ordered
+
+
+-- gates/refund_uses: give back what jobs have paid to rate limits, because they did not start.
+--
+-- gates     text[]         all arrays have one element per payment
+-- paid_ats  timestamptz[]  as returned by take_permits
+-- uses      int[]
+--
+-- Runs after lock_gates in the same transaction, and at most once for a payment.
+--
+-- The meter is rewritten from the payment on, which is a few seconds' worth. A negative use would instead outlast
+-- the payment, and then let too many jobs start. Rows with the same time are merged, to keep their keys distinct.
+--
+-- Returns nothing useful.
+-- Locks   limit_uses rows, until commit. It waits only for prune_uses.
+-- Index   limit_uses_pkey
+WITH refunds AS MATERIALIZED (
+    SELECT given.gate COLLATE "C" AS gate, given.paid_at, sum(given.uses) AS uses
+    FROM unnest(%(gates)s::text[], %(paid_ats)s::timestamptz[], %(uses)s::integer[]) AS given (gate, paid_at, uses)
+    GROUP BY given.gate, given.paid_at
+),
+removed AS (
+    DELETE FROM limit_uses
+    WHERE limit_uses.ctid = ANY (ARRAY(
+        SELECT unnest(ARRAY(
+            SELECT later.ctid FROM limit_uses AS later WHERE later.gate = first.gate AND later.used_at >= first.paid_at
+        ))
+        FROM (SELECT refunds.gate, min(refunds.paid_at) AS paid_at FROM refunds GROUP BY refunds.gate) AS first
+    ))
+    RETURNING limit_uses.gate, limit_uses.used_at, limit_uses.total, limit_uses.cost, limit_uses.expires_at, limit_uses.last_tenant
+)
+INSERT INTO limit_uses (gate, used_at, total, cost, expires_at, last_tenant)
+SELECT removed.gate,
+    removed.used_at,
+    max(removed.total) - sum(coalesce(refunds.uses, 0)) OVER (PARTITION BY removed.gate ORDER BY removed.used_at),
+    sum(removed.cost) - coalesce(refunds.uses, 0),
+    max(removed.expires_at),
+    (array_agg(removed.last_tenant ORDER BY removed.total DESC))[1]
+FROM removed
+LEFT JOIN refunds ON refunds.gate = removed.gate AND refunds.paid_at = removed.used_at
+GROUP BY removed.gate, removed.used_at, refunds.uses
+RETURNING limit_uses.gate
 
 
 -- gates/skip_tenants: end the turns of tenants whose unblocked job has been refused at another gate, or isn't claimed.
@@ -112,12 +150,11 @@ WITH unused AS MATERIALIZED (
 skipped AS MATERIALIZED (
     SELECT unused.gate,
         unused.tenant_id AS last_tenant,
-        latest.total,
-        greatest(latest.used_at, statement_timestamp()) AS now
+        room.total,
+        greatest(room.used_at, statement_timestamp()) AS now
     FROM unused
-    CROSS JOIN LATERAL @latest_use(unused.gate) AS latest
     CROSS JOIN LATERAL @usable_room(unused.gate, statement_timestamp()) AS room
-    WHERE unused.tenant_id = @next_in_line(unused.gate, latest.last_tenant)
+    WHERE unused.tenant_id = @next_in_line(unused.gate, room.last_tenant)
         AND @is_concurrency_lower(room)
 )
 @record_turns(skipped)
@@ -177,10 +214,10 @@ WHERE NOT asked.is_owned
 -- ids        bigint[]  jobs that take_permits has just rejected, most urgent first, once for each limit
 -- gates      text[]    all arrays have the same length
 -- costs      int[]
--- waits_for  text[]    the limit that rejected the job: the first, by name, without capacity
+-- waits_for  text[]    the limit that rejected the job: the first in limit_order without capacity
 --
 -- A job is blocked at one limit at a time, and later jobs use up its other limits meanwhile. Once it has
--- been sent from one limit to another twice, it reserves the limits whose names sort before the one that
+-- been sent from one limit to another twice, it reserves the limits that limit_order puts before the one that
 -- it waits for. This order prevents two jobs from waiting for each other.
 --
 -- A reserved permit sits idle, so only one job per line gets a reservation. It expires after twice the
@@ -194,7 +231,7 @@ WITH asked AS MATERIALIZED (
     SELECT given.id,
         given.waits_for,
         min(given.position) AS position,
-        jsonb_object_agg(given.gate, given.cost) FILTER (WHERE given.gate < given.waits_for) AS costs
+        jsonb_object_agg(given.gate, given.cost) FILTER (WHERE @limit_order(given.gate) < @limit_order(given.waits_for)) AS costs
     FROM unnest(
         %(ids)s::bigint[],
         %(gates)s::text[],
@@ -392,8 +429,7 @@ RETURNING job_places.job_id
 WITH expired AS MATERIALIZED (
     SELECT limit_uses.ctid,
         limit_uses.gate,
-        -- Not EXISTS, for which the planner may hash all blocked jobs.
-        (SELECT true FROM jobs_active WHERE jobs_active.held_by = limit_uses.gate ORDER BY jobs_active.tenant_id LIMIT 1)
+        @has_line(limit_uses.gate)
             AND limit_uses.used_at = (SELECT max(other.used_at) FROM limit_uses AS other WHERE other.gate = limit_uses.gate)
             AS is_needed
     FROM limit_uses

@@ -8,18 +8,17 @@
 --
 -- Runs after lock_gates in the same transaction, which makes limits strict. A job gets all of its permits
 -- or none. Capacity that other jobs have reserved is not available: see reserve_limits.
---
--- A job does not overtake earlier blocked jobs of its tenant, unless it has been blocked itself (held_cost
--- is set). Otherwise, a steady stream of new jobs would starve the oldest.
+-- docs/internals/gates.md states the rules of the line.
 --
 -- A resumed workflow needs only concurrency permits, so it passes a line that may be waiting for the rate.
 --
 -- A limit without a row admits nothing: it is declared, but could not be written yet.
 --
--- Returns `id` of each job that may not start, with the `gate` and `cost` of a limit that lacks capacity
--- for it, and whether that limit `has_row`. A job whose lease is lost may not start either.
--- Locks   new rows, and the reservations of admitted jobs.
--- Index   jobs_active_pkey, jobs_active_lines, limit_uses_pkey
+-- Returns `id` of each job that may not start, with the `gate` and `cost` of the narrowest limit that lacks capacity
+-- for it, and whether that limit `has_row`. A job whose lease is lost may not start either. The other rows have
+-- `paid_at`, and say what an admitted job has paid to a rate.
+-- Locks   new rows, the jobs' tickets and reservations, and earlier tickets SKIP LOCKED.
+-- Index   jobs_active_pkey, jobs_active_lines, limit_uses_pkey, pgjobs_tickets_pkey, pgjobs_tickets_gate
 WITH clock AS MATERIALIZED (
     SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
 ),
@@ -41,7 +40,9 @@ asked AS MATERIALIZED (
         job.tenant_id,
         job.claim_order,
         job.held_cost,
-        job.is_prepaid
+        job.is_prepaid,
+        ticket.has_turn,
+        ticket.expires_at AS ticket_expires_at
     FROM unnest(
         %(ids)s::bigint[],
         %(fence_tokens)s::bigint[],
@@ -61,6 +62,15 @@ asked AS MATERIALIZED (
             AND jobs_active.fence_token = given.fence_token
         LIMIT 1
     ) AS job ON true
+    LEFT JOIN LATERAL (
+        SELECT pgjobs_tickets.has_turn, pgjobs_tickets.expires_at
+        FROM pgjobs_tickets
+        WHERE job.held_cost IS NOT NULL
+            AND pgjobs_tickets.job_id = given.id
+            -- Not an equality, or the planner may read all tickets of the gate.
+            AND pgjobs_tickets.gate IS NOT DISTINCT FROM given.gate
+        LIMIT 1
+    ) AS ticket ON true
 ),
 reserved AS MATERIALIZED (
     SELECT reservation.job_id,
@@ -74,14 +84,7 @@ reserved AS MATERIALIZED (
 heads AS MATERIALIZED (
     SELECT line.gate, line.tenant_id, head.claim_order, head.id
     FROM (SELECT DISTINCT asked.gate, asked.tenant_id FROM asked WHERE asked.held_cost IS NULL) AS line
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.claim_order, jobs_active.id
-        FROM jobs_active
-        WHERE jobs_active.held_by = line.gate
-            AND jobs_active.tenant_id = line.tenant_id
-        ORDER BY jobs_active.claim_order, jobs_active.id
-        LIMIT 1
-    ) AS head
+    CROSS JOIN LATERAL @first_in_line(line.gate, line.tenant_id) AS head
 ),
 rooms AS MATERIALIZED (
     SELECT named.gate,
@@ -90,34 +93,51 @@ rooms AS MATERIALIZED (
         room.concurrency,
         room.per_period,
         room.period,
-        coalesce(latest.total, 0) AS total,
-        latest.last_tenant,
-        (SELECT coalesce(sum(reserved.cost), 0) FROM reserved WHERE reserved.gate = named.gate AND NOT reserved.is_asking)
-            AS reserved,
-        greatest(latest.used_at, clock.now) AS now
+        room.total,
+        room.last_tenant,
+        others.reserved,
+        line.spare_seats,
+        line.spare_uses,
+        line.awaited_cost,
+        @next_in_line(named.gate, room.last_tenant) AS next_tenant,
+        greatest(room.used_at, clock.now) AS now
     FROM clock
     CROSS JOIN (SELECT DISTINCT asked.gate FROM asked) AS named
     LEFT JOIN LATERAL @usable_room(named.gate, clock.now) AS room ON true
-    LEFT JOIN LATERAL @latest_use(named.gate) AS latest ON true
+    CROSS JOIN LATERAL (
+        SELECT coalesce(sum(reserved.cost), 0)::bigint AS reserved
+        FROM reserved
+        WHERE reserved.gate = named.gate
+            AND NOT reserved.is_asking
+    ) AS others
+    CROSS JOIN LATERAL @line_state(named.gate, room, others.reserved, NULL, clock.now) AS line
 ),
-judged AS MATERIALIZED (
+requests AS MATERIALIZED (
     SELECT asked.id,
         asked.fence_token,
         asked.gate,
         asked.tenant_id,
         asked.cost,
+        asked.turn,
+        asked.position,
+        asked.is_prepaid,
+        asked.has_turn,
+        asked.ticket_expires_at,
         taken.seats,
         taken.uses,
+        rooms.seats - rooms.reserved AS free_seats,
+        rooms.uses - rooms.reserved AS free_uses,
+        rooms.spare_seats,
+        rooms.spare_uses,
         rooms.period IS NOT NULL AS has_row,
-        asked.is_prepaid,
+        asked.id IN (SELECT reserved.job_id FROM reserved) AS has_reserved,
+        -- A new job waits behind its tenant's earlier ones. Otherwise a steady stream would starve the oldest.
         asked.is_owned
-            AND (heads.id IS NULL OR asked.is_prepaid AND rooms.uses IS NOT NULL)
             AND rooms.period IS NOT NULL
-            AND (sum(taken.seats) OVER line <= rooms.seats - rooms.reserved) IS NOT FALSE
-            AND (
-                asked.is_prepaid
-                OR sum(taken.uses) FILTER (WHERE NOT asked.is_prepaid) OVER line <= rooms.uses - rooms.reserved
-            ) IS NOT FALSE AS is_open
+            AND (heads.id IS NULL OR asked.is_prepaid AND rooms.uses IS NOT NULL) AS is_eligible,
+        -- Small jobs would always fit, and never leave enough for a costly one.
+        (asked.ticket_expires_at IS NULL AND asked.cost < rooms.awaited_cost) IS TRUE
+            AND (asked.id, asked.gate) NOT IN (SELECT reserved.job_id, reserved.gate FROM reserved) AS must_yield
     FROM asked
     JOIN rooms ON rooms.gate = asked.gate
     CROSS JOIN LATERAL @taken_by(asked.cost, rooms) AS taken
@@ -125,29 +145,43 @@ judged AS MATERIALIZED (
         AND heads.tenant_id = asked.tenant_id
         AND asked.held_cost IS NULL
         AND (heads.claim_order, heads.id) < (asked.claim_order, asked.id)
-    WINDOW line AS (PARTITION BY asked.gate ORDER BY asked.id NOT IN (SELECT reserved.job_id FROM reserved), asked.turn, asked.position)
+),
+-- The limits of keys and tenants come first, and a job that one of them refuses takes nothing from a shared limit.
+own AS MATERIALIZED (
+    @judge_requests(NOT @is_shared_limit(request.gate))
+),
+shared AS (
+    @judge_requests(@is_shared_limit(request.gate) AND request.id NOT IN (SELECT own.id FROM own WHERE NOT own.is_open))
 ),
 closed AS MATERIALIZED (
     SELECT DISTINCT ON (judged.id) judged.id,
         judged.gate,
         judged.cost,
         judged.has_row
-    FROM judged
+    FROM (TABLE own UNION ALL TABLE shared) AS judged
     WHERE NOT judged.is_open
-    ORDER BY judged.id, judged.has_row, judged.gate
+    ORDER BY judged.id, judged.has_row, @limit_order(judged.gate)
 ),
 passed AS MATERIALIZED (
-    SELECT judged.id,
-        judged.fence_token,
-        judged.gate,
-        judged.tenant_id,
-        judged.seats,
-        judged.uses,
-        judged.is_prepaid
-    FROM judged
-    WHERE judged.id NOT IN (SELECT closed.id FROM closed)
+    SELECT requests.id,
+        requests.fence_token,
+        requests.gate,
+        requests.tenant_id,
+        requests.seats,
+        requests.uses,
+        requests.is_prepaid,
+        requests.has_turn,
+        requests.ticket_expires_at
+    FROM requests
+    WHERE requests.id NOT IN (SELECT closed.id FROM closed)
 ),
 redeemed AS (@delete_for_jobs(pgjobs_reservations, ARRAY(SELECT passed.id FROM passed))),
+collected AS (
+    @delete_for_jobs(pgjobs_tickets, ARRAY(SELECT asked.id FROM asked WHERE asked.held_cost IS NOT NULL))
+        AND NOT EXISTS (
+            SELECT FROM closed WHERE closed.id = pgjobs_tickets.job_id AND @is_wider_limit(closed.gate, pgjobs_tickets.gate)
+        )
+),
 seated AS (
     INSERT INTO job_seats (gate, fence_token, job_id, cost)
     SELECT passed.gate,
@@ -158,59 +192,58 @@ seated AS (
     JOIN rooms ON rooms.gate = passed.gate
     WHERE rooms.seats IS NOT NULL
 ),
--- The last tenant that the free concurrency permits reach. There is no row if they reach all that wait.
-horizons AS MATERIALIZED (
-    WITH RECURSIVE walk AS (
-        SELECT rooms.gate, rooms.last_tenant, rooms.seats, rooms.last_tenant AS tenant_id, 0 AS step
-        FROM rooms
-        WHERE @is_concurrency_lower(rooms)
-            AND rooms.last_tenant IS NOT NULL
-        UNION ALL
-        SELECT walk.gate, walk.last_tenant, walk.seats, next.tenant_id, walk.step + 1
-        FROM walk
-        -- OFFSET keeps the planner from repeating the lookup for each mention.
-        CROSS JOIN LATERAL (SELECT @next_in_line(walk.gate, walk.tenant_id) AS tenant_id OFFSET 0) AS next
-        WHERE walk.step < least(walk.seats, 1000)
-            AND (
-                walk.step = 0
-                OR @position_in_round(next.tenant_id, walk.last_tenant) > @position_in_round(walk.tenant_id, walk.last_tenant)
-            )
-    )
-    SELECT walk.gate, walk.tenant_id
-    FROM walk
-    WHERE walk.step = walk.seats
-),
+-- The round moves on to the latest turn that was used. A job that starts out of turn must not skip a waiting tenant.
 turns AS MATERIALIZED (
     SELECT DISTINCT ON (passed.gate) passed.gate,
-        passed.tenant_id AS last_tenant
+        passed.tenant_id AS last_tenant,
+        max(passed.ticket_expires_at) FILTER (WHERE passed.has_turn) AS ticket_expires_at
     FROM passed
     JOIN rooms ON rooms.gate = passed.gate
-    LEFT JOIN horizons ON horizons.gate = passed.gate
-    -- A job that starts out of turn must not move the round. It was pending already, as under a tenant's cap,
-    -- or it is a resumed workflow that has passed the line for the rate.
     WHERE (
-            @position_in_round(passed.tenant_id, rooms.last_tenant) <= @position_in_round(horizons.tenant_id, rooms.last_tenant)
+            passed.has_turn IS TRUE
+            OR @position_in_round(passed.tenant_id, rooms.last_tenant) <= @position_in_round(rooms.next_tenant, rooms.last_tenant)
         ) IS NOT FALSE
         AND (NOT passed.is_prepaid OR @is_concurrency_lower(rooms) AND (passed.uses <= rooms.uses) IS NOT FALSE)
     GROUP BY passed.gate, passed.tenant_id, rooms.last_tenant
-    -- Claims have their own order, so work out where the round robin of unblock_limits has stopped.
-    ORDER BY passed.gate, count(*) DESC, @position_in_round(passed.tenant_id, rooms.last_tenant) DESC
+    ORDER BY passed.gate, ticket_expires_at DESC NULLS LAST, count(*) DESC, @position_in_round(passed.tenant_id, rooms.last_tenant) DESC
+),
+-- Other workers may admit earlier turns after this one, which must not move the round back.
+overtaken AS (
+    UPDATE pgjobs_tickets
+    SET has_turn = false
+    WHERE pgjobs_tickets.ctid = ANY (ARRAY(
+        SELECT earlier.ctid
+        FROM turns
+        CROSS JOIN LATERAL (
+            SELECT ticket.ctid
+            FROM pgjobs_tickets AS ticket
+            WHERE ticket.gate = turns.gate
+                AND ticket.expires_at < turns.ticket_expires_at
+                AND ticket.has_turn
+                AND ticket.job_id <> ALL (%(ids)s::bigint[])
+            FOR NO KEY UPDATE SKIP LOCKED
+        ) AS earlier
+    ))
+),
+payments AS MATERIALIZED (
+    SELECT passed.id, passed.gate, passed.uses, rooms.now AS paid_at
+    FROM passed
+    JOIN rooms ON rooms.gate = passed.gate
+    WHERE rooms.uses IS NOT NULL
+        AND NOT passed.is_prepaid
+        AND passed.uses > 0
 ),
 used AS (
     INSERT INTO limit_uses (gate, used_at, total, cost, expires_at, last_tenant)
     SELECT rooms.gate,
         rooms.now,
-        rooms.total + sum(passed.uses),
-        sum(passed.uses),
+        rooms.total + paid.uses,
+        paid.uses,
         rooms.now + rooms.period,
         coalesce(turns.last_tenant, rooms.last_tenant)
-    FROM passed
-    JOIN rooms ON rooms.gate = passed.gate
-    LEFT JOIN turns ON turns.gate = passed.gate
-    WHERE rooms.uses IS NOT NULL
-        AND NOT passed.is_prepaid
-    GROUP BY rooms.gate, rooms.now, rooms.total, rooms.period, rooms.last_tenant, turns.last_tenant
-    HAVING sum(passed.uses) > 0
+    FROM (SELECT payments.gate, sum(payments.uses) AS uses FROM payments GROUP BY payments.gate) AS paid
+    JOIN rooms ON rooms.gate = paid.gate
+    LEFT JOIN turns ON turns.gate = paid.gate
     RETURNING limit_uses.gate
 ),
 unrecorded AS MATERIALIZED (
@@ -221,8 +254,8 @@ unrecorded AS MATERIALIZED (
         AND turns.gate NOT IN (SELECT used.gate FROM used)
 ),
 recorded AS (@record_turns(unrecorded))
-SELECT closed.id,
-    closed.gate,
-    closed.cost,
-    closed.has_row
+SELECT closed.id, closed.gate, closed.cost, closed.has_row, NULL AS paid_at
 FROM closed
+UNION ALL
+SELECT payments.id, payments.gate, payments.uses, true, payments.paid_at
+FROM payments

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+import psycopg
+
 from ..connections.placeholders import bigints
 from ..execute import (
     Executor,
@@ -15,6 +17,7 @@ from ..execute import (
     fetch_value,
     fetch_values,
     run,
+    run_after_lock,
 )
 
 
@@ -24,8 +27,8 @@ class UnblockedLimit:
 
     Attributes:
         queues: the queue of each unblocked job.
-        job_id: one of the unblocked jobs.
-        opens_in: the time until a rate limit may have capacity again.
+        job_id: one of the unblocked jobs, or else an earlier one that hasn't started.
+        opens_in: the time until a use of the rate, an exhaustion or a ticket expires.
         paused_tenant: a tenant that can't use its turn, because it or its job's queue is paused.
             None if no other tenant is waiting.
     """
@@ -65,7 +68,22 @@ def unblock_limits(
     pass ``now``.
     """
     params = {"gates": list(gates), "after_tenants": bigints(gates.values()), "now": now}
-    return fetch_rows(connection, "gates/unblock_limits", params, UnblockedLimit)
+    if not isinstance(connection, psycopg.Connection):
+        # Django's connection would hold the lock between round trips, and could stall the workers.
+        return fetch_rows(connection, "gates/unblock_limits", params, UnblockedLimit)
+    lock = ("gates/lock_lines", {"gates": list(gates)})
+    rows = run_after_lock(connection, lock, "gates/unblock_limits", params)
+    return [UnblockedLimit(*row) for row in rows]
+
+
+def release_tickets(connection: Executor, gates: Iterable[str]) -> None:
+    """Free the permits that are set aside for unblocked jobs."""
+    execute(connection, "gates/release_tickets", {"gates": list(gates)})
+
+
+def prune_tickets(connection: Executor, *, limit: int) -> int:
+    """Delete the tickets of finished jobs."""
+    return len(fetch_values(connection, "gates/prune_tickets", {"limit": limit}))
 
 
 def unblock_groups(connection: Executor, gates: Iterable[str]) -> list[str]:

@@ -1,260 +1,53 @@
--- gates/unblock_limits: unblock as many jobs at the given limits as there is capacity for.
+-- gates/lock_lines: take the exclusive right to unblock jobs at those of the given limits that have any.
 --
--- gates          text[]       'limit NAME' or 'limit NAME/KEY', without duplicates
--- after_tenants  bigint[]     for each gate, the tenant to start after if take_permits has recorded no turn
--- now            timestamptz  null for the server's clock; only tests pass a value
+-- gates  text[]
 --
--- This is a hint: an unblocked job is claimed like any other, and its limits are checked again. So it
--- needs no lock, any process may run it at any time and any number of times, and it may fail midway.
--- It also commits asynchronously: the next check repeats whatever a server crash undoes.
+-- unblock_limits follows in the same transaction, and so sees the tickets of the previous lock holder. The timers of
+-- all workers fire together, and each would otherwise hand out the same permits. These are not the locks of lock_gates,
+-- which are held during a durable commit.
 --
--- Round robin: a loose index scan visits the tenants with blocked jobs, starting after the one served
--- last, and unblocks an equal number of jobs for each. A job that needs more permits than are free holds
--- back the jobs behind it, so that it does not starve.
+-- Returns nothing useful.
+-- Locks   advisory locks of the class 1785489774 ('jlin' in ASCII), until commit.
+-- Index   jobs_active_lines
+SELECT pg_advisory_xact_lock(1785489774, ordered.bucket)
+FROM @lock_buckets(%(gates)s::text[], @has_line(named.gate)) AS ordered
+
+
+-- gates/release_tickets: stop setting permits aside at the given limits, because no worker is coming for them.
 --
--- Bulk mail gives its turns to its tenant's other mail in the line, unless that has a lower priority. Other
--- jobs keep their turns.
+-- gates  text[]
 --
--- Returns for each limit `gate`, `queues` (of the unblocked jobs), `job_id` (one of them, or null),
--- `opens_in` (the time until a counted use or an exhaustion expires, or null) and `paused_tenant` (see UnblockedLimit).
--- Locks   jobs_active rows, and job_seats rows of finished attempts, SKIP LOCKED, until commit.
--- Index   jobs_active_lines, jobs_active_mail, limit_uses_pkey
-WITH clock AS MATERIALIZED (
-    SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now,
-        set_config('synchronous_commit', 'off', true)
+-- A pending job loses its ticket. That of a job that waits for a wider limit expires.
+--
+-- Returns nothing.
+-- Locks   pgjobs_tickets rows, SKIP LOCKED, until commit.
+-- Index   pgjobs_tickets_gate, jobs_active_pkey
+WITH unused AS MATERIALIZED (
+    SELECT ticket.ctid, job.status
+    FROM pgjobs_tickets AS ticket
+    CROSS JOIN LATERAL (SELECT jobs_active.status FROM jobs_active WHERE jobs_active.id = ticket.job_id LIMIT 1) AS job
+    WHERE ticket.gate = ANY (%(gates)s::text[])
+        AND (job.status = 'pending' OR job.status = 'blocked' AND ticket.expires_at > statement_timestamp())
+    FOR UPDATE OF ticket SKIP LOCKED
 ),
-reserved AS MATERIALIZED (
-    SELECT reservation.gate,
-        sum(reservation.cost)::bigint AS cost
-    FROM clock
-    CROSS JOIN pgjobs_reserved(clock.now) AS reservation
-    GROUP BY reservation.gate
-),
-rooms AS MATERIALIZED (
-    SELECT named.gate,
-        coalesce(latest.last_tenant, named.after_tenant) AS after_tenant,
-        room.seats - coalesce(reserved.cost, 0) AS seats,
-        room.uses - coalesce(reserved.cost, 0) AS uses,
-        room.concurrency,
-        room.per_period,
-        room.uses < coalesce(room.seats, room.per_period) AS is_rate_lower,
-        -- How many jobs to examine. Each may need more than one permit.
-        least(room.seats, room.uses, 1000) AS reach,
-        room.opens_at - least(room.opens_at, clock.now) AS opens_in
-    FROM clock
-    CROSS JOIN unnest(
-        %(gates)s::text[],
-        %(after_tenants)s::bigint[]
-    ) AS named (gate, after_tenant)
-    LEFT JOIN LATERAL @usable_room(named.gate, clock.now) AS room ON true
-    LEFT JOIN LATERAL @latest_use(named.gate) AS latest ON true
-    LEFT JOIN reserved ON reserved.gate = named.gate
-),
-tenants AS MATERIALIZED (
-    SELECT rooms.gate,
-        rooms.reach,
-        walk.tenant_id,
-        walk.step,
-        count(*) OVER (PARTITION BY rooms.gate) AS tenants
-    FROM rooms
-    CROSS JOIN LATERAL (
-        WITH RECURSIVE visited AS (
-            SELECT rooms.after_tenant AS tenant_id,
-                0 AS step,
-                false AS is_below
-            UNION ALL
-            SELECT next.tenant_id,
-                visited.step + 1,
-                next.is_below
-            FROM visited
-            CROSS JOIN LATERAL (
-                (
-                    SELECT jobs_active.tenant_id,
-                        visited.is_below
-                    FROM jobs_active
-                    WHERE jobs_active.held_by = rooms.gate
-                        AND jobs_active.tenant_id > visited.tenant_id
-                    ORDER BY jobs_active.tenant_id
-                    LIMIT 1
-                )
-                UNION ALL
-                (
-                    SELECT jobs_active.tenant_id,
-                        true
-                    FROM jobs_active
-                    WHERE jobs_active.held_by = rooms.gate
-                        AND NOT visited.is_below
-                    ORDER BY jobs_active.tenant_id
-                    LIMIT 1
-                )
-                LIMIT 1
-            ) AS next
-            WHERE visited.step < rooms.reach
-                AND (NOT next.is_below OR next.tenant_id <= rooms.after_tenant)
-        )
-        SELECT visited.tenant_id,
-            visited.step
-        FROM visited
-        WHERE visited.step > 0
-    ) AS walk
-),
-line AS MATERIALIZED (
-    SELECT tenants.gate,
-        tenants.step,
-        tenants.tenant_id,
-        job.id,
-        job.job_name,
-        job.priority,
-        coalesce(job.held_cost, 1) AS cost,
-        row_number() OVER (
-            PARTITION BY tenants.gate, tenants.tenant_id
-            ORDER BY job.claim_order, job.id
-        ) AS position
-    FROM tenants
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.id,
-            jobs_active.job_name,
-            jobs_active.priority,
-            jobs_active.claim_order,
-            jobs_active.held_cost
-        FROM jobs_active
-        WHERE jobs_active.held_by = tenants.gate
-            AND jobs_active.tenant_id = tenants.tenant_id
-        ORDER BY jobs_active.claim_order, jobs_active.id
-        LIMIT ceil(tenants.reach::float8 / tenants.tenants)
-        FOR NO KEY UPDATE SKIP LOCKED
-    ) AS job
-),
-next AS MATERIALIZED (
-    SELECT line.gate,
-        line.tenant_id,
-        line.id,
-        line.job_name,
-        line.priority,
-        line.position,
-        (sum(taken.seats) OVER turns <= rooms.seats) IS NOT FALSE AS fits_concurrency,
-        (sum(taken.uses) OVER turns <= rooms.uses) IS NOT FALSE AS fits_rate
-    FROM line
-    JOIN rooms ON rooms.gate = line.gate
-    CROSS JOIN LATERAL @taken_by(line.cost, rooms) AS taken
-    WINDOW turns AS (PARTITION BY line.gate ORDER BY line.position, line.step)
-),
-bulk_turns AS (
-    SELECT next.gate,
-        next.tenant_id,
-        max(next.priority) AS priority,
-        array_agg(next.id ORDER BY next.position DESC) AS ids
-    FROM next
-    WHERE next.fits_concurrency AND next.fits_rate
-        AND next.job_name = @BULK_EMAIL_JOB
-    GROUP BY next.gate, next.tenant_id
-),
-overtaking AS MATERIALIZED (
-    SELECT bulk_turns.gate,
-        email.id,
-        bulk_turns.ids[row_number() OVER (PARTITION BY bulk_turns.gate, bulk_turns.tenant_id)] AS bulk_id
-    FROM bulk_turns
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.id, jobs_active.priority
-        FROM jobs_active
-        WHERE jobs_active.job_name = @EMAIL_JOB
-            -- Without coalesce, the planner may use jobs_active_lines, where it would read the whole newsletter.
-            AND coalesce(jobs_active.held_by, '') = bulk_turns.gate
-            AND jobs_active.tenant_id = bulk_turns.tenant_id
-            AND jobs_active.id NOT IN (SELECT next.id FROM next WHERE next.fits_concurrency AND next.fits_rate)
-        ORDER BY jobs_active.claim_order, jobs_active.id
-        LIMIT cardinality(bulk_turns.ids)
-        FOR NO KEY UPDATE SKIP LOCKED
-    ) AS email
-    WHERE email.priority >= bulk_turns.priority
-),
-waiting_for_rate AS MATERIALIZED (
-    SELECT rooms.gate,
-        rooms.concurrency,
-        rooms.per_period,
-        rooms.seats
-    FROM rooms
-    WHERE rooms.is_rate_lower
-        OR rooms.gate IN (SELECT next.gate FROM next WHERE next.fits_concurrency AND NOT next.fits_rate)
-),
--- Resumed workflows don't wait for the rate. The conditions on max_attempts and claims find them in jobs_active_held_by.
-resumed AS MATERIALIZED (
-    SELECT rooms.gate,
-        job.id,
-        sum(least(coalesce(job.held_cost, 1), coalesce(rooms.concurrency, rooms.per_period)))
-            OVER (PARTITION BY rooms.gate ORDER BY job.id) <= coalesce(rooms.seats, rooms.per_period) AS fits
-    FROM waiting_for_rate AS rooms
-    CROSS JOIN (VALUES (false), (true)) AS kind (runs_once)
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.id, jobs_active.held_cost
-        FROM jobs_active
-        WHERE jobs_active.held_by = rooms.gate
-            AND @runs_once(jobs_active) = kind.runs_once
-            AND jobs_active.claims > 0
-            -- Without coalesce, the planner expects no row and sorts all of them.
-            AND coalesce(@is_prepaid(jobs_active), false)
-        ORDER BY jobs_active.claims, jobs_active.id
-        LIMIT least(greatest(coalesce(rooms.seats, rooms.per_period), 0), 1000)
-        FOR NO KEY UPDATE SKIP LOCKED
-    ) AS job
-),
-chosen AS MATERIALIZED (
-    SELECT next.gate, next.id
-    FROM next
-    WHERE next.fits_concurrency AND next.fits_rate
-        AND next.id NOT IN (SELECT overtaking.bulk_id FROM overtaking)
-    UNION
-    SELECT overtaking.gate, overtaking.id FROM overtaking
-    UNION
-    SELECT resumed.gate, resumed.id FROM resumed WHERE resumed.fits
-),
-unblocked AS (
-    UPDATE jobs_active
-    SET @unblock(),
-        -- A deliberate no-op: see mark_running.
-        priority = jobs_active.priority
-    FROM chosen
-    -- Redundant, but without it the planner would scan the whole table to join many rows.
-    WHERE jobs_active.id = ANY (ARRAY(SELECT chosen.id FROM chosen))
-        AND jobs_active.id = chosen.id
-        AND jobs_active.status = 'blocked'
-    RETURNING chosen.gate,
-        chosen.id,
-        jobs_active.tenant_id,
-        jobs_active.queue_name
-),
-gone AS MATERIALIZED (
-    SELECT seat.ctid
-    FROM rooms
-    CROSS JOIN LATERAL (
-        SELECT job_seats.ctid
-        FROM job_seats
-        WHERE job_seats.gate = rooms.gate
-            AND @is_vacated(job_seats)
-        FOR UPDATE SKIP LOCKED
-    ) AS seat
-),
-swept AS (
-    DELETE FROM job_seats
-    WHERE job_seats.ctid = ANY (ARRAY(SELECT gone.ctid FROM gone))
+expired AS (
+    UPDATE pgjobs_tickets
+    SET expires_at = statement_timestamp()
+    WHERE pgjobs_tickets.ctid = ANY (ARRAY(SELECT unused.ctid FROM unused WHERE unused.status = 'blocked'))
 )
-SELECT rooms.gate,
-    ARRAY(SELECT unblocked.queue_name FROM unblocked WHERE unblocked.gate = rooms.gate) AS queues,
-    (SELECT unblocked.id FROM unblocked WHERE unblocked.gate = rooms.gate LIMIT 1) AS job_id,
-    CASE WHEN EXISTS (SELECT FROM tenants WHERE tenants.gate = rooms.gate) OR least(rooms.seats, rooms.uses) <= 0
-        THEN rooms.opens_in
-    END AS opens_in,
-    (
-        SELECT min(unblocked.tenant_id)
-        FROM unblocked
-        WHERE unblocked.gate = rooms.gate
-            AND (
-                @is_paused(unblocked.queue_name)
-                OR (SELECT config.max_concurrent_jobs FROM tenant_config AS config WHERE config.tenant_id = unblocked.tenant_id) = 0
-            )
-            AND @next_in_line(rooms.gate, unblocked.tenant_id) <> unblocked.tenant_id
-    ) AS paused_tenant
-FROM rooms
+DELETE FROM pgjobs_tickets
+WHERE pgjobs_tickets.ctid = ANY (ARRAY(SELECT unused.ctid FROM unused WHERE unused.status = 'pending'))
+
+
+-- gates/prune_tickets: delete up to `limit` tickets of jobs that have finished or were deleted.
+--
+-- limit  int  at least 1
+--
+-- Returns `job_id` of each.
+-- Locks   pgjobs_tickets rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+@prune(pgjobs_tickets, NOT @is_unfinished(pgjobs_tickets.job_id))
+RETURNING pgjobs_tickets.job_id
 
 
 -- gates/unblock_groups: unblock the next job of each given group, if it is waiting for its turn.

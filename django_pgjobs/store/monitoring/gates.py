@@ -6,7 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import timedelta
 
-from ..execute import Executor, JobId, fetch_rows, fetch_values
+from ..execute import Executor, JobId, fetch_rows, fetch_value, fetch_values
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +63,15 @@ def read_limit_capacity(connection: Executor, gate: str, *, spare: int) -> Limit
     params = {"gate": gate, "spare": spare}
     found = fetch_rows(connection, "observe/read_limit_capacity", params, LimitCapacity)
     return found[0] if found else None
+
+
+def find_job_ahead(
+    connection: Executor, gate: str, *, tenant_id: int, job_name: str
+) -> JobId | None:
+    """Return the job that these jobs wait behind at a limit that has room for them."""
+    params = {"gate": gate, "tenant_id": tenant_id, "job_name": job_name}
+    found: JobId | None = fetch_value(connection, "observe/find_job_ahead", params)
+    return found
 
 
 def list_exhausted_limits(connection: Executor, *, walked: int) -> list[ExhaustedLimit]:

@@ -65,11 +65,9 @@ ORDER BY limits.name
 SELECT room.seats,
     room.uses,
     (
-        SELECT min(limit_uses.used_at) + room.period - clock.now
-        FROM limit_uses
-        WHERE limit_uses.gate = %(gate)s::text
-            AND limit_uses.used_at >= room.opens_at - room.period
-            AND limit_uses.total >= room.total - %(spare)s::integer
+        SELECT awaited.used_at + room.period - clock.now
+        FROM @last_use_to_expire(%(gate)s::text, room, %(spare)s::integer, clock.now) AS awaited
+        WHERE room.uses IS NOT NULL
     ) AS opens_in,
     ARRAY(
         SELECT job_seats.job_id
@@ -83,6 +81,31 @@ SELECT room.seats,
     @exhausted_until(%(gate)s::text, clock.now) - clock.now AS exhausted_for
 FROM (SELECT clock_timestamp() AS now) AS clock
 CROSS JOIN LATERAL room_of_limit(%(gate)s::text, clock.now) AS room
+
+
+-- observe/find_job_ahead: find the job that a blocked job waits behind, although its limit has room for it.
+--
+-- gate       text    'limit NAME' or 'limit NAME/KEY'
+-- tenant_id  bigint  of the blocked job
+-- job_name   text
+--
+-- Returns the `id` of a job like it that waits for a wider limit, or of one for which the permits add up, or null.
+-- Index   pgjobs_tickets_gate, jobs_active_lines
+SELECT coalesce(
+    (
+        SELECT min(ahead.job_id)
+        FROM (@tickets_at_wider_limits(%(gate)s::text)) AS ahead
+        WHERE ahead.tenant_id = %(tenant_id)s::bigint
+            AND ahead.job_name = %(job_name)s::text
+    ),
+    (
+        SELECT line.next_id
+        FROM @usable_room(%(gate)s::text, statement_timestamp()) AS room
+        CROSS JOIN LATERAL @line_state(%(gate)s::text, room, 0, NULL, statement_timestamp()) AS line
+        WHERE line.is_saving
+            AND line.expires_at IS NULL
+    )
+) AS id
 
 
 -- observe/list_exhausted_limits: list the limits that are exhausted, or were in the last minute.

@@ -54,41 +54,51 @@ gates AS MATERIALIZED (
 share AS MATERIALIZED (
     SELECT greatest(5, %(most)s::integer / greatest(1, count(*))) AS jobs
     FROM gates
+),
+sampled AS (
+    SELECT CASE
+            WHEN first.job_name = ahead.job_name AND (first.tenant_id = ahead.tenant_id OR @is_shared_limit(ahead.held_by))
+            THEN ahead.held_by
+            ELSE gates.gate
+        END AS gate,
+        first.id,
+        first.queue_name,
+        first.tenant_id,
+        first.scheduled_at,
+        first.meta,
+        count(*) OVER (PARTITION BY gates.gate) AS read
+    FROM gates
+    -- A backlog stays at its key's limit while its first job waits for a wider one, which is then the cause.
+    LEFT JOIN LATERAL (
+        @tickets_at_wider_limits(gates.gate)
+            AND ticket.expires_at < statement_timestamp()
+        LIMIT 1
+    ) AS ahead ON true
+    CROSS JOIN LATERAL (
+        -- In this order, the jobs that were enqueued first come first, whatever their tenant and priority.
+        SELECT jobs_active.id, jobs_active.job_name, jobs_active.queue_name, jobs_active.tenant_id, jobs_active.scheduled_at,
+            jobs_active.meta
+        FROM jobs_active
+        WHERE jobs_active.held_by = gates.gate
+        ORDER BY jobs_active.max_attempts = 1, jobs_active.claims, jobs_active.id
+        LIMIT (SELECT share.jobs FROM share)
+    ) AS first
 )
-SELECT gates.gate,
-    part.queue_name,
-    part.jobs,
-    part.read >= (SELECT share.jobs FROM share) AS has_more,
-    part.tenant_ids,
-    part.job_id,
-    statement_timestamp() - part.due_at AS age,
+SELECT job.gate,
+    job.queue_name,
+    count(*)::integer AS jobs,
+    max(job.read) >= (SELECT share.jobs FROM share) AS has_more,
+    array_agg(DISTINCT job.tenant_id) AS tenant_ids,
+    min(job.id) AS job_id,
+    statement_timestamp() - min(job.scheduled_at) AS age,
     coalesce(queue_config.target, %(target)s::interval) AS target
-FROM gates
-CROSS JOIN LATERAL (
-    SELECT job.queue_name,
-        count(*)::integer AS jobs,
-        max(job.read) AS read,
-        array_agg(DISTINCT job.tenant_id) AS tenant_ids,
-        min(job.id) AS job_id,
-        min(job.scheduled_at) AS due_at
-    FROM (
-        SELECT first.id, first.queue_name, first.tenant_id, first.scheduled_at, first.meta, count(*) OVER () AS read
-        FROM (
-            -- In this order, the jobs that were enqueued first come first, whatever their tenant and priority.
-            SELECT jobs_active.id, jobs_active.queue_name, jobs_active.tenant_id, jobs_active.scheduled_at, jobs_active.meta
-            FROM jobs_active
-            WHERE jobs_active.held_by = gates.gate
-            ORDER BY jobs_active.max_attempts = 1, jobs_active.claims, jobs_active.id
-            LIMIT (SELECT share.jobs FROM share)
-        ) AS first
-    ) AS job
-    WHERE job.scheduled_at <= statement_timestamp()
-        AND @is_of_tenants(job)
-        AND NOT (starts_with(gates.gate, @GROUP_GATE) AND @is_customers_matter(job))
-    GROUP BY job.queue_name
-) AS part
-LEFT JOIN queue_config ON queue_config.queue_name = part.queue_name
-ORDER BY part.due_at, gates.gate
+FROM sampled AS job
+LEFT JOIN queue_config ON queue_config.queue_name = job.queue_name
+WHERE job.scheduled_at <= statement_timestamp()
+    AND @is_of_tenants(job)
+    AND NOT (starts_with(job.gate, @GROUP_GATE) AND @is_customers_matter(job))
+GROUP BY job.gate, job.queue_name, queue_config.target
+ORDER BY age DESC, job.gate
 
 
 -- observe/list_blockers: list the unfinished jobs that keep gates closed.

@@ -27,6 +27,8 @@ PLANNED: Final = (
     "claim/poll_queues",
     "claim/stage_jobs",
     "finish/complete_jobs",
+    "gates/take_permits",
+    "gates/unblock_limits",
     "maintain/find_maintenance_work",
 )
 

@@ -20,7 +20,7 @@ from ..declarations import Declarations
 from ..stages import check_claim, settle_claim
 from ..stages.claim import PendingClaim
 from ..stages.integrations import Integrations
-from ..stages.limits import GateLocks
+from ..stages.limits import GateLocks, refund
 from ..unblocker import StrayFinder, Unblocker
 
 Connection = psycopg.Connection[Any]
@@ -123,6 +123,7 @@ class Admission:
         self, connection: Connection, jobs: Sequence[ClaimedJob], refusals: Mapping[JobId, Refusal]
     ) -> None:
         """Block the jobs that have a refusal, and make the others pending again."""
+        refund(connection, jobs)
         reasons = [refusals.get(job.id) or Refusal(job.id, None) for job in jobs]
         tokens = [job.fence_token for job in jobs]
         blocked = set(block_jobs(connection, reasons, tokens, worker_id=self.worker_id))

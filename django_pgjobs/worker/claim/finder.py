@@ -8,7 +8,14 @@ from math import inf
 from time import monotonic
 from typing import Final
 
-from ...store.claim import find_work_left, list_queues, poll_queues, stage_jobs
+from ...store.claim import (
+    LimitedJobs,
+    count_limited_jobs,
+    find_work_left,
+    list_queues,
+    poll_queues,
+    stage_jobs,
+)
 from ..stages.integrations import LeftQueues
 from .context import ClaimContext
 
@@ -97,5 +104,11 @@ class WorkFinder:
 
     def has_work_left(self) -> bool:
         """Return whether a job could run now even though no claim has found it."""
-        queues = None if self.discovers_queues and not self.left else self.context.order.names
-        return find_work_left(self.context.session.connection, queues)
+        return find_work_left(self.context.session.connection, self._own_queues())
+
+    def count_limited(self) -> list[LimitedJobs]:
+        """Return the jobs of the worker's queues that are blocked at limits."""
+        return count_limited_jobs(self.context.session.connection, self._own_queues())
+
+    def _own_queues(self) -> list[str] | None:
+        return None if self.discovers_queues and not self.left else self.context.order.names

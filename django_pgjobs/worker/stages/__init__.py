@@ -51,6 +51,7 @@ def before_write(
     """Prepare unsuccessful endings for their write. If that fails, this runs again."""
     # Before the write, which frees the attempts' permits.
     limits.close_exhausted(finishing, connection, endings)
+    limits.refund_unstarted(connection, endings)
     breakers.judge_failures(finishing, endings)
     finishing.integrations.before_write(finishing, connection, endings)
 

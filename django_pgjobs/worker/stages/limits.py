@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from time import monotonic
 from typing import Final
 
@@ -21,9 +21,11 @@ from ...store.gates.admission import (
     admit_by_groups,
     admit_by_limits,
     exhaust_limits,
+    refund_uses,
     reserve_limits,
     skip_tenants,
 )
+from ...store.job_rows import Payment
 from ..unblocker import gate_arguments
 from .claim import PendingClaim
 from .finishing import Connection, Finishing, PendingEnding
@@ -56,6 +58,7 @@ def check_groups_and_limits(claim: PendingClaim) -> None:
     # Limits come after groups, so that no job holds a permit while it waits for its group.
     if asked := [entry for entry in limits if entry.id not in claim.refusals]:
         closed = claim.gate_locks.ask(admit_by_limits, claim, asked)
+        _note_payments(limited, asked)
         _note_missing(claim, closed)
         _reserve(claim.connection, asked, closed)
         claim.refusals |= closed
@@ -68,6 +71,26 @@ def close_exhausted(
     """Close the limits for which a handler has raised ``LimitExhausted``."""
     if exhausted := [pending.ending for pending in endings if pending.ending.exhausted_gate]:
         exhaust_limits(connection, exhausted, worker_id=finishing.worker_id)
+
+
+def refund_unstarted(connection: Connection, endings: list[PendingEnding]) -> None:
+    """Refund the jobs that the worker gives back before their handlers were called."""
+    refund(connection, (pending.job for pending in endings if pending.ending.has_started is False))
+
+
+def refund(connection: Connection, jobs: Iterable[ClaimedJob]) -> None:
+    """Give back what these jobs have paid to rate limits. After an error, it stays spent."""
+    payments: list[Payment] = []
+    for job in jobs:
+        payments += job.payments
+        # Before the statement: if its response is lost, a second refund would exceed the limit.
+        job.payments = ()
+    if not payments:
+        return
+    try:
+        refund_uses(connection, payments)
+    except errors.LockNotAvailable:
+        logger.warning("Unstarted jobs were not refunded: another session has locked their limit.")
 
 
 class GateLocks:
@@ -113,6 +136,14 @@ def _note_gates(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None:
         gates.setdefault(entry.id, []).append(entry.gate)
     for job in jobs:
         job.gates = gates.get(job.id, [])
+
+
+def _note_payments(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None:
+    by_id = {job.id: job for job in jobs}
+    for entry in entries:
+        if entry.payment:
+            job = by_id[entry.id]
+            job.payments = (*job.payments, entry.payment)
 
 
 def _note_missing(claim: PendingClaim, refusals: Mapping[JobId, Refusal]) -> None:

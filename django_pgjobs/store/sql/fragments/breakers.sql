@@ -16,12 +16,7 @@
 FROM jobs_active
 WHERE jobs_active.held_by = @BREAKER_GATE || %(breaker)s::text
     AND NOT @has_expired(jobs_active, clock_timestamp())
-    AND jobs_active.queue_name <> ALL (
-        ARRAY(SELECT queue_config.queue_name FROM queue_config WHERE queue_config.paused)
-    )
-    AND jobs_active.tenant_id <> ALL (
-        ARRAY(SELECT tenant_config.tenant_id FROM tenant_config WHERE tenant_config.max_concurrent_jobs = 0)
-    )
+    AND NOT @is_job_paused(jobs_active)
 ORDER BY jobs_active.max_attempts = 1,
     jobs_active.claims,
     jobs_active.id

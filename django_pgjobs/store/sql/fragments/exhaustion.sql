@@ -19,12 +19,17 @@
         free.concurrency,
         free.per_period,
         free.period,
+        free.total,
+        free.used_at,
+        free.last_tenant,
         coalesce(exhausted.until, free.opens_at) AS opens_at
     FROM (
         SELECT @room_columns(),
             rule.at_a_time AS concurrency,
-            rule.per_period
+            rule.per_period,
+            last.last_tenant
         FROM @limit_usage(@gate, @time)
     ) AS free
     CROSS JOIN LATERAL @exhausted_until(@gate, @time) AS exhausted (until)
+    OFFSET 0
 )

@@ -55,15 +55,7 @@ CROSS JOIN LATERAL (
             WHERE jobs_active.id = job_seats.job_id
         ) = job_seats.fence_token
 ) AS inside
-LEFT JOIN LATERAL (
-    SELECT limit_uses.total,
-        limit_uses.used_at
-    FROM limit_uses
-    WHERE limit_uses.gate = @gate
-        AND rule.per_period IS NOT NULL
-    ORDER BY limit_uses.used_at DESC, limit_uses.total DESC
-    LIMIT 1
-) AS last ON true
+LEFT JOIN LATERAL @latest_use(@gate) AS last ON true
 LEFT JOIN LATERAL (
     SELECT limit_uses.total,
         limit_uses.cost,
@@ -75,6 +67,17 @@ LEFT JOIN LATERAL (
     ORDER BY limit_uses.used_at, limit_uses.total
     LIMIT 1
 ) AS first ON true
+
+-- last_use_to_expire(gate, room, others, time): the use after whose period no more than `others` permits of a rate are in use.
+(
+    SELECT counted.used_at, counted.total
+    FROM limit_uses AS counted
+    WHERE counted.gate = @gate
+        AND counted.used_at > @time - @room.period
+        AND counted.total >= @room.total - @others
+    ORDER BY counted.used_at, counted.total
+    LIMIT 1
+)
 
 -- is_key_capped(rule): whether a limit_rule lets a tenant's or key's jobs run, but allows them less than the others.
 (least(@rule.concurrency, @rule.per_period) > 0 AND EXISTS (

@@ -46,6 +46,12 @@ SELECT kept_epochs.epoch FROM kept_epochs
 -- is_paused(queue): whether a queue is paused.
 EXISTS (SELECT FROM queue_config WHERE queue_config.queue_name = @queue AND queue_config.paused)
 
+-- is_job_paused(job): whether no worker may claim a job, because its queue or its tenant is paused.
+(
+    @job.queue_name = ANY (ARRAY(SELECT queue_config.queue_name FROM queue_config WHERE queue_config.paused))
+    OR (SELECT config.max_concurrent_jobs = 0 FROM tenant_config AS config WHERE config.tenant_id = @job.tenant_id) IS TRUE
+)
+
 -- claim_clock(time): the body of `clock` for mark_running: `now`, and the same in the `milliseconds` of claim_order.
 SELECT now, (extract(epoch FROM now - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint AS milliseconds
 FROM (SELECT @time AS now) AS read

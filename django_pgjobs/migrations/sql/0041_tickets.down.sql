@@ -1,0 +1,3 @@
+-- Reverses 0041_tickets.
+
+DROP TABLE pgjobs_tickets;

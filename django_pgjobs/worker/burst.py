@@ -1,0 +1,37 @@
+"""Burst mode: what a worker with ``--until-empty`` does about the jobs that limits block."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Iterable
+from datetime import timedelta
+from typing import Final
+
+from ..store.claim import LimitedJobs
+
+logger = logging.getLogger("django_pgjobs.worker")
+
+#: A minute, as a rate limit counts it.
+_LONGEST_WAIT: Final = timedelta(seconds=61)
+
+
+def seconds_until_room(limited: Iterable[LimitedJobs]) -> float | None:
+    """Return how soon a rate has room for one of these jobs, or None if not within a minute."""
+    waits = [limit.opens_in for limit in limited if limit.opens_in is not None]
+    soonest = min(waits, default=timedelta.max)
+    return soonest.total_seconds() if soonest <= _LONGEST_WAIT else None
+
+
+def report_left_behind(limited: list[LimitedJobs]) -> None:
+    """Warn of the jobs that have to wait for the next run, if there are any."""
+    counts = Counter[str]()
+    for limit in limited:
+        counts[limit.name] += limit.jobs
+    if not counts:
+        return
+    message = "jobs are left behind limits, until the next run: jobs=%s (%s)"
+    if seconds_until_room(limited) is not None:
+        message += ". To wait for a rate, set PGJOBS['WAIT_FOR_RATE_LIMITS'] = True."
+    names = ", ".join(f"{name}: {jobs}" for name, jobs in counts.items())
+    logger.warning(message, counts.total(), names)
