@@ -49,6 +49,7 @@ def explain_claim_and_completion(
     claim = {
         "queue": "default",
         "tenant_id": 0,
+        "only_alone": False,
         "worker_id": "explain",
         "limit": batch,
         "lease": LEASE,

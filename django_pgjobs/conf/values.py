@@ -131,6 +131,9 @@ class PgJobsSettings:
     concurrency: int = 10
     #: Whether a saturated worker makes room for job names other than those that fill its slots.
     fair_names: bool = False
+    #: Whether jobs without a tenant keep a share among any number of tenants, and queue weights
+    #: divide slots instead of jobs.
+    protect_shares: bool = False
     #: Whether ``--until-empty`` waits for a rate limit that has room within a minute.
     wait_for_rate_limits: bool = False
     #: Number of jobs that a worker runs at once in processes. None uses the number of CPUs, and

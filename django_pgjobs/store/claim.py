@@ -21,6 +21,12 @@ from .execute import (
 )
 from .job_rows import ClaimedJob as ClaimedJob  # noqa: PLC0414
 
+#: More tenants than this are a crowd, which no small claim sees at once.
+CROWD: Final = 16
+
+#: With ``PROTECT_SHARES``, the jobs without a tenant that start for each job of a crowd.
+SITE_SHARE: Final = 1 / 8
+
 
 @dataclass(frozen=True, slots=True)
 class Claim:
@@ -92,7 +98,7 @@ def tenants_walked(limit: int) -> int:
     scans half as many tenants as jobs, because two jobs per tenant are cheaper to claim. Claims
     are only large when jobs are short, so a round over all tenants is still quick.
     """
-    return max(16, min(limit, max(50, limit // 2)))
+    return max(CROWD, min(limit, max(50, limit // 2)))
 
 
 def claim_jobs(
@@ -107,6 +113,7 @@ def claim_jobs(
     default_weight: int,
     carry: int = 0,
     mean_weight: float | None = None,
+    slot_use: str | None = None,
     first_takes_all: bool = False,
     now: datetime | None = None,
 ) -> Claim:
@@ -122,6 +129,7 @@ def claim_jobs(
         "mean_weight": mean_weight or default_weight,
         "offset": offset,
         "default_weight": default_weight,
+        "slot_use": slot_use,
         "first_takes_all": first_takes_all,
         "now": now,
     }
@@ -139,12 +147,14 @@ def claim_jobs_of_tenant(
     worker_id: WorkerId,
     limit: int,
     lease: timedelta,
+    only_alone: bool = False,
     now: datetime | None = None,
 ) -> Claim:
     """Start attempts on jobs of one tenant."""
     params = {
         "queue": queue,
         "tenant_id": tenant_id,
+        "only_alone": only_alone,
         "worker_id": worker_id,
         "limit": limit,
         "lease": lease,

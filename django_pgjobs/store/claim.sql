@@ -3,6 +3,7 @@
 -- queue      text
 -- tenant_id  bigint    the only tenant that had work in the previous claim. If another is now the only one,
 --                      that one is served instead
+-- only_alone  boolean  true claims nothing if another tenant has work too
 -- worker_id  text
 -- limit      int       at least 1
 -- lease      interval
@@ -50,7 +51,7 @@ picked AS MATERIALIZED (
         LIMIT %(limit)s::integer
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS urgent
-    WHERE fronts.tenant_id = (SELECT served.tenant_id FROM served)
+    WHERE fronts.tenant_id = (SELECT served.tenant_id FROM served WHERE served.is_alone OR NOT %(only_alone)s::boolean)
     LIMIT least(%(limit)s::integer, (SELECT room FROM cap))
 ),
 -- A short claim proves nothing: it skips locked rows, and stops at a cap or at `last`. So look for one more

@@ -11,6 +11,7 @@
 -- offset          float8    where the rounding of shares starts, in [0, 1). The shares are exact over
 --                           time if successive offsets fill that interval evenly
 -- default_weight  int       for a tenant with no row in tenant_config
+-- slot_use        jsonb     the `pool` and `chunk` size of each job name that doesn't take one thread; null if all do
 -- first_takes_all  boolean  true lets the first tenant take the whole claim, ignoring the weights
 -- now             timestamptz  null for the server's clock; only tests pass a value
 --
@@ -64,13 +65,26 @@ entitled AS MATERIALIZED (
     SELECT tenants.tenant_id,
         tenants.step,
         @tenant_weight(config)::float8 AS weight,
+        -- The slots that it holds in the pool that its next job needs. A chunk takes one, and is claimed by at most
+        -- two statements, which reveals chunks that aren't full.
         (
-            SELECT count(*)
+            SELECT count(*) FILTER (WHERE kind.chunk IS NULL) + ceil(greatest(
+                sum(1 / kind.chunk::float8) - 1e-9,
+                count(DISTINCT job.locked_at) FILTER (WHERE kind.chunk IS NOT NULL) / 2::float8
+            ))
             FROM jobs_active AS job
+            CROSS JOIN LATERAL @slot_use_of(job) AS kind
             WHERE job.epoch = ANY ((SELECT all_of_them FROM running_epochs)::bigint[])
                 AND job.tenant_id = tenants.tenant_id
                 AND job.queue_name = %(queue)s::text
                 AND job.locked_at IS NOT NULL
+                AND kind.pool IS NOT DISTINCT FROM (
+                    SELECT wanted.pool
+                    FROM jobs_active AS next
+                    CROSS JOIN LATERAL @slot_use_of(next) AS wanted
+                    WHERE %(slot_use)s::jsonb IS NOT NULL
+                        AND next.id = tenants.ids[1]
+                )
         ) AS running,
         config.max_concurrent_jobs IS NOT NULL AS is_capped,
         CASE

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, ItemsView, Iterable, Mapping, Sequence
 from contextlib import suppress
 from contextvars import Context
@@ -203,6 +203,14 @@ def line_up(waiting: deque[Attempt], attempts: Iterable[Attempt]) -> None:
             waiting.appendleft(attempt)
         else:
             waiting.append(attempt)
+
+
+def count_slots(attempts: Iterable[Attempt], load: Load) -> float:
+    """Return how many slots of a pool these attempts run in, or will keep busy if that is more."""
+    calls = [attempt for attempt in attempts if attempt.takes_slot]
+    names = Counter(call.job.job_name for call in calls)
+    expected = sum(count / load.jobs_per_slot(name) for name, count in names.items())
+    return max(expected, sum(call.phase is Phase.RUNNING for call in calls))
 
 
 def take_all(waiting: deque[Attempt]) -> list[Attempt]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from random import Random
 
-from tests.fairness import limit_trials
+from tests.fairness import limit_trials, neighbor_trials
 
-TRIALS = {trial.__name__: trial for trial in limit_trials.TRIALS}
+TRIALS = {trial.__name__: trial for trial in limit_trials.TRIALS + neighbor_trials.TRIALS}
 
 
 def run_trial(name, seed, play):

@@ -25,6 +25,8 @@ CLAIM = {
     "offset": 0.5,
     "default_weight": 10,
     "first_takes_all": False,
+    "only_alone": False,
+    "slot_use": None,
     "now": None,
 }
 

@@ -124,6 +124,8 @@ def arguments(connection: psycopg.Connection, file: Statement) -> dict[str, obje
         "offset": 0.5,
         "default_weight": 10,
         "first_takes_all": False,
+        "only_alone": False,
+        "slot_use": None,
         "breaker": "bank",
         "lease": timedelta(minutes=5),
         "retention": timedelta(days=5),

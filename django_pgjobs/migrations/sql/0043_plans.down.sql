@@ -2,9 +2,13 @@
 --
 -- Locks: no table.
 
-DROP FUNCTION pgjobs_plan_unblock_limits_9872f7ff;
+DROP FUNCTION pgjobs_plan_unblock_limits_e5cb9107;
 
-DROP FUNCTION pgjobs_plan_take_permits_d8d68369;
+DROP FUNCTION pgjobs_plan_take_permits_0121c125;
+
+DROP FUNCTION pgjobs_plan_claim_jobs_of_tenant_430bbe70;
+
+DROP FUNCTION pgjobs_plan_claim_jobs_f3010a45;
 
 CREATE OR REPLACE FUNCTION room_of_limit(asked_gate text, asked_at timestamptz)
 RETURNS TABLE (

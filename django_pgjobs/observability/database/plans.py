@@ -46,6 +46,8 @@ SAMPLE: Final[dict[str, Any]] = {
     "offset": 0.5,
     "default_weight": 10,
     "first_takes_all": False,
+    "only_alone": False,
+    "slot_use": None,
     "breaker": "bank",
     "lease": timedelta(minutes=5),
     "grace": timedelta(minutes=5),

@@ -12,10 +12,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from ... import signals
+from ...conf import get_settings
 from ...schema.gate_names import BATCH, GROUP, JOB, LIMIT, SUPERSEDED
 from ...states import SUPERSEDED_BY, EndReason, JobStatus
 from ...store.administer import CancelledJob, Cause, cancel_jobs
 from ...store.children import check_children
+from ...store.claim import SITE_SHARE
 from ...store.execute import Executor, JobId, open_transaction
 from ...store.gates.unblocking import (
     UnblockedLimit,
@@ -52,7 +54,8 @@ def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked
     limits = {gate: tenant for gate, tenant in gates.items() if gate.startswith(LIMIT)}
     groups = [gate for gate in gates if gate.startswith(GROUP)]
     parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
-    opened = unblock_limits(connection, limits) if limits else []
+    site_share = SITE_SHARE if get_settings().protect_shares else 0.0
+    opened = unblock_limits(connection, limits, site_share=site_share) if limits else []
     queues = Counter(queue for limit in opened for queue in limit.queues)
     paused = {one.gate: one.paused_tenant for one in opened if one.paused_tenant is not None}
     if paused:

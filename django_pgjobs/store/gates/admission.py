@@ -105,7 +105,7 @@ def admit_by_limits(
     trip. The second takes its snapshot after the first has the lock, which is what makes limits
     strict. ``timeout`` bounds the wait for a lock. Only tests pass ``now``.
     """
-    lock = _lock((entry.gate for entry in entries), timeout)
+    lock = ("gates/lock_gates", _lock_params((entry.gate for entry in entries), timeout))
     rows = run_after_lock(connection, lock, "gates/take_permits", _permit_params(entries, now))
     asked = {(entry.id, entry.gate): entry for entry in entries}
     refusals = []
@@ -125,7 +125,8 @@ def refund_uses(connection: psycopg.Connection[Any], payments: Sequence[Payment]
         "paid_ats": [payment.paid_at for payment in payments],
         "uses": bigints(payment.uses for payment in payments),
     }
-    run_after_lock(connection, _lock(gates, _REFUND_LOCK_TIMEOUT), "gates/refund_uses", params)
+    lock = ("gates/lock_gates", _lock_params(gates, _REFUND_LOCK_TIMEOUT))
+    run_after_lock(connection, lock, "gates/refund_uses", params)
 
 
 def skip_tenants(
@@ -133,7 +134,7 @@ def skip_tenants(
 ) -> set[str]:
     """End the turns that these jobs haven't used at these gates. Return where a turn has ended."""
     ids, gates = bigints(job_id for job_id, _ in unused), [gate for _, gate in unused]
-    lock = _lock(gates, _SKIP_LOCK_TIMEOUT)
+    lock = ("gates/lock_gates", _lock_params(gates, _SKIP_LOCK_TIMEOUT))
     try:
         rows = run_after_lock(connection, lock, "gates/skip_tenants", {"ids": ids, "gates": gates})
     except psycopg.errors.LockNotAvailable:
@@ -151,7 +152,7 @@ def admit_by_groups(
 
     See lock_gates and take_turns, and ``admit_by_limits``.
     """
-    lock = _lock((entry.gate for entry in entries), timeout)
+    lock = ("gates/lock_gates", _lock_params((entry.gate for entry in entries), timeout))
     rows = run_after_lock(connection, lock, "gates/take_turns", _entry_params(entries))
     return [Refusal(*row) for row in rows]
 
@@ -220,8 +221,8 @@ def prune_reservations(connection: Executor, *, limit: int) -> int:
     return len(fetch_values(connection, "gates/prune_reservations", {"limit": limit}))
 
 
-def _lock(gates: Iterable[str], timeout: str) -> tuple[str, dict[str, Any]]:
-    return "gates/lock_gates", {"gates": list(set(gates)), "timeout": timeout}
+def _lock_params(gates: Iterable[str], timeout: str) -> dict[str, Any]:
+    return {"gates": list(set(gates)), "timeout": timeout}
 
 
 def _permit_params(entries: Sequence[Entry], now: datetime | None) -> dict[str, Any]:

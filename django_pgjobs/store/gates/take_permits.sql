@@ -208,22 +208,23 @@ turns AS MATERIALIZED (
     ORDER BY passed.gate, ticket_expires_at DESC NULLS LAST, count(*) DESC, @position_in_round(passed.tenant_id, rooms.last_tenant) DESC
 ),
 -- Other workers may admit earlier turns after this one, which must not move the round back.
-overtaken AS (
+overtaken AS MATERIALIZED (
+    SELECT earlier.ctid
+    FROM turns
+    CROSS JOIN LATERAL (
+        SELECT ticket.ctid
+        FROM pgjobs_tickets AS ticket
+        WHERE ticket.gate = turns.gate
+            AND ticket.expires_at < turns.ticket_expires_at
+            AND ticket.has_turn
+            AND ticket.job_id <> ALL (%(ids)s::bigint[])
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) AS earlier
+),
+settled AS (
     UPDATE pgjobs_tickets
     SET has_turn = false
-    WHERE pgjobs_tickets.ctid = ANY (ARRAY(
-        SELECT earlier.ctid
-        FROM turns
-        CROSS JOIN LATERAL (
-            SELECT ticket.ctid
-            FROM pgjobs_tickets AS ticket
-            WHERE ticket.gate = turns.gate
-                AND ticket.expires_at < turns.ticket_expires_at
-                AND ticket.has_turn
-                AND ticket.job_id <> ALL (%(ids)s::bigint[])
-            FOR NO KEY UPDATE SKIP LOCKED
-        ) AS earlier
-    ))
+    WHERE pgjobs_tickets.ctid = ANY (ARRAY(SELECT overtaken.ctid FROM overtaken))
 ),
 payments AS MATERIALIZED (
     SELECT passed.id, passed.gate, passed.uses, rooms.now AS paid_at

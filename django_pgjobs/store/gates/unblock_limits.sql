@@ -2,6 +2,8 @@
 --
 -- gates          text[]       'limit NAME' or 'limit NAME/KEY', without duplicates
 -- after_tenants  bigint[]     for each gate, the tenant to start after if take_permits has recorded no turn
+-- site_share     float8       the part of the permits that tenant 0 gets out of turn in a crowd
+-- crowd          int          more tenants than this are a crowd
 -- now            timestamptz  null for the server's clock; only tests pass a value
 --
 -- This is a hint: an unblocked job is claimed like any other, and its limits are checked again. So any
@@ -32,6 +34,12 @@ rooms AS MATERIALIZED (
     SELECT named.gate,
         line.last_tenant,
         line.is_saving,
+        -- The site's share of the jobs that would fit, rounded at random.
+        (
+            SELECT floor(least(least(line.seats, line.uses) / greatest(own.cost, 1), 1000) * %(site_share)s::float8 + random())
+            FROM @first_in_line(named.gate, 0) AS own
+            WHERE %(site_share)s::float8 > 0 AND NOT line.is_saving
+        ) AS site_quota,
         line.spare_seats,
         line.spare_uses,
         room.concurrency,
@@ -70,16 +78,18 @@ outstanding AS MATERIALIZED (
     JOIN rooms ON rooms.is_underused
     CROSS JOIN LATERAL @tickets_at(rooms.gate, '-infinity', clock.now) AS ticket
 ),
--- Round robin: a loose index scan visits the tenants with blocked jobs, starting after the one served last, and each
--- gets an equal `quota`. A tenant with delayed jobs may take nothing, so it doesn't count toward the `reach`.
-tenants AS MATERIALIZED (
+-- Round robin: a loose index scan visits the tenants with blocked jobs, starting after the one served last. A tenant
+-- with delayed jobs may take nothing, so it doesn't count toward the `reach`. The walk also detects a crowd.
+walked AS MATERIALIZED (
     SELECT rooms.gate,
         rooms.reach,
         least(rooms.spare_seats, rooms.spare_uses) AS permits,
         walk.tenant_id,
         walk.step,
+        walk.counted,
         walk.is_delayed,
-        ceil(rooms.reach::float8 / greatest(1, max(walk.counted) OVER (PARTITION BY rooms.gate))) AS quota
+        max(walk.counted) OVER line AS tenants,
+        CASE WHEN max(walk.step) OVER line > %(crowd)s::integer THEN coalesce(rooms.site_quota, 0) ELSE 0 END AS site_quota
     FROM rooms
     CROSS JOIN LATERAL (
         WITH RECURSIVE visited AS (
@@ -89,13 +99,11 @@ tenants AS MATERIALIZED (
             FROM visited
             -- OFFSET keeps the planner from repeating the lookups for each mention.
             CROSS JOIN LATERAL (
-                SELECT found.tenant_id,
-                    (rooms.gate, found.tenant_id)
-                        IN (SELECT outstanding.gate, outstanding.tenant_id FROM outstanding WHERE outstanding.is_delayed) AS is_delayed
+                SELECT found.tenant_id, @has_delayed_jobs(rooms.gate, found.tenant_id) AS is_delayed
                 FROM (SELECT @next_in_line(rooms.gate, visited.tenant_id) AS tenant_id OFFSET 0) AS found
                 OFFSET 0
             ) AS next
-            WHERE visited.counted < rooms.reach
+            WHERE (visited.counted < rooms.reach OR rooms.site_quota > 0 AND visited.step <= %(crowd)s::integer)
                 AND (
                     visited.step = 0
                     OR @position_in_round(next.tenant_id, rooms.last_tenant) > @position_in_round(visited.tenant_id, rooms.last_tenant)
@@ -106,6 +114,19 @@ tenants AS MATERIALIZED (
         WHERE visited.step > 0
     ) AS walk
     WHERE rooms.reach > 0
+    WINDOW line AS (PARTITION BY rooms.gate)
+),
+-- Each tenant gets an equal `quota`. In a crowd, the site gets its share instead, at step 0.
+tenants AS MATERIALIZED (
+    SELECT walked.gate, walked.reach, walked.permits, walked.tenant_id, walked.step, walked.is_delayed,
+        ceil(walked.reach::float8 / greatest(1, walked.tenants)) AS quota
+    FROM walked
+    WHERE walked.counted <= walked.reach
+        AND NOT (walked.site_quota > 0 AND walked.tenant_id = 0)
+    UNION ALL
+    SELECT walked.gate, walked.reach, walked.permits, 0, 0, @has_delayed_jobs(walked.gate, 0::bigint), walked.site_quota
+    FROM walked
+    WHERE walked.site_quota > 0 AND walked.step = 1
 ),
 -- A tenant with delayed jobs is read name by name, with another loose index scan. Each name gets the permits that
 -- its own delayed jobs leave. So a backlog stays in one line, while the other names go on.
@@ -179,12 +200,12 @@ next AS MATERIALIZED (
         line.job_name,
         line.priority,
         line.position,
-        CASE WHEN NOT line.is_saving THEN row_number() OVER turns END AS turn,
+        CASE WHEN NOT line.is_saving AND line.step > 0 THEN row_number() OVER turns END AS turn,
         (sum(line.seats) OVER turns <= line.spare_seats) IS NOT FALSE AS fits_concurrency,
         (sum(line.uses) OVER turns <= line.spare_uses) IS NOT FALSE AS fits_rate
     FROM line
-    WHERE NOT (line.is_saving AND line.is_too_costly)
-    WINDOW turns AS (PARTITION BY line.gate ORDER BY line.position, line.step)
+    WHERE NOT ((line.is_saving OR line.step = 0) AND line.is_too_costly)
+    WINDOW turns AS (PARTITION BY line.gate ORDER BY line.step > 0, line.position, line.step)
 ),
 bulk_turns AS (
     SELECT next.gate,

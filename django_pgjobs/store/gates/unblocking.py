@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 
 import psycopg
 
+from ..claim import CROWD
 from ..connections.placeholders import bigints
 from ..execute import (
     Executor,
@@ -60,14 +61,24 @@ class Head:
 
 
 def unblock_limits(
-    connection: Executor, gates: Mapping[str, int], *, now: datetime | None = None
+    connection: Executor,
+    gates: Mapping[str, int],
+    *,
+    site_share: float = 0.0,
+    now: datetime | None = None,
 ) -> list[UnblockedLimit]:
     """Unblock as many jobs as the limits have capacity for.
 
     ``gates`` maps each limit to the tenant to start after if it has no recorded turn. Only tests
     pass ``now``.
     """
-    params = {"gates": list(gates), "after_tenants": bigints(gates.values()), "now": now}
+    params = {
+        "gates": list(gates),
+        "after_tenants": bigints(gates.values()),
+        "site_share": site_share,
+        "crowd": CROWD,
+        "now": now,
+    }
     if not isinstance(connection, psycopg.Connection):
         # Django's connection would hold the lock between round trips, and could stall the workers.
         return fetch_rows(connection, "gates/unblock_limits", params, UnblockedLimit)

@@ -63,13 +63,13 @@ class Admission:
         self.unblocker.unblock_due(connection)
         self._strays.look(connection)
 
-    def room(self, queue: str) -> int:
-        """Return how many jobs to claim from ``queue``.
+    def room(self, queue: str, share: Callable[[int], int] = lambda room: room) -> int:
+        """Return how many jobs to claim from ``queue``, which gets its ``share`` of the room.
 
         If no job of the last claim could start, this is more than the worker has slots for.
         Otherwise it would work through thousands of jobs to be blocked one at a time.
         """
-        room = self.room_in(queue)
+        room = share(self.room_in(queue))
         return max(room, self._reach) if room > 0 else room
 
     def admit(

@@ -7,7 +7,7 @@ chooses a kind of claim, and shares.py its jobs. See docs/internals/claiming.md.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -17,11 +17,13 @@ from time import monotonic
 from typing import Final, NamedTuple
 
 from ...store.bypass import NextJob, Pick, claim_jobs_by_name, list_next_jobs
-from ...store.claim import ClaimedJob, note_caps
+from ...store.claim import CROWD, ClaimedJob, note_caps
 from ..capacity import SPARE
 from .context import ClaimContext
 from .finder import WorkFinder
+from .queue_shares import QueueShares
 from .shares import find_rivals, share_in_order, share_slots
+from .site_share import add_site_jobs
 
 #: Seconds between the searches of a saturated worker, and before its first.
 SEARCH_EVERY: Final = 0.05
@@ -32,9 +34,6 @@ _PAUSE_FACTOR: Final = 20
 #: The most queues in one search, unless their order is strict, and the most tenants in each.
 MAX_QUEUES: Final = 16
 MAX_TENANTS: Final = 100
-
-#: More tenants than this are a crowd, which the ordinary claim serves more cheaply and fairly.
-CROWD: Final = 16
 
 #: A name whose jobs take this many seconds gets no express claim.
 SLOW: Final = 5.0
@@ -57,7 +56,8 @@ class _Line(NamedTuple):
 
     @property
     def is_crowded(self) -> bool:
-        return len({job.tenant_id for job in self.jobs}) > CROWD
+        # The ordinary claim serves a crowd more cheaply and fairly.
+        return _is_crowd(self.jobs)
 
 
 class _Plan(NamedTuple):
@@ -72,6 +72,7 @@ class Bypass:
 
     context: ClaimContext
     finder: WorkFinder
+    queue_shares: QueueShares
     _search_at: float = inf
     _share_crowd_at: float = 0.0
     _after_tenants: dict[str, int] = field(default_factory=dict)
@@ -199,9 +200,14 @@ class Bypass:
         after = {queue: self._after_tenants.get(queue, -1) for queue in queues}
         connection = context.session.connection
         weight = context.settings.default_quota_weight
+        pages = defaultdict[str, list[NextJob]](list)
         for job in list_next_jobs(connection, after, walked=MAX_TENANTS, default_weight=weight):
-            by_queue = self._listed.setdefault(context.pool_of(job.job_name), {})
-            by_queue.setdefault(job.queue, []).append(job)
+            pages[job.queue].append(job)
+        for queue, page in pages.items():
+            favors_site = context.settings.protect_shares and _is_crowd(page)
+            for job in add_site_jobs(context, page) if favors_site else page:
+                by_queue = self._listed.setdefault(context.pool_of(job.job_name), {})
+                by_queue.setdefault(queue, []).append(job)
 
     def _turn_page(self) -> None:
         """Start each queue's next list after the tenants that were last listed."""
@@ -329,7 +335,7 @@ class Bypass:
         line = plan.line
         load = context.capacity.loads[line.pool]
         most = 1 if plan.express_lane else context.settings.claim_batch_size
-        room = max(1, min(load.room, most))
+        room = self.queue_shares.limit(line.queue, max(1, min(load.room, most)))
         held = Counter(
             (attempt.job.tenant_id, attempt.job.job_name)
             for attempt in context.all_attempts()
@@ -344,3 +350,7 @@ class Bypass:
             # Not again before a claim in order, and the search after that.
             self._share_crowd_at = inf
         return share_slots(line.rivals, load, held, room, self._random)
+
+
+def _is_crowd(jobs: list[NextJob]) -> bool:
+    return len({job.tenant_id for job in jobs}) > CROWD

@@ -36,6 +36,9 @@ from .finder import WorkFinder
 from .idle_pools import IdlePools
 from .idleness import FULL_AFTER, POLL_EVERY, Sleeper
 from .queue_order import EMPTY_FOR
+from .queue_shares import QueueShares
+from .site_share import SiteShare
+from .slot_use import SlotUse
 from .takeover import Takeover
 from .tenant_walk import TenantWalker
 
@@ -106,10 +109,13 @@ class Claimer(ServiceThread):
             lease=context.settings.lease_duration,
             default_weight=context.settings.default_quota_weight,
             random=context.random,
+            describe_slot_use=SlotUse(chunks.registry, context.pool_of).describe,
+            claim_for_site=SiteShare(context).claim,
         )
         self._orphans = OrphanedClaims(context.worker_id, context.settings)
         self._exhaustion = ExhaustionWatch(context.in_flight, context.capacity)
-        self._bypass = Bypass(context, finder)
+        self._queue_shares = QueueShares(context)
+        self._bypass = Bypass(context, finder, self._queue_shares)
         self._caps = CapSlots(context, self._walker)
         self._idle_pools = IdlePools(context)
         self._sleeper = Sleeper(context, self._bypass)
@@ -217,6 +223,7 @@ class Claimer(ServiceThread):
         jobs: list[ClaimedJob] = []
         if has_turn:
             started_at = perf_counter()
+            self._queue_shares.before_claim()
             jobs, lane = self._bypass.claim(refills_cap=self._caps.needs_refill())
             is_bypass = bool(jobs)
             if is_bypass:
@@ -224,6 +231,7 @@ class Claimer(ServiceThread):
             elif has_room:
                 jobs = self._claim_in_order()
             if jobs:
+                self._queue_shares.after_claim(jobs)
                 self._start(jobs, lane, perf_counter() - started_at, is_bypass=is_bypass)
             wants_more = bool(jobs) and not (self._order.is_empty or self._has_caught_up())
             self._context.turns.end(self._session.alias, wants_more=wants_more or not has_room)
@@ -237,7 +245,7 @@ class Claimer(ServiceThread):
         jobs = self._walker.claim(
             self._session.connection,
             self._context.settings.claim_batch_size,
-            self._admission.room,
+            self._size_of_claim,
             is_hurried=self._caps.needs_refill,
             expects=expects,
         )
@@ -255,6 +263,9 @@ class Claimer(ServiceThread):
         has_left_jobs = is_held or (bool(jobs) and self._state is State.BUSY)
         self._bypass.note_ordinary_claim(has_left_jobs=has_left_jobs)
         return jobs
+
+    def _size_of_claim(self, queue: str) -> int:
+        return self._admission.room(queue, partial(self._queue_shares.limit, queue))
 
     def _start(
         self, jobs: list[ClaimedJob], lane: str | None, seconds: float, *, is_bypass: bool

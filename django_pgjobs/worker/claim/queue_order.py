@@ -54,6 +54,14 @@ class QueueOrder:
         self._has_just_preferred = False
         #: The queues that have got jobs since the claimer last slept, and are not drained.
         self.refilled: set[str] = set()
+        #: The queues whose last claim found jobs, and may have left some.
+        self.backlogged: set[str] = set()
+        #: The queues that hold their share of slots, and so come last. See queue_shares.py.
+        self.satisfied: set[str] = set()
+
+    def weight_of(self, queue: str) -> int:
+        """Return a queue's weight."""
+        return self._weights.get(queue, DEFAULT_WEIGHT)
 
     @property
     def names(self) -> list[str]:
@@ -96,10 +104,10 @@ class QueueOrder:
         if self.is_strict:
             return queues
         # Never twice in a row, or a group of back-to-back jobs would starve all other queues.
-        if self._has_just_preferred:
+        if self._has_just_preferred or preferred in self.satisfied:
             preferred = None
         self._has_just_preferred = preferred is not None
-        expected = self.refilled if expects else ()
+        expected = self.refilled - self.satisfied if expects else ()
         return sorted(queues, key=lambda queue: (queue != preferred, queue not in expected))
 
     def rank(self, queues: Iterable[str]) -> list[str]:
@@ -107,6 +115,7 @@ class QueueOrder:
         return sorted(
             self.served.intersection(queues),
             key=lambda queue: (
+                queue in self.satisfied,
                 0.0 if self.is_strict else self._positions[queue],
                 self._ranks[queue],
             ),
@@ -125,12 +134,13 @@ class QueueOrder:
         # Start-time fair queuing. A lagging queue goes first once, so queues that share a tenant's
         # cap do not starve. It then continues from the current time, with no turns saved up.
         self._virtual_time = max(self._virtual_time, self._positions[queue])
-        weight = self._weights.get(queue, DEFAULT_WEIGHT)
-        self._positions[queue] = self._virtual_time + jobs / weight
+        self._positions[queue] = self._virtual_time + jobs / self.weight_of(queue)
+        self.backlogged.add(queue)
 
     def note_empty(self, queue: str) -> None:
         """Note that a claim found ``queue`` empty."""
         self._empty_until[queue] = monotonic() + self.empty_for
+        self.backlogged.discard(queue)
 
     def note_refilled(self, queue: str) -> None:
         """Note that ``queue`` may have jobs again, so that it no longer comes last."""
@@ -142,12 +152,14 @@ class QueueOrder:
     def note_drained(self, queue: str) -> None:
         """Note that a claim has taken the last pending jobs of ``queue``."""
         self.refilled.discard(queue)
+        self.backlogged.discard(queue)
         if self.has_many:
             self.active.discard(queue)
 
     def note_listed(self, queues: Iterable[str]) -> None:
         """Note that only ``queues`` have pending jobs, so that no other is tried."""
         self.active = {queue for queue in queues if queue in self._weights}
+        self.backlogged &= self.active
         self._listed_until = monotonic() + self.empty_for
 
     def add(self, queues: Iterable[str]) -> None:

@@ -36,6 +36,9 @@ _GOLDEN: Final = (5**0.5 - 1) / 2
 #: The most walks in a round that finds no job, so that the other queues get their turn.
 _MAX_WALKS: Final = 50
 
+#: A claim of at most this size may start long jobs, so it doesn't pass over a tenant that is new.
+_SMALL_CLAIM: Final = 16
+
 
 @dataclass(slots=True)
 class TenantWalk:
@@ -50,6 +53,9 @@ class TenantWalk:
         is_drained: The last claim left no pending job, not even a locked one.
         has_caps: Some tenant with work has a cap.
         has_full_round: ``mean_weight`` covers a full round.
+        crowd_jobs: The jobs that a crowd has got since the site's last turn. See site_share.py.
+        crowd_name: The name of the latest of them.
+        site_empty_until: The site had no job, and gets no turn before this time.
     """
 
     after_tenant: int
@@ -63,6 +69,9 @@ class TenantWalk:
     _weights: float = 0.0
     _walks: int = 0
     has_full_round: bool = False
+    crowd_jobs: int = 0
+    crowd_name: str = ""
+    site_empty_until: float = 0.0
 
     def advance(self, claim: Claim, random: Random) -> None:
         """Update the position after a claim."""
@@ -108,6 +117,8 @@ class TenantWalker:
     lease: timedelta
     default_weight: int
     random: Random
+    describe_slot_use: Callable[[], str | None] = lambda: None
+    claim_for_site: Callable[[str, TenantWalk, int], list[ClaimedJob]] = lambda *_: []
     walks: dict[str, TenantWalk] = field(default_factory=dict)
     #: ``Claim.next_due`` of the last single-tenant claim.
     next_due: timedelta | None = None
@@ -173,18 +184,10 @@ class TenantWalker:
         Locked and expired jobs count as work, so the tenants with the largest shares may have
         nothing that can be claimed while a lighter tenant does.
         """
-        walk = self.walks.get(queue)
-        if walk is None:
-            if len(self.walks) >= len(self.order.served):
-                still_served = self.walks.keys() & self.order.served
-                self.walks = {name: self.walks[name] for name in still_served}
-            # A random starting point spreads workers that start together across the tenants.
-            walk = TenantWalk(
-                after_tenant=self.random.randrange(-1, 2**16),
-                mean_weight=self.default_weight,
-                offset=self.random.random(),
-            )
-            self.walks[queue] = walk
+        walk = self._walk_of(queue)
+        if jobs := self.claim_for_site(queue, walk, limit):
+            walk.is_drained = False
+            return jobs
         for takes_all in (False, True):
             distance = 0
             has_room = False
@@ -201,6 +204,21 @@ class TenantWalker:
                 break
         return []
 
+    def _walk_of(self, queue: str) -> TenantWalk:
+        walk = self.walks.get(queue)
+        if walk is None:
+            if len(self.walks) >= len(self.order.served):
+                still_served = self.walks.keys() & self.order.served
+                self.walks = {name: self.walks[name] for name in still_served}
+            # A random starting point spreads workers that start together across the tenants.
+            walk = TenantWalk(
+                after_tenant=self.random.randrange(-1, 2**16),
+                mean_weight=self.default_weight,
+                offset=self.random.random(),
+            )
+            self.walks[queue] = walk
+        return walk
+
     def _claim_once(
         self, connection: Executor, queue: str, limit: int, *, first_takes_all: bool
     ) -> Claim:
@@ -209,7 +227,11 @@ class TenantWalker:
         # Fast path: with a single tenant there are no shares to compute.
         if walk.sole_tenant is not None:
             claim = claim_jobs_of_tenant(
-                connection, **asked, tenant_id=walk.sole_tenant, worker_id=self.worker_id
+                connection,
+                **asked,
+                tenant_id=walk.sole_tenant,
+                worker_id=self.worker_id,
+                only_alone=limit <= _SMALL_CLAIM,
             )
             walk.advance(claim, self.random)
             self.next_due = claim.next_due
@@ -225,7 +247,11 @@ class TenantWalker:
             mean_weight=walk.mean_weight,
             offset=walk.offset,
             default_weight=self.default_weight,
+            slot_use=self.describe_slot_use(),
             first_takes_all=first_takes_all,
         )
+        if claim.is_truncated and claim.jobs:
+            walk.crowd_jobs += len(claim.jobs)
+            walk.crowd_name = claim.jobs[-1].job_name
         walk.advance(claim, self.random)
         return claim

@@ -67,3 +67,6 @@ coalesce(
     @config.quota_weight * power(2.0::float8, @config.priority_boost),
     %(default_weight)s::integer
 )
+
+-- slot_use_of(job): a job's `pool`, which is null for threads, and the size of its `chunk`, or null.
+(SELECT %(slot_use)s::jsonb -> @job.job_name ->> 'pool' AS pool, %(slot_use)s::jsonb -> @job.job_name ->> 'chunk' AS chunk)

@@ -157,3 +157,6 @@ CROSS JOIN LATERAL (
     LIMIT greatest(@quotas.quota, 0)
     FOR NO KEY UPDATE SKIP LOCKED
 ) AS locked
+
+-- has_delayed_jobs(gate, tenant): whether a tenant has a delayed job among the `outstanding` ones of unblock_limits.
+(@gate, @tenant) IN (SELECT outstanding.gate, outstanding.tenant_id FROM outstanding WHERE outstanding.is_delayed)

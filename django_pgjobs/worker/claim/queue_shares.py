@@ -1,0 +1,83 @@
+"""Queue weights in slots: a queue that holds its share of a pool goes after the others.
+
+Counting jobs alone, a queue of long jobs would end up with nearly all slots, however light it is.
+The queues that are below their shares take turns as usual. See queue_order.py.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass, field
+from math import ceil
+
+from ...store.claim import ClaimedJob
+from ..attempts import Attempt, count_slots
+from .context import ClaimContext
+
+
+@dataclass
+class QueueShares:
+    """Divides each pool among the queues that have jobs for it. For the claimer's thread."""
+
+    context: ClaimContext
+    #: The name of each queue's latest job, which predicts the pool and the run time of its next.
+    _names: dict[str, str] = field(default_factory=dict)
+    #: How many jobs would fill the share of each queue that has rivals.
+    _room: dict[str, int] = field(default_factory=dict)
+    #: The queues that have a backlog, by pool.
+    _rivals: dict[str, list[str]] = field(default_factory=dict)
+
+    def before_claim(self) -> None:
+        """Work out which queues hold their shares, and how much the others lack."""
+        order = self.context.order
+        order.satisfied.clear()
+        self._room.clear()
+        if not self.context.settings.protect_shares or order.is_strict:
+            return
+        # A claim that finds a queue empty ends its backlog.
+        backlogged = order.backlogged & order.served
+        self._names = {queue: name for queue, name in self._names.items() if queue in backlogged}
+        self._rivals = defaultdict(list)
+        for queue, name in self._names.items():
+            self._rivals[self.context.pool_of(name)].append(queue)
+        for pool, queues in self._rivals.items():
+            if len(queues) > 1:
+                self._divide(pool, queues)
+
+    def after_claim(self, jobs: list[ClaimedJob]) -> None:
+        """Note the jobs that a claim has taken from one queue."""
+        if self.context.settings.protect_shares:
+            self._names[jobs[-1].queue_name] = jobs[-1].job_name
+
+    def limit(self, queue: str, room: int) -> int:
+        """Return how much of a pool's ``room`` one claim may fill from ``queue``."""
+        if queue in self._names:
+            return min(room, self._room.get(queue, room))
+        # Nothing is known of a new backlog, whose jobs may be long and may need any pool.
+        shares = [
+            self._share_of(queue, pool, self._weight_of([queue, *queues]))
+            for pool, queues in self._rivals.items()
+        ]
+        return min([room, *shares])
+
+    def _share_of(self, queue: str, pool: str, total_weight: int) -> int:
+        size = self.context.capacity.loads[pool].size
+        return max(1, round(size * self.context.order.weight_of(queue) / total_weight))
+
+    def _weight_of(self, queues: list[str]) -> int:
+        return sum(map(self.context.order.weight_of, queues))
+
+    def _divide(self, pool: str, queues: list[str]) -> None:
+        order = self.context.order
+        load = self.context.capacity.loads[pool]
+        held = defaultdict[str, list[Attempt]](list)
+        for attempt in self.context.all_attempts():
+            if attempt.pool == pool:
+                held[attempt.job.queue_name].append(attempt)
+        total_weight = self._weight_of(queues)
+        for queue in queues:
+            lacking = self._share_of(queue, pool, total_weight) - count_slots(held[queue], load)
+            if lacking <= 0:
+                order.satisfied.add(queue)
+            jobs_per_slot = load.jobs_per_slot(self._names[queue])
+            self._room[queue] = ceil(max(1, lacking) * jobs_per_slot)

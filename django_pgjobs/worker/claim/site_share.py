@@ -1,0 +1,72 @@
+"""The site's share: jobs without a tenant don't wait for a whole round of a crowd of tenants."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from math import ceil
+from time import monotonic
+from typing import Final
+
+from ...store.bypass import NextJob, list_next_jobs
+from ...store.claim import SITE_SHARE, ClaimedJob, claim_jobs_of_tenant
+from ..attempts import count_slots
+from .context import ClaimContext
+from .queue_order import EMPTY_FOR
+from .tenant_walk import TenantWalk
+
+#: The most of a pool that the share may fill. Long jobs would otherwise come to fill all of it.
+_MOST_SLOTS: Final = 0.25
+
+
+@dataclass
+class SiteShare:
+    """Claims the jobs of tenant 0 out of turn. For the claimer's thread."""
+
+    context: ClaimContext
+
+    def claim(self, queue: str, walk: TenantWalk, limit: int) -> list[ClaimedJob]:
+        """Claim what the site is due for the jobs that a crowd has got since its last turn."""
+        context = self.context
+        due = int(walk.crowd_jobs * SITE_SHARE)
+        if not (due and context.settings.protect_shares) or monotonic() < walk.site_empty_until:
+            return []
+        walk.crowd_jobs = 0
+        if self._holds_enough(queue, context.pool_of(walk.crowd_name)):
+            return []
+        jobs = claim_jobs_of_tenant(
+            context.session.connection,
+            queue=queue,
+            tenant_id=0,
+            worker_id=context.worker_id,
+            limit=min(due, limit),
+            lease=context.settings.lease_duration,
+        ).jobs
+        if not jobs:
+            walk.site_empty_until = monotonic() + context.stretch(EMPTY_FOR)
+        return jobs
+
+    def _holds_enough(self, queue: str, pool: str) -> bool:
+        capacity = self.context.capacity
+        own = [
+            attempt
+            for attempt in self.context.all_attempts()
+            if attempt.job.tenant_id == 0 and attempt.job.queue_name == queue
+        ]
+        # Only the crowd's pool: the site's nightly command must not use up its share of threads.
+        load = capacity.loads[pool]
+        held = count_slots((attempt for attempt in own if attempt.pool == pool), load)
+        return held >= ceil(load.size * _MOST_SLOTS)
+
+
+def add_site_jobs(context: ClaimContext, crowd: list[NextJob]) -> list[NextJob]:
+    """Add the site's next jobs to a page of a queue's, with the weight of its share."""
+    others = [job for job in crowd if job.tenant_id != 0]
+    weight = SITE_SHARE * sum({job.tenant_id: job.weight for job in others}.values())
+    found = list_next_jobs(
+        context.session.connection,
+        {crowd[0].queue: -1},
+        walked=1,
+        default_weight=context.settings.default_quota_weight,
+    )
+    own = [replace(job, weight=max(job.weight, weight)) for job in found if job.tenant_id == 0]
+    return others + own
