@@ -37,12 +37,12 @@ def test_jobs_that_were_left_start_in_order_as_slots_become_free(worker):
     assert [job.id for job in worker.started[1:]] == [job.id for job in jobs]
 
 
-def test_a_job_that_has_taken_a_permit_stays_and_overtakes_no_other(worker):
+def test_a_job_with_a_limit_is_left_like_any_other(worker):
     pending_jobs(5, job_name="backfill")
     pending_job(job_name="limited")
     pending_jobs(5, job_name="backfill")
 
-    assert claim(worker) == ["backfill"] * 5 + ["limited"]
+    assert claim(worker) == ["backfill"] * 4
 
 
 def test_a_chunk_is_not_split(worker):
