@@ -8,6 +8,6 @@ from ._sql import RunNamedSQL
 
 
 class Migration(migrations.Migration):
-    dependencies = [("django_pgjobs", "0042_line_names_index")]
+    dependencies = [("django_pgjobs", "0042_lines_by_name")]
 
     operations = [RunNamedSQL("0043_plans", state_operations=[])]

@@ -244,7 +244,8 @@ SELECT split_part(@gate_subject(line.gate), '/', 1) AS name,
 FROM (
     SELECT job.held_by AS gate, count(*) AS jobs, max(job.held_cost) AS cost
     FROM jobs_active AS job
-    WHERE starts_with(job.held_by, @LIMIT_GATE)
+    WHERE job.held_by > @LIMIT_GATE
+        AND job.held_by < @end_of_gates(@LIMIT_GATE)
         AND (%(queues)s::text[] IS NULL OR job.queue_name = ANY (%(queues)s::text[]))
         AND NOT @is_job_paused(job)
     GROUP BY job.held_by

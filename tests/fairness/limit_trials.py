@@ -35,7 +35,7 @@ def turns(random, play):
     permits = random.choice([2, 6])
     rule = random.choice([Rule("api", concurrency=permits), Rule("api", rate=40)])
     if pool == "processes":
-        rule = Rule("api", concurrency=2)
+        rule = Rule("api", concurrency=2, rate=1000)
     starts = max(300, 4 * min(tenants, 200))
 
     def draw(tenant, after):

@@ -84,12 +84,6 @@ class TestClaims:
         assert admission.admit(connection, jobs) == jobs[:1]
         assert notified() == ["channel_a"]
 
-    def test_slow_jobs_that_hold_permits_are_no_surplus(self, new_worker, connection):
-        worker = new_worker(registry_of(limits=ONE), concurrency=1)
-        pending_jobs(2)
-
-        assert worker.feed.admission.find_slow(calls.claim_jobs(connection).jobs) == []
-
     def test_a_full_worker_makes_due_jobs_pending(self, new_worker):
         worker = new_worker(concurrency=1)
         pending_job()

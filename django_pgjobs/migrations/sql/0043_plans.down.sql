@@ -2,9 +2,9 @@
 --
 -- Locks: no table.
 
-DROP FUNCTION pgjobs_plan_unblock_limits_e5cb9107;
+DROP FUNCTION pgjobs_plan_unblock_limits_836f6b86;
 
-DROP FUNCTION pgjobs_plan_take_permits_0121c125;
+DROP FUNCTION pgjobs_plan_take_permits_7644764a;
 
 DROP FUNCTION pgjobs_plan_claim_jobs_of_tenant_430bbe70;
 

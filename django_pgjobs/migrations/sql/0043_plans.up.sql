@@ -423,7 +423,7 @@ FULL JOIN (
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_take_permits_0121c125(timestamptz, bigint[], bigint[], text[], integer[])
+CREATE FUNCTION pgjobs_plan_take_permits_7644764a(timestamptz, bigint[], bigint[], text[], integer[])
 RETURNS TABLE ("id" bigint, "gate" text, "cost" integer, "has_row" boolean, "paid_at" timestamp with time zone)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -656,11 +656,11 @@ rooms AS MATERIALIZED (
                     bearer.held_by,
                     bearer.is_prepaid
                 FROM (
-                    SELECT stored.job_id, stored.cost, stored.has_turn, stored.expires_at
-                    FROM pgjobs_tickets AS stored
-                    WHERE stored.gate = named.gate
-                        AND stored.expires_at > clock.now
-                    ORDER BY stored.expires_at DESC
+                    SELECT kept.job_id, kept.cost, kept.has_turn, kept.expires_at
+                    FROM pgjobs_tickets AS kept
+                    WHERE kept.gate = named.gate
+                        AND kept.expires_at > clock.now
+                    ORDER BY kept.expires_at DESC
                     LIMIT 1000
                 ) AS issued
                 CROSS JOIN LATERAL (
@@ -777,7 +777,9 @@ own AS MATERIALIZED (
     WHERE NOT (strpos(request.gate, '/') = 0)
     WINDOW line AS (PARTITION BY request.gate ORDER BY NOT request.has_reserved, request.turn, request.position)
 ),
-shared AS (
+judged AS MATERIALIZED (
+    TABLE own
+    UNION ALL
     SELECT request.id,
         request.gate,
         request.cost,
@@ -807,7 +809,7 @@ closed AS MATERIALIZED (
         judged.gate,
         judged.cost,
         judged.has_row
-    FROM (TABLE own UNION ALL TABLE shared) AS judged
+    FROM judged
     WHERE NOT judged.is_open
     ORDER BY judged.id, judged.has_row, (CASE WHEN (strpos(judged.gate, '/') = 0) THEN 2 WHEN judged.gate ~ '^[^/]*/tenant -?[0-9]+$' THEN 1 ELSE 0 END, judged.gate)
 ),
@@ -934,7 +936,7 @@ FROM payments;
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_unblock_limits_e5cb9107(timestamptz, float8, text[], bigint[], integer)
+CREATE FUNCTION pgjobs_plan_unblock_limits_836f6b86(timestamptz, float8, text[], bigint[], integer)
 RETURNS TABLE ("gate" text, "queues" text[], "job_id" bigint, "opens_in" interval, "paused_tenant" bigint)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -1102,11 +1104,11 @@ rooms AS MATERIALIZED (
                     bearer.held_by,
                     bearer.is_prepaid
                 FROM (
-                    SELECT stored.job_id, stored.cost, stored.has_turn, stored.expires_at
-                    FROM pgjobs_tickets AS stored
-                    WHERE stored.gate = named.gate
-                        AND stored.expires_at > clock.now
-                    ORDER BY stored.expires_at DESC
+                    SELECT kept.job_id, kept.cost, kept.has_turn, kept.expires_at
+                    FROM pgjobs_tickets AS kept
+                    WHERE kept.gate = named.gate
+                        AND kept.expires_at > clock.now
+                    ORDER BY kept.expires_at DESC
                     LIMIT 1000
                 ) AS issued
                 CROSS JOIN LATERAL (
@@ -1190,11 +1192,11 @@ outstanding AS MATERIALIZED (
             bearer.held_by,
             bearer.is_prepaid
         FROM (
-            SELECT stored.job_id, stored.cost, stored.has_turn, stored.expires_at
-            FROM pgjobs_tickets AS stored
-            WHERE stored.gate = rooms.gate
-                AND stored.expires_at > '-infinity'
-            ORDER BY stored.expires_at DESC
+            SELECT kept.job_id, kept.cost, kept.has_turn, kept.expires_at
+            FROM pgjobs_tickets AS kept
+            WHERE kept.gate = rooms.gate
+                AND kept.expires_at > '-infinity'
+            ORDER BY kept.expires_at DESC
             LIMIT 1000
         ) AS issued
         CROSS JOIN LATERAL (

@@ -150,7 +150,9 @@ requests AS MATERIALIZED (
 own AS MATERIALIZED (
     @judge_requests(NOT @is_shared_limit(request.gate))
 ),
-shared AS (
+judged AS MATERIALIZED (
+    TABLE own
+    UNION ALL
     @judge_requests(@is_shared_limit(request.gate) AND request.id NOT IN (SELECT own.id FROM own WHERE NOT own.is_open))
 ),
 closed AS MATERIALIZED (
@@ -158,7 +160,7 @@ closed AS MATERIALIZED (
         judged.gate,
         judged.cost,
         judged.has_row
-    FROM (TABLE own UNION ALL TABLE shared) AS judged
+    FROM judged
     WHERE NOT judged.is_open
     ORDER BY judged.id, judged.has_row, @limit_order(judged.gate)
 ),

@@ -117,6 +117,9 @@ def _encode(value: Any) -> dict[str, Any]:
     if isinstance(value, timedelta):
         return {"$": "timedelta", "microseconds": value // timedelta(microseconds=1)}
     values = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    if isinstance(value, ClaimedJob):
+        # Only the worker refunds.
+        del values["payments"]
     return {"$": type(value).__name__, **values}
 
 

@@ -11,8 +11,9 @@ from django_pgjobs.schema.faults import Fault
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.finish import Ending, Recorded, Success
-from django_pgjobs.store.job_rows import UrlBreaker
+from django_pgjobs.store.job_rows import Payment, UrlBreaker
 from django_pgjobs.worker.pools.messages import Done, Ready, decode, encode
+from tests.store.rows import PAST
 
 JOB = ClaimedJob(
     id=7,
@@ -58,6 +59,10 @@ ENDING = Ending(
 )
 def test_a_message_survives_a_round_trip(message):
     assert decode(encode(message)) == message
+
+
+def test_a_jobs_payments_stay_with_the_worker():
+    assert decode(encode(replace(JOB, payments=[Payment("limit a", PAST, 1)]))) == JOB
 
 
 def test_an_outcome_is_decoded_as_the_enum():

@@ -31,11 +31,11 @@ CASE WHEN @room.concurrency IS NULL AND @room.period >= interval '1 hour' THEN i
         bearer.held_by,
         bearer.is_prepaid
     FROM (
-        SELECT stored.job_id, stored.cost, stored.has_turn, stored.expires_at
-        FROM pgjobs_tickets AS stored
-        WHERE stored.gate = @gate
-            AND stored.expires_at > @since
-        ORDER BY stored.expires_at DESC
+        SELECT kept.job_id, kept.cost, kept.has_turn, kept.expires_at
+        FROM pgjobs_tickets AS kept
+        WHERE kept.gate = @gate
+            AND kept.expires_at > @since
+        ORDER BY kept.expires_at DESC
         LIMIT 1000
     ) AS issued
     CROSS JOIN LATERAL (

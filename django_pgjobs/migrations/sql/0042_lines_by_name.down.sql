@@ -1,3 +1,3 @@
--- Reverses 0042_line_names_index.
+-- Reverses 0042_lines_by_name.
 
 DROP INDEX jobs_active_line_names;

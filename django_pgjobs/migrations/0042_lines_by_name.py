@@ -1,4 +1,4 @@
-"""Runs ``sql/0042_line_names_index.up.sql``."""
+"""Runs ``sql/0042_lines_by_name.up.sql``."""
 
 from __future__ import annotations
 
@@ -12,4 +12,4 @@ class Migration(migrations.Migration):
 
     dependencies = [("django_pgjobs", "0041_tickets")]
 
-    operations = [BuildIndex("0042_line_names_index", index="jobs_active_line_names")]
+    operations = [BuildIndex("0042_lines_by_name", index="jobs_active_line_names")]

@@ -1,4 +1,4 @@
--- 0042_line_names_index: find the jobs of each name in the line at a limit.
+-- 0042_lines_by_name: find the jobs of each name in the line at a limit.
 --
 -- Locks: jobs_active, briefly, if it is small. Otherwise migrate adds CONCURRENTLY, and so should you.
 
