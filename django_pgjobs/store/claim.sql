@@ -238,17 +238,18 @@ OR EXISTS (
 -- It reads all jobs that are blocked at limits.
 --
 -- Returns `name`, `jobs` and `opens_in` of each limit; see LimitedJobs.
+WITH limited AS MATERIALIZED (
+    SELECT job.held_by, job.held_cost
+    FROM jobs_active AS job
+    WHERE starts_with(job.held_by, @LIMIT_GATE)
+        AND (%(queues)s::text[] IS NULL OR job.queue_name = ANY (%(queues)s::text[]))
+        AND NOT @is_job_paused(job)
+)
 SELECT split_part(@gate_subject(line.gate), '/', 1) AS name,
     sum(line.jobs)::bigint AS jobs,
     min(awaited.used_at + room.period) - statement_timestamp() AS opens_in
 FROM (
-    SELECT job.held_by AS gate, count(*) AS jobs, max(job.held_cost) AS cost
-    FROM jobs_active AS job
-    WHERE job.held_by > @LIMIT_GATE
-        AND job.held_by < @end_of_gates(@LIMIT_GATE)
-        AND (%(queues)s::text[] IS NULL OR job.queue_name = ANY (%(queues)s::text[]))
-        AND NOT @is_job_paused(job)
-    GROUP BY job.held_by
+    SELECT limited.held_by AS gate, count(*) AS jobs, max(limited.held_cost) AS cost FROM limited GROUP BY limited.held_by
 ) AS line
 LEFT JOIN LATERAL @usable_room(line.gate, statement_timestamp()) AS room ON true
 CROSS JOIN LATERAL @taken_by(greatest(line.cost, 1), room) AS taken

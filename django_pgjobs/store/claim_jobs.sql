@@ -65,27 +65,11 @@ entitled AS MATERIALIZED (
     SELECT tenants.tenant_id,
         tenants.step,
         @tenant_weight(config)::float8 AS weight,
-        -- The slots that it holds in the pool that its next job needs. A chunk takes one, and is claimed by at most
-        -- two statements, which reveals chunks that aren't full.
-        (
-            SELECT count(*) FILTER (WHERE kind.chunk IS NULL) + ceil(greatest(
-                sum(1 / kind.chunk::float8) - 1e-9,
-                count(DISTINCT job.locked_at) FILTER (WHERE kind.chunk IS NOT NULL) / 2::float8
-            ))
-            FROM jobs_active AS job
-            CROSS JOIN LATERAL @slot_use_of(job) AS kind
-            WHERE job.epoch = ANY ((SELECT all_of_them FROM running_epochs)::bigint[])
-                AND job.tenant_id = tenants.tenant_id
-                AND job.queue_name = %(queue)s::text
-                AND job.locked_at IS NOT NULL
-                AND kind.pool IS NOT DISTINCT FROM (
-                    SELECT wanted.pool
-                    FROM jobs_active AS next
-                    CROSS JOIN LATERAL @slot_use_of(next) AS wanted
-                    WHERE %(slot_use)s::jsonb IS NOT NULL
-                        AND next.id = tenants.ids[1]
-                )
-        ) AS running,
+        -- A chunk takes one slot. It is claimed by at most two statements, which reveals the chunks that aren't full.
+        held.singles + CASE
+            WHEN held.full_chunks IS NULL THEN 0
+            ELSE ceil(greatest(held.full_chunks, (SELECT count(DISTINCT at) / 2.0 FROM unnest(held.claimed_at) AS at)))::bigint
+        END AS running,
         config.max_concurrent_jobs IS NOT NULL AS is_capped,
         CASE
             WHEN config.max_concurrent_jobs IS NULL THEN 2147483647
@@ -93,6 +77,25 @@ entitled AS MATERIALIZED (
         END AS room
     FROM tenants
     LEFT JOIN tenant_config AS config ON config.tenant_id = tenants.tenant_id
+    -- Its jobs in the pool that its next job needs.
+    CROSS JOIN LATERAL (
+        SELECT count(*) FILTER (WHERE kind.chunk IS NULL) AS singles,
+            round(sum(1 / kind.chunk::numeric), 6) AS full_chunks,
+            array_agg(job.locked_at) FILTER (WHERE kind.chunk IS NOT NULL) AS claimed_at
+        FROM jobs_active AS job
+        CROSS JOIN LATERAL @slot_use_of(job) AS kind
+        WHERE job.epoch = ANY ((SELECT all_of_them FROM running_epochs)::bigint[])
+            AND job.tenant_id = tenants.tenant_id
+            AND job.queue_name = %(queue)s::text
+            AND job.locked_at IS NOT NULL
+            AND kind.pool IS NOT DISTINCT FROM (
+                SELECT wanted.pool
+                FROM jobs_active AS next
+                CROSS JOIN LATERAL @slot_use_of(next) AS wanted
+                WHERE %(slot_use)s::jsonb IS NOT NULL
+                    AND next.id = tenants.ids[1]
+            )
+    ) AS held
 ),
 -- If all tenants were walked, they share `limit`. Otherwise use deficit round robin: a tenant of mean weight
 -- gets one job per round, or limit / walked if that is more. That keeps shares fair between tenants that no

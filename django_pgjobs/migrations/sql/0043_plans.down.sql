@@ -8,7 +8,7 @@ DROP FUNCTION pgjobs_plan_take_permits_7644764a;
 
 DROP FUNCTION pgjobs_plan_claim_jobs_of_tenant_430bbe70;
 
-DROP FUNCTION pgjobs_plan_claim_jobs_f3010a45;
+DROP FUNCTION pgjobs_plan_claim_jobs_f36bc3e3;
 
 CREATE OR REPLACE FUNCTION room_of_limit(asked_gate text, asked_at timestamptz)
 RETURNS TABLE (

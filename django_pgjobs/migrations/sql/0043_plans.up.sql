@@ -82,7 +82,7 @@ LANGUAGE sql STABLE AS $$
     ) AS room
 $$;
 
-CREATE FUNCTION pgjobs_plan_claim_jobs_f3010a45(bigint, text, integer, timestamptz, integer, jsonb, float8, integer, boolean, integer, float8, text, interval)
+CREATE FUNCTION pgjobs_plan_claim_jobs_f36bc3e3(bigint, text, integer, timestamptz, integer, jsonb, float8, integer, boolean, integer, float8, text, interval)
 RETURNS TABLE ("id" bigint, "job_name" text, "tenant_id" bigint, "queue_name" text, "priority" smallint, "claim_order" bigint, "fence_token" bigint, "attempt" integer, "max_attempts" integer, "claims" integer, "payload" text, "payload_version" smallint, "meta" text, "losses" smallint, "group_key" text, "refused_by" text, "waited_ms" bigint, "created_us" bigint, "expires_in" double precision, "has_key" boolean, "last_tenant" bigint, "carry" bigint, "reach" double precision, "mean_weight" double precision, "sole_tenant" bigint, "is_truncated" boolean, "capped" bigint[])
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -119,25 +119,10 @@ entitled AS MATERIALIZED (
             config.quota_weight * power(2.0::float8, config.priority_boost),
             $5::integer
         )::float8 AS weight,
-        (
-            SELECT count(*) FILTER (WHERE kind.chunk IS NULL) + ceil(greatest(
-                sum(1 / kind.chunk::float8) - 1e-9,
-                count(DISTINCT job.locked_at) FILTER (WHERE kind.chunk IS NOT NULL) / 2::float8
-            ))
-            FROM jobs_active AS job
-            CROSS JOIN LATERAL (SELECT $6::jsonb -> job.job_name ->> 'pool' AS pool, $6::jsonb -> job.job_name ->> 'chunk' AS chunk) AS kind
-            WHERE job.epoch = ANY ((SELECT all_of_them FROM running_epochs)::bigint[])
-                AND job.tenant_id = tenants.tenant_id
-                AND job.queue_name = $2::text
-                AND job.locked_at IS NOT NULL
-                AND kind.pool IS NOT DISTINCT FROM (
-                    SELECT wanted.pool
-                    FROM jobs_active AS next
-                    CROSS JOIN LATERAL (SELECT $6::jsonb -> next.job_name ->> 'pool' AS pool, $6::jsonb -> next.job_name ->> 'chunk' AS chunk) AS wanted
-                    WHERE $6::jsonb IS NOT NULL
-                        AND next.id = tenants.ids[1]
-                )
-        ) AS running,
+        held.singles + CASE
+            WHEN held.full_chunks IS NULL THEN 0
+            ELSE ceil(greatest(held.full_chunks, (SELECT count(DISTINCT at) / 2.0 FROM unnest(held.claimed_at) AS at)))::bigint
+        END AS running,
         config.max_concurrent_jobs IS NOT NULL AS is_capped,
         CASE
             WHEN config.max_concurrent_jobs IS NULL THEN 2147483647
@@ -145,6 +130,24 @@ entitled AS MATERIALIZED (
         END AS room
     FROM tenants
     LEFT JOIN tenant_config AS config ON config.tenant_id = tenants.tenant_id
+    CROSS JOIN LATERAL (
+        SELECT count(*) FILTER (WHERE kind.chunk IS NULL) AS singles,
+            round(sum(1 / kind.chunk::numeric), 6) AS full_chunks,
+            array_agg(job.locked_at) FILTER (WHERE kind.chunk IS NOT NULL) AS claimed_at
+        FROM jobs_active AS job
+        CROSS JOIN LATERAL (SELECT $6::jsonb -> job.job_name ->> 'pool' AS pool, $6::jsonb -> job.job_name ->> 'chunk' AS chunk) AS kind
+        WHERE job.epoch = ANY ((SELECT all_of_them FROM running_epochs)::bigint[])
+            AND job.tenant_id = tenants.tenant_id
+            AND job.queue_name = $2::text
+            AND job.locked_at IS NOT NULL
+            AND kind.pool IS NOT DISTINCT FROM (
+                SELECT wanted.pool
+                FROM jobs_active AS next
+                CROSS JOIN LATERAL (SELECT $6::jsonb -> next.job_name ->> 'pool' AS pool, $6::jsonb -> next.job_name ->> 'chunk' AS chunk) AS wanted
+                WHERE $6::jsonb IS NOT NULL
+                    AND next.id = tenants.ids[1]
+            )
+    ) AS held
 ),
 totals AS MATERIALIZED (
     SELECT count(*) >= $3::integer AS is_truncated,
