@@ -19,7 +19,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -44,7 +44,7 @@ from .store.outages import outages_as_operational
 from .terminal import has_log_handlers, log_to_stderr
 from .worker.forks import isolate_forks, terminate_children
 from .worker.monkey_patches import explain_broken_threads
-from .worker.options import COMMAND_CONCURRENCY, WorkerOptions, share_memory
+from .worker.options import COMMAND_CONCURRENCY, WorkerOptions, parse_queue_names, share_memory
 from .worker.run.connections.cleanup import QueryMonitor
 from .worker.run.log_capture import LogCapture
 from .worker.startup import flush_each_line, note_embedding
@@ -75,6 +75,7 @@ _workers: Final[list[EmbeddedWorker]] = []
 def run_worker_here(
     *,
     queues: Mapping[str, int] | None = None,
+    exclude_queues: Collection[str] = (),
     concurrency: int | None = None,
     maintains: bool = True,
 ) -> None:
@@ -85,18 +86,25 @@ def run_worker_here(
 
     Args:
         queues: The queues to serve, with their weights. Defaults to all queues.
+        exclude_queues: Serve all queues except these.
         concurrency: How many jobs to run at once. Defaults to 2, or to 1 if memory is short and
             ``PGJOBS["FOLLOW_MEMORY_LIMIT"]`` is on.
         maintains: Whether to also run maintenance: cron schedules, retries of lost jobs and so on.
 
     Raises:
-        OperationError: ``concurrency`` is not a positive integer.
+        OperationError: ``concurrency`` or ``exclude_queues`` is invalid.
     """
     is_default = concurrency is None
     if concurrency is None:
         concurrency = _CONCURRENCY
     if type(concurrency) is not int or concurrency < 1:
         raise OperationError(f"concurrency must be a positive integer, not {concurrency!r}.")
+    try:
+        excluded = parse_queue_names(exclude_queues)
+    except ValueError as error:
+        raise OperationError(f"exclude_queues: {error}") from None
+    if excluded and queues is not None:
+        raise OperationError("exclude_queues can't be combined with queues.")
     note_embedding(sys._getframe(1).f_globals)
     worker_check.acquire(blocking=False)
     settings = get_settings()
@@ -105,6 +113,7 @@ def run_worker_here(
     commands = chosen - 1 if chosen else COMMAND_CONCURRENCY
     options = WorkerOptions(
         queues=queues,
+        excluded_queues=excluded,
         is_strict=False,
         concurrency=concurrency,
         async_concurrency=concurrency,

@@ -7,7 +7,6 @@ pools, and none waits for another's server.
 
 from __future__ import annotations
 
-import logging
 import secrets
 import threading
 from collections.abc import Callable
@@ -33,6 +32,7 @@ from .claim.claimer import Claimer
 from .claim.context import ClaimContext
 from .claim.finder import WorkFinder
 from .claim.queue_order import QueueOrder
+from .claim.served_queues import choose_queues, find_left_queues
 from .claim.takeover import Takeover
 from .declarations import Declarations
 from .finish.finisher import Finisher
@@ -40,14 +40,11 @@ from .finish.heartbeat import Heartbeat
 from .finish.measurements import Measurements
 from .finish.tally import Tally
 from .listener import Listener
-from .options import DEFAULT_WEIGHT, WorkerOptions
+from .options import WorkerOptions
 from .pools.pool import Routing
 from .run.outcomes.end_attempt import end
 from .run.stacks import Snapshot
-from .stages.integrations import Integrations
 from .unblocker import Unblocker
-
-logger = logging.getLogger("django_pgjobs.worker")
 
 #: The heartbeat waits a third of the lease for a response, but at least this long.
 _HEARTBEAT_TIMEOUT: Final = timedelta(seconds=5)
@@ -102,7 +99,7 @@ class Feed:
         self._ended: set[Attempt] = set()
         self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.turns.changed)
         worker.in_flight.append(self.in_flight)
-        self._left = Integrations(registry).find_left_queues(worker.options)
+        self._left = find_left_queues(worker.options, registry)
         self.order = self._new_order(registry)
         self.tally = Tally(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
@@ -137,18 +134,9 @@ class Feed:
         self._ended = ended
 
     def _new_order(self, registry: Registry) -> QueueOrder:
-        queues, default = self._worker.options.queues, self._settings.default_queue
-        declared = {definition.queue or default for definition in registry} | {default}
-        if queues is None:
-            own = declared - self._left.declared if self._left else declared
-            return QueueOrder(dict.fromkeys(sorted(own), DEFAULT_WEIGHT))
-        for queue in sorted(queues.keys() - declared):
-            logger.warning(
-                "no job declares this queue: queue=%s declared=%s",
-                queue,
-                ",".join(sorted(declared)),
-            )
-        return QueueOrder(queues, is_strict=self._worker.options.is_strict)
+        options = self._worker.options
+        weights = choose_queues(options, registry, self._left)
+        return QueueOrder(weights, is_strict=options.is_strict and options.queues is not None)
 
     def _new_finisher(self, registry: Registry) -> Finisher:
         return Finisher(

@@ -52,6 +52,7 @@ class WorkerOptions:
 
     Attributes:
         queues: The weight of each queue to serve, or None to serve all queues.
+        excluded_queues: The queues to leave out when it serves all.
         is_strict: Serve the queues strictly in the given order.
         concurrency: The size of the thread pool, unless it has to shrink. See ``sizes``.
         is_concurrency_default: Neither a flag nor a setting has chosen that size.
@@ -71,6 +72,7 @@ class WorkerOptions:
     concurrency: int
     async_concurrency: int
     settings: PgJobsSettings
+    excluded_queues: Sequence[str] = ()
     is_concurrency_default: bool = False
     pool: str = THREADS
     process_concurrency: int | None = None
@@ -159,8 +161,8 @@ def parse_queues(text: str) -> dict[str, int]:
     for part in parse_list(re.sub(r"\s*=\s*", "=", text), spaces=True) or [""]:
         name, equals, weight = part.partition("=")
         for problem in queue_problems(name):
-            advice = " To serve all queues, omit --queues." if "*" in name else ""
-            raise ValueError(problem + advice)
+            advice = " To serve all queues, omit --queues. To skip some, use --exclude-queues."
+            raise ValueError(problem + advice if "*" in name else problem)
         if name in weights:
             raise ValueError(f"The queue {name!r} is listed twice in {short_repr(text)}.")
         if equals and not (
@@ -172,6 +174,15 @@ def parse_queues(text: str) -> dict[str, int]:
             )
         weights[name] = int(weight) if equals else DEFAULT_WEIGHT
     return weights
+
+
+def parse_queue_names(value: object) -> list[str]:
+    """Parse ``video,bulk`` or a list of names. Raise ValueError if it is invalid."""
+    names = parse_list(value, spaces=True)
+    for name in names:
+        for problem in queue_problems(name):
+            raise ValueError(problem)
+    return names
 
 
 def connections_needed(options: WorkerOptions, registry: Registry, *, maintains: bool) -> int:

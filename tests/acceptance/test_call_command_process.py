@@ -209,3 +209,14 @@ assert ask()
 """,
         "DATABASES['default']['OPTIONS']['pool'] = True",
     )
+
+
+@pytest.mark.slow
+def test_a_worker_leaves_the_queues_that_its_flag_excludes(run):
+    run(
+        """
+jobs = [is_patched.using(queue=queue).enqueue() for queue in ("video", "bulk", "other")]
+call_command("pgjobs_worker", "--until-empty", "--exclude-queues", "video,bulk")
+assert [job.status for job in jobs] == ["pending", "pending", "completed"]
+"""
+    )

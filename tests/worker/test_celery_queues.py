@@ -63,3 +63,14 @@ def test_an_undeclared_queue_is_left_for_a_while_after_its_last_task(db, monkeyp
 
     now += 60
     assert left.exclude(connection, ["routed"]) == ["routed"]
+
+
+def test_excluding_a_queue_still_leaves_celerys_queues(db, registry):
+    pending_job(queue_name="routed", meta={"celery": {}})
+    for queue in ("video", "new"):
+        pending_job(queue_name=queue)
+
+    (feed,) = Worker(worker_options(excluded_queues=["video"]), registry)._feeds
+
+    assert feed.order.served == {"default", SETTLE_QUEUE}
+    assert feed.claimer.finder.left.exclude(connection, ["routed", "video", "new"]) == ["new"]

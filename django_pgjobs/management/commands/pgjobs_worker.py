@@ -13,7 +13,7 @@ from ...celery.discovery import prepare_worker
 from ...celery.moving.checks import TASKS_TAG
 from ...conf import get_settings, has_concurrency, is_set
 from ...definitions.pools import ASYNC, PROCESSES, THREADS
-from ...worker.options import WorkerOptions, parse_queues, share_memory
+from ...worker.options import WorkerOptions, parse_queue_names, parse_queues, share_memory
 from ..arguments import positive
 from ..autoreload import is_trial
 from ..liveness import add_alive_file_option, start_liveness
@@ -37,6 +37,12 @@ class Command(ServiceCommand):
             type=queue,
             help="Queues to process, with optional weights, as in critical=5,default=3,bulk. "
             "Defaults to all queues, except Celery's if PGJOBS['SERVE_CELERY_QUEUES'] is False.",
+        )
+        parser.add_argument(
+            "--exclude-queues",
+            action=Many,
+            may_be_empty=True,
+            help="Process all queues except these, as in video,bulk.",
         )
         parser.add_argument(
             "--strict",
@@ -114,6 +120,7 @@ class Command(ServiceCommand):
         settings = get_settings()
         worker_options = WorkerOptions(
             queues=_join_weights(options["queues"]),
+            excluded_queues=_read_excluded_queues(options),
             is_strict=options["strict"],
             concurrency=options["concurrency"] or settings.concurrency,
             is_concurrency_default=not (options["concurrency"] or has_concurrency()),
@@ -139,6 +146,16 @@ class Command(ServiceCommand):
             )
         start_liveness()
         return supervise(options["processes"], worker_options, maintains=options["maintain"])
+
+
+def _read_excluded_queues(options: dict[str, Any]) -> list[str]:
+    given = options.get("exclude_queues")
+    if given and options["queues"]:
+        raise CommandError("--exclude-queues can't be combined with --queues.")
+    try:
+        return parse_queue_names(given)
+    except ValueError as error:
+        raise CommandError(f"--exclude-queues: {error}") from None
 
 
 def _list_chosen_pools(options: dict[str, Any]) -> list[str]:

@@ -211,6 +211,9 @@ class Claimer(ServiceThread):
         return self._has_room() or self._bypass.is_ready()
 
     def _has_room(self) -> bool:
+        if self.finder.discovers_queues and not self._order.served:
+            # Every declared queue is excluded, and only a claimer with room looks for others.
+            return True
         return bool(self._context.capacity.with_room(self._order.served))
 
     def _claim(self, *, has_turn: bool, has_room: bool) -> list[ClaimedJob]:

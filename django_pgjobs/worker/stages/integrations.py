@@ -18,7 +18,7 @@ from .finishing import Connection, Finishing, PendingEnding, RecordedAttempt
 class LeftQueues(Protocol):
     """The queues of one database that a worker without ``--queues`` leaves to other workers."""
 
-    #: Those that are known from the code.
+    #: Those that are known at startup.
     declared: frozenset[str]
 
     def exclude(self, connection: Executor, queues: Iterable[str]) -> list[str]:
