@@ -2,30 +2,50 @@
 
 With ``HOLDS_FAIL_HEALTH=False``, the jobs that wait for one aren't late. They are left out before
 problems are derived, so a hold is never the cause or the key under which another fault is folded.
+A hold without an end excuses only its own tenant: others that wait for it get their own problem.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Final
 
-from ...schema.gate_names import GROUP, JOB, PAUSE
+from ...schema.gate_names import BATCH, GROUP, JOB, PAUSE
 from ...states import JobStatus
+from ...store.monitoring.jobs import TenantCap
 from ...store.monitoring.queues import QueueState
-from ...store.monitoring.stuck import BlockedJobs, Blocker
+from ...store.monitoring.stuck import BlockedJobs, Blocker, LimitRule
 from ...store.pauses import JobPauseState
 from .late_queues import Occupancy
-from .lateness import Backlog, is_dependency
+from .lateness import Backlog, is_dependency, is_late
+from .problems import Problem
+from .stuck_problems import behind_hold_problem
 
 #: Maintenance ends a pause within seconds. One that outlasts its end by this long is a fault.
 _ENDS_WITHIN: Final = timedelta(minutes=1)
+
+#: One check reports this many holds, those with the longest wait behind them.
+_HOLDS_AT_MOST: Final = 10
 
 
 def is_timed(pause: QueueState | JobPauseState) -> bool:
     """Return whether a pause will end by itself."""
     return pause.resumes_in is not None and pause.resumes_in > -_ENDS_WITHIN
+
+
+@dataclass(frozen=True, slots=True)
+class _EndlessHold:
+    """A cap or an override, and a job that it holds back."""
+
+    rule: TenantCap | LimitRule
+    job: Blocker
+
+    @property
+    def is_pause(self) -> bool:
+        return self.rule.cap == 0 if isinstance(self.rule, TenantCap) else self.rule.is_zero
 
 
 class DeliberateHolds:
@@ -50,6 +70,9 @@ class DeliberateHolds:
             *(rule.gate for rule in rules if rule.is_key_paused),
             *(PAUSE + pause.job_name for pause in pauses if is_timed(pause)),
         }
+        self._quiet_batches = {f"{BATCH}{batch.id}" for batch in backlog.batches}
+        #: By the gate of a group or a dependency, one hold for each tenant that it waits for.
+        self._endless: dict[str, list[_EndlessHold]] = {}
         self._add_gates_behind()
 
     def queues(self) -> list[QueueState]:
@@ -66,6 +89,21 @@ class DeliberateHolds:
             skipped=[one for one in skipped if f"{JOB}{one.job_id}" not in self._held_gates],
         )
 
+    def problems(self) -> list[Problem]:
+        """Return a problem for each tenant whose hold without an end makes others' jobs late."""
+        holds: dict[int, _EndlessHold] = {}
+        waiting: defaultdict[int, list[BlockedJobs]] = defaultdict(list)
+        for jobs in filter(is_late, self._backlog.blocked):
+            for hold in self._endless.get(jobs.gate, ()):
+                owner = hold.job.tenant_id
+                if any(tenant != owner for tenant in jobs.tenant_ids):
+                    holds.setdefault(owner, hold)
+                    waiting[owner].append(jobs)
+        return [
+            behind_hold_problem(waiting[owner], hold.job, hold.rule)
+            for owner, hold in list(holds.items())[:_HOLDS_AT_MOST]
+        ]
+
     def _add_gates_behind(self) -> None:
         """Add the groups and dependencies that only wait for jobs on hold, at any depth."""
         rest = {
@@ -76,7 +114,22 @@ class DeliberateHolds:
         while found := [gate for gate, jobs in rest.items() if all(map(self._is_held, jobs))]:
             self._held_gates.update(found)
             for gate in found:
-                del rest[gate]
+                self._endless[gate] = self._holds_behind(gate, rest.pop(gate))
+
+    def _holds_behind(self, gate: str, blockers: Sequence[Blocker]) -> list[_EndlessHold]:
+        holds = [hold for job in blockers for hold in self._holds_of(job)]
+        if gate.startswith(BATCH) and gate not in self._quiet_batches:
+            # A batch that advances under a cap is slow, but not stuck.
+            holds = [hold for hold in holds if hold.is_pause]
+        return list({hold.job.tenant_id: hold for hold in reversed(holds)}.values())
+
+    def _holds_of(self, job: Blocker) -> list[_EndlessHold]:
+        """Return the holds without an end that a held job waits for, at any depth."""
+        if job.held_by:
+            rule = self._backlog.limits.get(job.held_by)
+            return [_EndlessHold(rule, job)] if rule else self._endless.get(job.held_by, [])
+        cap = self._capped.get(job.queue_name, Occupancy()).reached_caps.get(job.tenant_id)
+        return [_EndlessHold(cap, job)] if cap else []
 
     def _is_held(self, job: Blocker) -> bool:
         if job.status == JobStatus.PENDING:

@@ -195,10 +195,12 @@ class Symptoms:
     def _every_problem(self) -> list[Problem]:
         queues = self.queues
         backlog = self.backlog
+        behind_holds: list[Problem] = []
         if not self.holds_fail:
             holds = DeliberateHolds(queues, backlog, self.pauses, self.occupancy)
             queues = holds.queues()
             backlog = holds.backlog()
+            behind_holds = holds.problems()
         dead = _unmuted(self.dead, self.muted)
         latest = {(one.job_name, one.fingerprint): one for one in backlog.failures}
         late = filter(is_late, backlog.blocked)
@@ -242,7 +244,7 @@ class Symptoms:
             slow_limits=self.slow_limits,
         ).problems()
         lost = problems_of_losses(self.losses, self.queues, {one.key for one in traced})
-        return [*name_tenants([*with_stalls(traced, self.stalled), *lost])]
+        return [*name_tenants([*with_stalls(traced, self.stalled), *behind_holds, *lost])]
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Final
 
@@ -32,11 +32,13 @@ class Occupancy:
         holders: the jobs in its workers' slots, the largest group first.
         cap: the cap of the tenant that has waited longest, if only tenants at their caps are late.
         holder_caps: the caps of the holders' tenants.
+        reached_caps: by tenant, the caps that keep pending jobs from starting.
     """
 
     holders: Sequence[SlotHolder] = ()
     cap: TenantCap | None = None
     holder_caps: Sequence[TenantCap] = ()
+    reached_caps: Mapping[int, TenantCap] = field(default_factory=dict)
 
 
 def read_occupancy(
@@ -54,7 +56,9 @@ def read_occupancy(
 def _examine(connection: Executor, queue: QueueState, unresponsive_after: timedelta) -> Occupancy:
     holders = _read_holders(connection, queue, unresponsive_after)
     holder_caps = list_caps(connection, {holder.tenant_id for holder in holders})
-    return Occupancy(holders, _find_cap(connection, queue), holder_caps)
+    caps = list_caps(connection, sorted({0, *queue.tenants})[:ROWS_AT_MOST])
+    reached = {cap.tenant_id: cap for cap in caps if _is_reached(cap, queue)}
+    return Occupancy(holders, _find_cap(connection, queue, reached), holder_caps, reached)
 
 
 def _read_holders(
@@ -69,10 +73,10 @@ def _read_holders(
     return own if own and has_other_pools else holders
 
 
-def _find_cap(connection: Executor, queue: QueueState) -> TenantCap | None:
+def _find_cap(
+    connection: Executor, queue: QueueState, reached: Mapping[int, TenantCap]
+) -> TenantCap | None:
     waiting = {0, *queue.tenants}
-    caps = list_caps(connection, sorted(waiting)[:ROWS_AT_MOST])
-    reached = {cap.tenant_id: cap for cap in caps if _is_reached(cap, queue)}
     if not reached or _find_late(connection, queue, waiting - reached.keys()):
         return None
     wait = _find_late(connection, queue, set(reached))
@@ -119,7 +123,7 @@ def _explain_slots(queue: QueueState) -> Iterator[str | Remedy]:
 
 
 def _explain_cap(cap: TenantCap) -> Iterator[str | Remedy]:
-    values = {"tenant": _label(cap.tenant_id), "most": cap.cap}
+    values = {"tenant": tenant_label(cap.tenant_id), "most": cap.cap}
     if cap.is_held:
         yield _("Tenant %(tenant)s is on hold for a move between shards.") % values
         return
@@ -135,11 +139,16 @@ def _explain_cap(cap: TenantCap) -> Iterator[str | Remedy]:
         "late."
     )
     yield text % values
+    yield advice_on_cap(cap)
+    yield remedy(_("If this wait is expected, raise the queue's target."))
+
+
+def advice_on_cap(cap: TenantCap) -> Remedy:
+    """Return the advice to raise a tenant's cap, with its button."""
     change = remedy(
         _("To run more of their jobs at once, raise the cap in the admin, under Tenants.")
     )
-    yield change.applied_by(Action.CHANGE_CAP, tenant=cap.tenant_id, max_concurrent_jobs=cap.cap)
-    yield remedy(_("If this wait is expected, raise the queue's target."))
+    return change.applied_by(Action.CHANGE_CAP, tenant=cap.tenant_id, max_concurrent_jobs=cap.cap)
 
 
 def _explain_holders(
@@ -181,7 +190,7 @@ def _explain_tenant(
     total: int,
 ) -> Iterator[str | Remedy]:
     text = _("Tenant %(tenant)s has %(jobs)d of %(total)d running jobs, mostly %(name)s.")
-    label = _label(tenant)
+    label = tenant_label(tenant)
     yield text % {"tenant": label, "jobs": jobs, "total": total, "name": job_name}
     half = max(1, queue.slots // 2)
     cap = next((cap for cap in caps if cap.tenant_id == tenant), None)
@@ -206,5 +215,6 @@ def _advice_on_noisy_tenant(tenant: int, label: str, most: int) -> Iterator[Reme
     yield remedy(text, most=most)
 
 
-def _label(tenant: int) -> str:
+def tenant_label(tenant: int) -> str:
+    """Return a tenant's id and name, for the text of a problem."""
     return label_of(tenant, names_of([tenant], timeout="1s"))

@@ -16,14 +16,16 @@ def find_hashed_tenants(problems: Sequence[Problem], symptoms: Symptoms | None) 
     known = {problem.tenant_id for problem in every}
     known.update(hashes_in(problem.name for problem in every))
     if symptoms is not None:
-        known.update(_tenants_in_slots(symptoms))
+        known.update(_tenants_in_advice(symptoms))
     text = " ".join(map(str, problems))
     return {tenant for tenant in known if may_be_hash(tenant) and str(tenant) in text}
 
 
-def _tenants_in_slots(symptoms: Symptoms) -> Iterator[int]:
-    """Yield the tenants that the advice on a late queue or on long jobs may name."""
+def _tenants_in_advice(symptoms: Symptoms) -> Iterator[int]:
+    """Yield the tenants that the advice on a late queue, long jobs or a hold may name."""
     yield from (run.tenant_id for run in symptoms.backlog.runs)
+    for blockers in symptoms.backlog.blockers.values():
+        yield from (job.tenant_id for job in blockers)
     for occupancy in symptoms.occupancy.values():
         yield from (holder.tenant_id for holder in occupancy.holders)
         if occupancy.cap:

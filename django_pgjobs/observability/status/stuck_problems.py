@@ -12,11 +12,12 @@ from ...administration.access.actors import shown
 from ...states import JobStatus
 from ...store.monitoring import stuck
 from ...store.monitoring.gates import ExhaustedLimit
-from ...store.monitoring.jobs import UsualTime
+from ...store.monitoring.jobs import TenantCap, UsualTime
 from ...store.pauses import JobPauseState
 from ..durations import duration
 from ..jobs.lock_waits import describe_lock_wait
 from .job_problems import error_name, in_release, renamed_job_advice
+from .late_queues import advice_on_cap, tenant_label
 from .problems import Kind, Problem, Subject, counted, describe, key_of
 from .remedies import Action, Remedy, remedy
 
@@ -241,6 +242,23 @@ def behind_job_problem(key: str, blocked: Blocked, first: stuck.Blocker) -> Prob
         name=first.job_name,
         job_id=first.id,
     )
+
+
+def behind_hold_problem(
+    blocked: Blocked, held: stuck.Blocker, hold: TenantCap | stuck.LimitRule
+) -> Problem:
+    """Report jobs that wait for another tenant's job, which a cap or an override holds back."""
+    tenant = tenant_label(held.tenant_id)
+    if isinstance(hold, TenantCap):
+        text = _("That job is held back by tenant %(tenant)s's concurrency cap of %(most)d.")
+        cause = text % {"tenant": tenant, "most": hold.cap}
+        advice = advice_on_cap(hold)
+    else:
+        text = _("That job of tenant %(tenant)s is held back by an override of limit '%(name)s'.")
+        cause = text % {"tenant": tenant, "name": hold.name}
+        advice = next(_advice_on_limit(hold, blocked))
+    problem = behind_job_problem(key_of("hold", str(held.tenant_id)), blocked, held)
+    return problem.with_detail(problem.facts, cause, advice, *problem.remedies)
 
 
 def _advice_on(job: stuck.Blocker) -> Remedy:

@@ -49,6 +49,7 @@ class Blocker:
     held_by: str | None
     locked_by: str | None
     has_lingered: bool
+    tenant_id: int = 0
 
 
 @dataclass(frozen=True, slots=True)

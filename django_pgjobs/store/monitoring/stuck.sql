@@ -122,7 +122,8 @@ SELECT asked.gate,
         statement_timestamp() - greatest(job.started_at, steps.finished_at)
             > coalesce(queue_config.target, %(target)s::interval) / 2,
         false
-    ) AND NOT @is_waiting(job) AS has_lingered
+    ) AND NOT @is_waiting(job) AS has_lingered,
+    job.tenant_id
 FROM unnest(%(gates)s::text[]) AS asked (gate)
 CROSS JOIN LATERAL (
     SELECT CASE WHEN @is_parent_gate(asked.gate) THEN @parent_of_gate(asked.gate) END AS id
@@ -159,6 +160,7 @@ CROSS JOIN LATERAL (
         jobs_active.status,
         jobs_active.held_by,
         jobs_active.locked_by,
+        jobs_active.tenant_id,
         jobs_active.started_at,
         jobs_active.claims
     FROM jobs_active

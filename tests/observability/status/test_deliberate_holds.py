@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.models import JobWorker, Limit
+from django_pgjobs.models import ActiveJob, JobWorker, Limit
 from django_pgjobs.models.internal import LimitOverride
 from django_pgjobs.observability.status import lateness
 from django_pgjobs.operations import pause, pause_job
@@ -94,7 +94,52 @@ def test_a_hold_is_no_problem_and_nor_is_what_waits_behind_it(site, opted_in, ho
     held = HOLDS[hold]()
     second = blocked("group 7/g", tenant_id=7)
     rows.line_up(site, "group 7/g", held, second)
-    rows.skipped_schedule(site, blocked(f"job {second.pk}", batch_id=rows.old_batch().pk))
+    third = blocked(f"job {second.pk}", tenant_id=7, batch_id=rows.old_batch().pk)
+    rows.skipped_schedule(site, third)
+
+    assert tree_of(site) == []
+
+
+@pytest.mark.parametrize("tenant", [0, 8])
+@pytest.mark.parametrize("hold", HOLDS)
+def test_only_a_hold_with_an_end_excuses_the_jobs_of_others(site, opted_in, hold, tenant):
+    held = HOLDS[hold]()
+    own = blocked(f"job {held.pk}", tenant_id=7)
+    blocked(f"job {own.pk}", tenant_id=tenant)
+
+    found = [(one.key, one.job_id, one.size, one.is_error) for one in rows.problems_of(site)]
+
+    assert found == ([] if "end time" in hold else [("hold:7", held.pk, 1, True)])
+
+
+@pytest.mark.parametrize(
+    ("hold", "name"), [("a paused tenant", "cap of 0"), ("a paused tenant at a limit", "'bank'")]
+)
+def test_a_payout_that_waits_for_a_paused_customer_names_the_hold(site, opted_in, hold, name):
+    behind_cap(0, tenant=6)
+    batch = rows.old_batch()
+    ActiveJob.objects.filter(pk=HOLDS[hold]().pk).update(batch_id=batch.pk)
+    blocked(f"batch {batch.pk}")
+
+    (problem,) = rows.problems_of(site)
+
+    assert "tenant 7" in str(problem)
+    assert name in str(problem)
+
+
+@pytest.mark.parametrize(("cap", "tree"), [(2, []), (0, [("blocked", [])])])
+def test_a_batch_that_advances_under_a_cap_is_no_problem(site, opted_in, cap, tree):
+    batch = rows.old_batch()
+    ActiveJob.objects.filter(pk=behind_cap(cap).pk).update(batch_id=batch.pk)
+    factories.CompletedJobFactory(batch_id=batch.pk)
+    blocked(f"batch {batch.pk}")
+
+    assert tree_of(site) == tree
+
+
+def test_a_hold_is_not_blamed_for_another_tenants_pending_job(site, opted_in):
+    behind_cap(0)
+    blocked(f"job {factories.pending_job(tenant_id=8).pk}")
 
     assert tree_of(site) == []
 
