@@ -10,4 +10,5 @@ RECOMMENDED: Final[Mapping[str, Any]] = {
     "DEFAULTS": "0.12",
     "WAIT_FOR_RATE_LIMITS": True,
     "PROTECT_SHARES": True,
+    "ISOLATE_FAILURES": True,
 }

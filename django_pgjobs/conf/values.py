@@ -78,6 +78,9 @@ class PgJobsSettings:
     #: Whether ``sys.exit(0)`` completes a job, as does a return without having seen a
     #: cancellation, and whether reading a result that wasn't stored raises instead of giving None.
     exact_outcomes: bool = False
+    #: Whether a failed chunk is split to find its bad job, a circuit breaker also opens after slow
+    #: failures and probes a long outage less often, and email has a breaker.
+    isolate_failures: bool = False
     #: Whether ``replace=True`` also stops the old job's steps, cancels its children, keeps its
     #: dependencies, and applies an explicit ``at``, ``delay`` or ``expires``.
     full_replace: bool = False

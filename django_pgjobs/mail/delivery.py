@@ -19,10 +19,12 @@ from django.db.models import Func
 from django.utils.module_loading import import_string
 from django.views.decorators.debug import sensitive_variables
 
-from .. import Backoff, Cancel, JobContext, Retry, job
+from .. import Backoff, Breaker, Cancel, JobContext, Retry, job
 from ..conf import get_settings
+from ..definitions.attempts.faults import blame
 from ..definitions.integrations import brings_stages
 from ..models import ActiveJob, JobAttempt
+from ..schema.faults import Fault
 from ..schema.mail_names import BULK_EMAIL_JOB, EMAIL_JOB
 from ..store.execute import JobId
 from ..store.history import read_lifetimes
@@ -42,6 +44,11 @@ _PERMANENT_HTTP: Final = frozenset(range(400, 500)) - {401, 402, 403, 408, 409, 
 
 #: The job's last cursor. Before that, it lists the recipients that already have the message.
 _DELIVERED: Final = "delivered"
+
+#: The short period leaves it to a streak of different messages, so one's retries can't open it.
+_BREAKER: Final = Breaker(
+    "django_pgjobs.mail", by="mailer", minimum=5, failure_ratio=1, period="1 second"
+)
 
 
 class MessageRejected(Exception):
@@ -78,6 +85,7 @@ _email_job: Final = partial(
     backoff=Backoff(base=timedelta(seconds=2), cap=timedelta(hours=1)),
     timeout=timedelta(minutes=15),
     discard_on=MessageRejected,
+    breaker=_BREAKER if get_settings().isolate_failures else None,
     encrypt=True if get_settings().encryption_keys else None,
     redact=["content"],
     large_payload=True,
@@ -106,7 +114,12 @@ def send_email(
         session = Session(create_backend(mailer), reached or [], is_bulk=is_bulk)
         if session.is_shareable:
             _share_connection(context, session, len(recipients))
-        is_sent = _deliver(context, content, session)
+        try:
+            is_sent = _deliver(context, content, session)
+        except (MessageRejected, smtplib.SMTPRecipientsRefused, smtplib.SMTPDataError) as error:
+            # A full mailbox or a mistyped address is no outage.
+            blame(error, Fault.EVENT)
+            raise
     row = ActiveJob.objects.using(context.database).filter(id=context.id, claims=context.claims)
     row.update(payload=Func("payload", template="%(expressions)s - 'content'"))
     if not is_sent:

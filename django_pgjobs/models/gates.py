@@ -8,7 +8,7 @@ from django.db import models
 from django.db.models.functions import Now
 from django.utils.translation import gettext_lazy as _
 
-from ..fields import IntervalField, TextListField
+from ..fields import IdListField, IntervalField, TextListField
 from ..schema.gate_names import gate_label
 from .manager import AliasManager
 
@@ -74,6 +74,8 @@ class Breaker(models.Model):
     period = IntervalField(_("period"))
     cooldown = IntervalField(_("cooldown"))
     probes = models.IntegerField(_("probes"))
+    streak = IdListField(null=True, editable=False)
+    failing_since = models.DateTimeField(null=True, editable=False)
 
     objects = AliasManager()
 

@@ -6,7 +6,7 @@ from enum import StrEnum
 
 
 class Fault(StrEnum):
-    """What is to blame for a failed delivery of an outbox event."""
+    """What is to blame for a failed delivery of an outbox event or an email."""
 
     #: The site's own code or settings. It says nothing about the target.
     SITE = "site"

@@ -62,6 +62,8 @@ OVERRULED: Final = "overruled"
 
 #: Its counts of attempts that outages have excused.
 OUTAGES: Final = "outages"
+#: Its part of a chunk that has failed and was split.
+SPLIT: Final = "split"
 #: The retry after this claim must start by ``expires_at``.
 EXPIRING_CLAIM: Final = "expiring_claim"
 #: It continues work that its rate limits have counted.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
@@ -34,6 +34,8 @@ class BreakerState:
         failures: counted in the same way.
         changed_for: the time since it opened or closed. Probing does not reset it.
         retry_in: the time until it lets probes through; None if it will not do so by itself.
+        streak: how many different jobs have failed since its last success or change of state.
+        failing_for: how long the outage has lasted, including the streak that revealed it.
     """
 
     name: str
@@ -51,6 +53,8 @@ class BreakerState:
     failures: int
     changed_for: timedelta
     retry_in: timedelta | None
+    streak: int = 0
+    failing_for: timedelta | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,7 +115,7 @@ def declare_breakers(
     params = {
         "names": [row.name for row in rows],
         "job_lists": [json.dumps(sorted(row.job_names)) for row in rows],
-        "failure_ratios": [row.failure_ratio for row in rows],
+        "failure_ratios": [float(row.failure_ratio) for row in rows],
         "minimums": [row.minimum for row in rows],
         "periods": [row.period for row in rows],
         "cooldowns": [row.cooldown for row in rows],
@@ -147,9 +151,10 @@ def list_holders(connection: Executor) -> list[str]:
     return fetch_values(connection, "breakers/list_holders", {})
 
 
-def start_probes(connection: Executor, *, name: str) -> int:
+def start_probes(connection: Executor, *, name: str, patience: timedelta = timedelta(0)) -> int:
     """Return the number of probes that are due now."""
-    return sum(fetch_values(connection, "breakers/start_probes", {"name": name}))
+    params = {"name": name, "patience": patience}
+    return sum(fetch_values(connection, "breakers/start_probes", params))
 
 
 def release_probes(connection: Executor, *, breaker: str, limit: int) -> list[str]:
@@ -224,3 +229,13 @@ def count_outcomes(
         "worker_id": worker_id,
     }
     return fetch_rows(connection, "finish/count_outcomes", params, Outcomes)
+
+
+def update_streaks(connection: Executor, failed: Mapping[str, Collection[JobId]]) -> list[str]:
+    """Add the jobs that have failed to each breaker's streak, or end it after a success."""
+    params = {
+        "names": list(failed),
+        "job_ids": [job_id for jobs in failed.values() for job_id in jobs],
+        "job_breakers": [name for name, jobs in failed.items() for _ in jobs],
+    }
+    return fetch_values(connection, "finish/update_streaks", params)

@@ -120,7 +120,8 @@ WHERE given.name NOT IN (SELECT wanted.name FROM wanted UNION ALL SELECT added.n
 --
 -- Returns for each breaker `name`, `keyed_by`, `state`, `reason`, `job_names`, `is_due` (probes are due),
 -- `failure_ratio`, `minimum`, `period`, `cooldown`, `probes`, `successes`, `failures`, `changed_for` (the
--- time since it opened or closed) and `retry_in` (the time until the next probes, or null).
+-- time since it opened or closed), `retry_in` (the time until the next probes, or null), `streak` (its length)
+-- and `failing_for`.
 SELECT breakers.name,
     breakers.keyed_by,
     breakers.state,
@@ -131,7 +132,9 @@ SELECT breakers.name,
     counted.successes,
     counted.failures,
     coalesce(%(now)s::timestamptz, clock_timestamp()) - coalesce(breakers.opened_at, breakers.changed_at) AS changed_for,
-    breakers.retry_at - coalesce(%(now)s::timestamptz, clock_timestamp()) AS retry_in
+    breakers.retry_at - coalesce(%(now)s::timestamptz, clock_timestamp()) AS retry_in,
+    coalesce(cardinality(breakers.streak), 0) AS streak,
+    coalesce(%(now)s::timestamptz, clock_timestamp()) - least(breakers.failing_since, breakers.opened_at) AS failing_for
 FROM breakers
 CROSS JOIN LATERAL @recent_outcomes(breakers, coalesce(%(now)s::timestamptz, clock_timestamp())) AS counted
 ORDER BY breakers.name
@@ -154,6 +157,8 @@ SET state = %(state)s::text,
     reason = %(reason)s::text,
     changed_at = coalesce(%(now)s::timestamptz, statement_timestamp()),
     changed_by = %(changed_by)s::text,
+    streak = NULL,
+    failing_since = CASE WHEN %(state)s::text <> 'closed' THEN breakers.failing_since END,
     opened_at = CASE WHEN %(state)s::text <> 'closed'
         THEN coalesce(breakers.opened_at, %(now)s::timestamptz, statement_timestamp())
     END,
@@ -175,9 +180,10 @@ FROM (@blocked_gates(@BREAKER_GATE)) AS holders
 
 -- breakers/start_probes: start the next round of probes of a half-open breaker, if it is due.
 --
--- name  text
+-- name      text
+-- patience  interval  how long a due round waits for the running probes of the last one
 --
--- The next round starts after `cooldown` even if these probes have not finished: their queue may have no
+-- After that, the next round starts even if these probes have not finished: their queue may have no
 -- worker, their worker may die, or the service that they call may never respond.
 --
 -- Returns `probes`, the number to release; nothing if none is due, or if another session is
@@ -189,6 +195,15 @@ WITH due AS MATERIALIZED (
     WHERE breakers.name = %(name)s::text
         AND breakers.state = 'half_open'
         AND breakers.retry_at <= statement_timestamp()
+        -- A job's row doesn't have its key, so this also waits for other keys' probes that started in the last round.
+        AND (breakers.retry_at <= statement_timestamp() - %(patience)s::interval OR NOT EXISTS (
+            SELECT FROM jobs_active AS probe
+            JOIN breakers AS declared ON probe.job_name = ANY (declared.job_names)
+            WHERE declared.name = coalesce(breakers.keyed_by, breakers.name)
+                AND @is_running(probe)
+                AND probe.is_probe
+                AND probe.locked_at BETWEEN breakers.changed_at AND breakers.retry_at
+        ))
     FOR NO KEY UPDATE SKIP LOCKED
 )
 UPDATE breakers
@@ -367,7 +382,7 @@ RETURNING name
 
 -- breakers/prune_breakers: delete up to `limit` per-key circuit breaker rows that are no longer needed.
 --
--- kept       interval  how long a closed key is kept after its last failure
+-- kept       interval  how long a closed key is kept after its last failure, once the jobs of its streak have ended
 -- retention  interval  how long a half-open key waits for a job to probe with; null for no limit
 -- limit      int       at least 1
 --
@@ -390,6 +405,7 @@ WITH stale AS MATERIALIZED (
                     (@breaker_options(breakers)) IS DISTINCT FROM (@breaker_options(declared))
                     OR (
                         breakers.changed_at < statement_timestamp() - %(kept)s::interval
+                        AND NOT EXISTS (SELECT FROM unnest(breakers.streak) AS failed (id) WHERE @is_unfinished(failed.id))
                         AND NOT EXISTS (
                             SELECT FROM outcome_counts
                             WHERE outcome_counts.subject = @BREAKER_GATE || breakers.name
@@ -459,3 +475,54 @@ CROSS JOIN LATERAL (
     WHERE outcome_counts.subject = given.subject
         AND outcome_counts.counted_at > clock_timestamp() - given.period
 ) AS counted
+
+
+-- finish/update_streaks: extend or end the failure streaks of closed breakers, after count_outcomes.
+--
+-- names         text[]    the breakers whose outcomes were just counted
+-- job_ids       bigint[]  the jobs that have failed
+-- job_breakers  text[]    one per job
+--
+-- Workers report once a second, and a chunk's successes before its failures. So the order of outcomes within
+-- two seconds is unknown, and any success among them ends the streak.
+--
+-- Returns `name` of each changed breaker.
+-- Locks   those rows, SKIP LOCKED, until commit. A skipped streak ends with the next success.
+-- Index   outcome_counts_pkey
+WITH changed AS MATERIALIZED (
+    SELECT breakers.name,
+        CASE WHEN latest.successes = 0 THEN ARRAY(
+            SELECT unnest(breakers.streak)
+            UNION
+            SELECT failed.id
+            FROM unnest(%(job_ids)s::bigint[], %(job_breakers)s::text[]) AS failed (id, breaker)
+            WHERE failed.breaker = breakers.name
+        ) END AS streak
+    FROM breakers
+    CROSS JOIN LATERAL (
+        SELECT sum(outcome_counts.successes) AS successes
+        FROM outcome_counts
+        WHERE outcome_counts.subject = @BREAKER_GATE || breakers.name
+            AND outcome_counts.counted_at > greatest(breakers.changed_at, (
+                SELECT max(last.counted_at) - interval '2 s'
+                FROM outcome_counts AS last
+                WHERE last.subject = @BREAKER_GATE || breakers.name
+            ))
+    ) AS latest
+    WHERE breakers.name = ANY (%(names)s::text[])
+        AND breakers.state = 'closed'
+        AND CASE latest.successes
+            WHEN 0 THEN breakers.name = ANY (%(job_breakers)s::text[])
+            ELSE breakers.streak IS NOT NULL
+        END
+    FOR NO KEY UPDATE OF breakers SKIP LOCKED
+)
+UPDATE breakers
+SET streak = changed.streak,
+    -- The first failure may have been a bad job's, long before the outage.
+    failing_since = CASE
+        WHEN cardinality(changed.streak) > 1 THEN coalesce(breakers.failing_since, statement_timestamp())
+    END
+FROM changed
+WHERE breakers.name = changed.name
+RETURNING breakers.name

@@ -184,6 +184,7 @@ def claim_chunk(
     tenant_id: int,
     job_name: str,
     meta: str,
+    part: str | None = None,
     worker_id: WorkerId,
     limit: int,
     reach: int,
@@ -195,12 +196,18 @@ def claim_chunk(
         "tenant_id": tenant_id,
         "job_name": job_name,
         "meta": meta,
+        "part": part,
         "worker_id": worker_id,
         "limit": limit,
         "reach": reach,
         "lease": lease,
     }
     return sorted(fetch_rows(connection, "claim/claim_chunk", params, ClaimedJob), key=_urgency)
+
+
+def check_samples(connection: Executor, ids: Collection[JobId]) -> list[str]:
+    """Return how each sample of a failed chunk has fared."""
+    return fetch_values(connection, "claim/check_samples", {"ids": list(ids)})
 
 
 def find_orphaned_claims(

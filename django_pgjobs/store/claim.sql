@@ -91,6 +91,7 @@ FULL JOIN (
 -- tenant_id  bigint
 -- job_name   text      of the job that was just claimed
 -- meta       jsonb     that job's `data` and `language`, each null if absent; the others must match
+-- part       text      that job's part of a split chunk, or null; the others must match
 -- worker_id  text
 -- limit      int       at least 1
 -- reach      int       how many of the tenant's jobs in the queue to scan, most urgent first
@@ -138,6 +139,7 @@ picked AS MATERIALIZED (
         WHERE near.job_name = %(job_name)s::text
             AND NOT @is_suspect(near)
             AND jsonb_build_object('data', near.meta -> 'data', 'language', near.meta -> 'language') = %(meta)s::jsonb
+            AND near.meta #>> '{split,part}' IS NOT DISTINCT FROM %(part)s::text
         ORDER BY near.claim_order, near.id
     ) AS fitting
     CROSS JOIN LATERAL (
@@ -174,6 +176,22 @@ WHERE @is_running(jobs_active)
     AND jobs_active.locked_by = %(worker_id)s::text
     AND jobs_active.fence_token <> ALL (%(fence_tokens)s::bigint[])
 LIMIT %(limit)s::integer
+
+
+-- claim/check_samples: find out how the samples of a failed chunk have fared on their own.
+--
+-- ids  bigint[]
+--
+-- A sample that was snoozed or cancelled, or has left the history, counts as passed.
+--
+-- Returns `verdict` of each: untried, failed or passed.
+-- Index   jobs_active_pkey
+SELECT coalesce(
+        (SELECT job.meta #>> '{split,verdict}' FROM jobs_active AS job WHERE job.id = sample.id),
+        CASE ended.status WHEN 'dead' THEN 'failed' ELSE 'passed' END
+    ) AS verdict
+FROM unnest(%(ids)s::bigint[]) AS sample (id)
+LEFT JOIN @finished_jobs(%(ids)s::bigint[]) AS ended ON ended.id = sample.id
 
 
 -- claim/find_work_left: check whether any job could run now, before a worker exits because none can.

@@ -16,6 +16,7 @@
 -- breakers        text[]      each job's circuit breaker, if that is a keyed one
 -- has_started     boolean[]   whether the handler was called; null to go by the record of its start
 -- outages         text[]      the job's new counts of free retries, as JSON; null keeps them until a snooze
+-- splits          text[]      its part of a failed chunk, as JSON; null keeps it until a snooze
 -- payloads        text[]      the new payload of a job that runs again; null keeps it
 -- max_attempts    integer[]   its new max_attempts; null keeps it
 -- suspended       bigint[]    the fencing tokens of the snoozed attempts that are suspensions: see is_prepaid
@@ -70,6 +71,7 @@ WITH given AS MATERIALIZED (
         unnest(%(payloads)s::text[]) AS payload,
         unnest(%(max_attempts)s::integer[]) AS max_attempts,
         unnest(%(has_started)s::boolean[]) AS has_started,
+        unnest(%(splits)s::text[]) AS split,
         unnest(%(outages)s::text[]) AS outages
     ORDER BY id
 ),
@@ -90,6 +92,9 @@ owned AS MATERIALIZED (
         END AS error_message,
         job.is_unstarted,
         given.outages,
+        given.split,
+        -- The rest of a split chunk is due at a full second. Otherwise each retry would break it into more calls.
+        CASE WHEN given.split::jsonb #> '{samples,0}' IS NULL THEN interval '1 microsecond' ELSE interval '1 s' END AS grain,
         given.traceback,
         CASE WHEN cause.is_interrupted THEN @for_name(@fingerprint_of('interrupted'), job) ELSE given.fingerprint END AS fingerprint,
         -- Used only if this attempt is the job's last.
@@ -171,10 +176,10 @@ waiting AS (
         attempt = greatest(jobs_active.attempt - (owned.status <> 'failed')::integer, 0),
         scheduled_at = CASE owned.status
             WHEN 'pending' THEN jobs_active.scheduled_at
-            ELSE owned.finished_at + coalesce(
+            ELSE date_bin(owned.grain, owned.finished_at + (owned.grain - interval '1 microsecond') + coalesce(
                 owned.delay,
                 @backoff(owned.backoff_base, owned.backoff_cap, jobs_active.attempt, 0)
-            ) + CASE WHEN owned.status = 'failed' OR owned.outcome = 'snoozed' THEN random() * owned.spread ELSE interval '0' END
+            ) + CASE WHEN owned.status = 'failed' OR owned.outcome = 'snoozed' THEN random() * owned.spread ELSE interval '0' END, timestamptz 'epoch')
         END,
         losses = CASE
             WHEN owned.outcome = 'released' THEN jobs_active.losses
@@ -185,15 +190,15 @@ waiting AS (
             WHEN owned.is_unstarted THEN nullif(jobs_active.started_at, jobs_active.locked_at)
             ELSE jobs_active.started_at
         END,
-        meta = @keeping_time(jobs_active, CASE
+        meta = @keeping_time(jobs_active, coalesce(CASE
             WHEN owned.fence_token = ANY (%(suspended)s::bigint[]) THEN coalesce(jobs_active.meta - 'outages', '{}') || '{"prepaid": true}'
             WHEN owned.outages IS NOT NULL AND owned.outcome <> 'released'
             THEN coalesce(jobs_active.meta - 'prepaid', '{}') || jsonb_build_object('outages', owned.outages::jsonb)
-            WHEN owned.outcome = 'snoozed' THEN jobs_active.meta - 'outages' - 'prepaid'
+            WHEN owned.outcome = 'snoozed' THEN jobs_active.meta - 'outages' - 'prepaid' - 'split'
             WHEN owned.outages IS NULL AND owned.outcome = 'released' THEN jobs_active.meta
             WHEN owned.outages IS NULL THEN jobs_active.meta - 'prepaid'
             ELSE coalesce(jobs_active.meta, '{}') || jsonb_build_object('outages', owned.outages::jsonb)
-        END),
+        END, '{}') || jsonb_strip_nulls(jsonb_build_object('split', owned.split::jsonb))),
         payload = coalesce(owned.payload::jsonb, jobs_active.payload),
         max_attempts = coalesce(owned.max_attempts, jobs_active.max_attempts),
         is_probe = false,

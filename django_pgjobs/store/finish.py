@@ -61,14 +61,15 @@ class Ending:
         breaker: The job's circuit breaker, if that is a keyed one.
         has_started: Whether the handler was called. None to go by the record of its start.
         outages: JSON text that counts the job's free retries. See free_retries.py.
+        split: JSON text with its part of a failed chunk. See chunk_splits.py.
         payload: Replaces the payload of a job that runs again, like ``max_attempts``.
         runs_hook: False if the job's ``on_failure`` hook must not run.
         is_suspension: A workflow has paused, which is stored as a snooze. Unlike a snoozed job, it
             continues the same work, so its rate limits don't charge it again.
         successful_calls: How many parts of the attempt count as successes for its breaker.
-        retries_call: One of those parts has failed, and this snooze is the backoff before its
-            retry. Metrics and breakers count a failure.
-        fault: What the outbox has blamed the failure on.
+        retries_call: A step or a chunk's call has failed, and is retried without counting the
+            attempt. Breakers count a failure, and for a step, so do metrics.
+        fault: What the outbox or the email job has blamed the failure on.
         exhausted_gate: A limit under which no job may start for the time ``exhausted_for``.
     """
 
@@ -97,6 +98,7 @@ class Ending:
     fault: Fault | None = None
     exhausted_gate: str | None = None
     exhausted_for: timedelta | None = None
+    split: str | None = None
 
     @property
     def is_refusal(self) -> bool:
@@ -310,6 +312,7 @@ def end_attempts(
         "breakers": [ending.breaker for ending in endings],
         "has_started": [ending.has_started for ending in endings],
         "outages": [ending.outages for ending in endings],
+        "splits": [ending.split for ending in endings],
         "payloads": [ending.payload for ending in endings],
         "max_attempts": [ending.max_attempts for ending in endings],
         "suspended": [ending.fence_token for ending in endings if ending.is_suspension],

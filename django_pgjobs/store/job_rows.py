@@ -202,6 +202,7 @@ class ClaimedJob:
         shard: The alias of its database, if the project has shards.
         is_probing_all: Its outcome also counts for the breaker without the key.
         url_breaker: A webhook's second breaker, if its URL has one. ``breaker`` is its host's.
+        verdict: How the samples of its failed chunk had fared when it was claimed.
     """
 
     id: JobId
@@ -234,6 +235,7 @@ class ClaimedJob:
     shard: str | None = None
     is_probing_all: bool = False
     url_breaker: UrlBreaker | None = None
+    verdict: str | None = None
 
     def __post_init__(self) -> None:
         if self.meta is not None:

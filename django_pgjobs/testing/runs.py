@@ -109,7 +109,7 @@ def run_jobs(
     Each job runs at most once per call. A job that failed or was snoozed waits, like a delayed
     job, until you ``advance`` the time, or move a clock that time-machine or freezegun has frozen.
     The exception is a job whose handler waits for a message or another job: it continues in the
-    same call if its wait ends.
+    same call if its wait ends. So do the parts of a chunk that is split without a delay.
 
     Args:
         raise_errors: Re-raise a handler's exception as soon as its attempt is recorded. Pass False
@@ -234,7 +234,7 @@ def _failure(
             return errors[attempt.job.id]
         case Outcome.RELEASED if isinstance(outcome, Ending):
             if outcome.traceback and attempt.job.id in errors:
-                # The handler failed, but an outage or an unapplied migration is to blame.
+                # The handler failed, but an outage, a migration or another job may be to blame.
                 return errors[attempt.job.id]
             # The only other reason for a requeue here is a job that this code can't run.
             return UnknownJob(outcome.error_message)

@@ -109,3 +109,24 @@ def test_blocked_events_are_delivered_after_the_secret_key_changes(receiver, set
     wait("2h", "31s")
 
     assert {event.status for event in events} == {"completed"}
+
+
+@pytest.mark.parametrize(
+    ("isolates", "status", "count"), [(True, 500, 1), (True, 404, 0), (False, 500, 0)]
+)
+@pytest.mark.exhaustive
+def test_slow_failures_open_a_urls_breaker(
+    configure, settings, receiver, *, isolates, status, count
+):
+    configure(MAX_ATTEMPTS=1)
+    settings.PGJOBS = {
+        **settings.PGJOBS,
+        "WEBHOOK_BREAKER_PER_URL": True,
+        "ISOLATE_FAILURES": isolates,
+    }
+
+    for _ in range(5):
+        wait("11 min")
+        deliver(receiver.url(status))
+
+    assert len(opened()) == count

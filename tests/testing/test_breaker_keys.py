@@ -45,7 +45,9 @@ def statuses(jobs):
 
 
 @pytest.mark.slow
-def test_a_dead_host_blocks_only_its_own_jobs(post, down):
+def test_a_dead_host_blocks_only_its_own_jobs(post, down, settings):
+    settings.PGJOBS = {**settings.PGJOBS, "ISOLATE_FAILURES": False}
+
     dead = [post.enqueue(host="down.example") for _ in range(4)]
     others = [post.enqueue(host=host) for host in ("a.example", "b.example") * 2]
 

@@ -23,6 +23,9 @@ SHUTDOWN: Final = "shutdown"
 #: The cause when an argument can't be rebuilt from its annotation.
 UNBUILT: Final = "unbuilt"
 
+#: The cause when a chunk fails again before its samples have run. See chunk_splits.py.
+UNSAMPLED: Final = "unsampled"
+
 #: Beyond these, attempts count. An outage interrupts a job once, because nothing is claimed
 #: until it is over. But while only new connections are refused, workers go on claiming.
 _LIMITS: Final = {
@@ -30,6 +33,7 @@ _LIMITS: Final = {
     "refused": 100,
     "unmigrated": 25,
     UNBUILT: 25,
+    UNSAMPLED: 10,
     SHUTDOWN: FREE_SHUTDOWNS,
 }
 

@@ -64,7 +64,7 @@ class Lifecycle:
             ending,
             is_suspension=is_pause and not journal.failed_steps,
             successful_calls=journal.finished_steps,
-            retries_call=is_pause and journal.failed_steps > 0,
+            retries_call=journal.failed_steps > 0 if is_pause else ending.retries_call,
             outages=journal.free_retries if is_pause else ending.outages,
         )
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
@@ -14,6 +14,9 @@ from .keys import names_of, shared_key
 
 #: How long outcome counts are kept.
 LONGEST_PERIOD: Final = timedelta(hours=1)
+
+#: With ``ISOLATE_FAILURES``, the wait between probes grows to this.
+LONGEST_COOLDOWN: Final = timedelta(minutes=10)
 
 _MOST: Final = 1_000_000
 _LONGEST_NAME: Final = 200
@@ -208,7 +211,7 @@ def _is_number(value: object) -> bool:
     return isinstance(value, (int, float)) and not isinstance(value, bool)
 
 
-def due_change(breaker: BreakerState) -> BreakerChange | None:
+def due_change(breaker: BreakerState, *, isolates: bool = False) -> BreakerChange | None:
     """Return the state change that recent outcomes or elapsed time call for, or None.
 
     ::
@@ -217,7 +220,14 @@ def due_change(breaker: BreakerState) -> BreakerChange | None:
           ^                              ^───── a probe failed ─────┤
           └───────────────── the probes succeeded ──────────────────┘
 
+    Args:
+        isolates: the setting ``ISOLATE_FAILURES``.
     """
+    if isolates and breaker.failing_for:
+        # Waiting as long as the outage has lasted doubles the wait with each probe. It also suits
+        # the first wait to the cost of a probe: the slower the failures, the longer their streak.
+        grown = min(breaker.failing_for, LONGEST_COOLDOWN)
+        breaker = replace(breaker, cooldown=max(breaker.cooldown, grown))
     match breaker.state:
         case "closed" if exceeds_failure_ratio(breaker, breaker.successes, breaker.failures):
             seen, seconds = breaker.successes + breaker.failures, breaker.period.total_seconds()
@@ -226,6 +236,8 @@ def due_change(breaker: BreakerState) -> BreakerChange | None:
                 "open",
                 f"{breaker.failures} of {seen} attempts failed in {seconds:g} s.",
             )
+        case "closed" if isolates and breaker.streak >= max(breaker.minimum, 2):
+            return _change(breaker, "open", "Too many jobs failed in a row.")
         case "open" if breaker.is_due:
             return _change(breaker, "half_open", "It lets probes through.")
         case "half_open" if breaker.failures:

@@ -11,7 +11,7 @@ import psycopg
 from psycopg import errors
 
 from ...conf import get_settings
-from ...definitions.gates.breakers import due_change
+from ...definitions.gates.breakers import LONGEST_COOLDOWN, due_change
 from ...schema.gate_names import URL_KEY, host_breaker_of
 from ...store.breakers import (
     BreakerChange,
@@ -49,7 +49,7 @@ class BreakerKeeper:
         changed = {}
         for breaker in read_breakers(connection):
             states[breaker.name] = breaker.state
-            change = due_change(breaker)
+            change = due_change(breaker, isolates=get_settings().isolate_failures)
             if change is not None and _apply(connection, change):
                 states[breaker.name] = changed[breaker.name] = change.state
         released = self._release(connection, states, batch_size)
@@ -64,6 +64,7 @@ class BreakerKeeper:
     ) -> list[int]:
         """Unblock jobs of the breakers that are not open; return the count for each."""
         released = []
+        patience = LONGEST_COOLDOWN if get_settings().isolate_failures else timedelta(0)
         hosts = {host_breaker_of(name) for name in states if URL_KEY in name}
         for name in list_holders(connection):
             # An unknown breaker is no longer declared, so no job should wait for it.
@@ -71,7 +72,7 @@ class BreakerKeeper:
                 case "closed":
                     queues = release_held_jobs(connection, breaker=name, limit=batch_size)
                 case "half_open":
-                    probes = start_probes(connection, name=name)
+                    probes = start_probes(connection, name=name, patience=patience)
                     release = release_url_probes if name in hosts else release_probes
                     queues = release(connection, breaker=name, limit=probes) if probes else []
                 case _:

@@ -90,6 +90,7 @@ def reason_of(breaker: Breaker | BreakerState) -> str:
         return _("%(failures)s of %(seen)s attempts failed in %(seconds)s s.") % counts.groupdict()
     known = {
         "It lets probes through.": _("It lets probes through."),
+        "Too many jobs failed in a row.": _("Too many jobs failed in a row."),
         "A probe failed.": _("A probe failed."),
     }
     return known.get(breaker.reason, str(breaker.reason))

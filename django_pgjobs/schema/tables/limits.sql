@@ -141,6 +141,9 @@ CREATE TABLE breakers (
     period         interval    NOT NULL,
     cooldown       interval    NOT NULL,
     probes         integer     NOT NULL,
+    -- The jobs that have failed since its last success or change of state, and when the second of them did.
+    streak         bigint[],
+    failing_since  timestamptz,
 
     CONSTRAINT breakers_pkey PRIMARY KEY (name),
     CONSTRAINT breakers_state CHECK (state IN ('closed', 'open', 'half_open')),

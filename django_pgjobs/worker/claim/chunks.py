@@ -9,11 +9,12 @@ from datetime import timedelta
 from typing import Final, NamedTuple
 
 from ...definitions.arguments.payloads import encode
+from ...definitions.attempts.chunk_splits import best_of, split_of
 from ...definitions.registry import Registry
 from ...schema.job_meta import DATA, LANGUAGE, read_entry
 from ...states import SUSPECT_AFTER
-from ...store.claim import ClaimedJob, claim_chunk, note_caps
-from ...store.execute import Executor, WorkerId
+from ...store.claim import ClaimedJob, check_samples, claim_chunk, note_caps
+from ...store.execute import Executor, JobId, WorkerId
 from ..attempts import Attempt
 
 #: How many pending jobs are scanned for each job that a chunk is missing.
@@ -24,13 +25,14 @@ class Kind(NamedTuple):
     """The grouping key: only jobs of the same kind share a handler call.
 
     Middleware sets up a call from its job's tenant and meta, for example by selecting the tenant's
-    schema. A job must never run under another job's setup.
+    schema. A job must never run under another job's setup. The parts of a split chunk stay apart.
     """
 
     queue: str
     job_name: str
     tenant_id: int
     meta: str
+    part: str | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +51,8 @@ class Chunks:
     def fill(self, connection: Executor, jobs: Sequence[ClaimedJob]) -> list[ClaimedJob]:
         """Claim and return the jobs needed to fill the chunks of the newly claimed ``jobs``.
 
-        They need no extra slots, because a whole chunk takes only one.
+        They need no extra slots, because a whole chunk takes only one. Jobs from a split chunk
+        also get their ``verdict``.
         """
         sizes = {name: self.size_of(name) for name in {job.job_name for job in jobs}}
         if not any(sizes.values()):
@@ -70,6 +73,7 @@ class Chunks:
                     reach=missing * _REACH,
                     lease=self.lease,
                 )
+        _note_verdicts(connection, [*jobs, *more])
         return note_caps(more, {job.tenant_id for job in jobs if job.is_capped})
 
     def form(self, attempts: Sequence[Attempt]) -> None:
@@ -88,6 +92,18 @@ class Chunks:
                     attempt.chunk = chunk
 
 
+def _note_verdicts(connection: Executor, jobs: Sequence[ClaimedJob]) -> None:
+    by_samples: defaultdict[tuple[JobId, ...], list[ClaimedJob]] = defaultdict(list)
+    for job in jobs:
+        if (split := split_of(job.meta)) and split.samples:
+            by_samples[tuple(split.samples)].append(job)
+    for samples, rest in by_samples.items():
+        verdict = best_of(check_samples(connection, samples))
+        for job in rest:
+            job.verdict = verdict
+
+
 def _kind_of(job: ClaimedJob) -> Kind:
     shared = encode({key: read_entry(job.meta, key) for key in (DATA, LANGUAGE)})
-    return Kind(job.queue_name, job.job_name, job.tenant_id, shared)
+    split = split_of(job.meta)
+    return Kind(job.queue_name, job.job_name, job.tenant_id, shared, split.part if split else None)

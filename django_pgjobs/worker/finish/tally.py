@@ -7,7 +7,7 @@ import threading
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from time import monotonic
 from typing import Any, Final
@@ -15,6 +15,7 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
+from ...conf import get_settings
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.breakers import Breaker, RetryBudget, due_change, exceeds_failure_ratio
 from ...definitions.registry import Registry
@@ -27,10 +28,11 @@ from ...store.breakers import (
     count_outcomes,
     declare_breakers,
     read_breakers,
+    update_streaks,
     watch_breakers,
 )
 from ...store.claim import ClaimedJob
-from ...store.execute import WorkerId
+from ...store.execute import JobId, WorkerId
 from ...store.finish import AttemptOutcome, Ending
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -56,6 +58,8 @@ class _Count:
     failed_at: float = 0.0
     #: For a key, the breaker it belongs to.
     declared: Breaker | None = None
+    #: The jobs to add to a breaker's streak.
+    failed_jobs: set[JobId] = field(default_factory=set)
 
 
 class Tally:
@@ -134,7 +138,7 @@ class Tally:
         definition = self._counted().get(job.job_name)
         if definition and definition.breaker:
             with self._lock:
-                self._count_call(definition.breaker, name, has_failed=has_failed)
+                self._count_call(job, definition.breaker, name, has_failed=has_failed)
 
     def _note(self, definition: JobDefinition, job: ClaimedJob, *, has_failed: bool) -> None:
         if definition.retry_budget is not None:
@@ -145,13 +149,18 @@ class Tally:
         if job.is_probing_all:
             self._count(f"{BREAKER}{breaker.name}", has_failed=has_failed)
         if not breaker.has_keys:
-            self._count_call(breaker, breaker.name, has_failed=has_failed)
+            self._count_call(job, breaker, breaker.name, has_failed=has_failed)
         elif job.breaker is not None and (has_failed or job.is_watched):
             # A key is counted only from its first failure: most never fail, and cost nothing.
-            self._count_call(breaker, job.breaker, has_failed=has_failed)
+            self._count_call(job, breaker, job.breaker, has_failed=has_failed)
 
-    def _count_call(self, breaker: Breaker, name: str, *, has_failed: bool) -> None:
+    def _count_call(
+        self, job: ClaimedJob, breaker: Breaker, name: str, *, has_failed: bool
+    ) -> None:
         count = self._count(f"{BREAKER}{name}", has_failed=has_failed)
+        # Not retries: those of a day's few bad jobs would form a streak in any quiet night.
+        if has_failed and job.attempt == 1:
+            count.failed_jobs.add(job.id)
         if breaker.has_keys:
             count.declared = breaker
         if exceeds_failure_ratio(breaker, count.successes, count.failures):
@@ -211,6 +220,7 @@ class Tally:
                 self._totals = {
                     total.subject: total for total in found if total.successes or total.failures
                 }
+            _update_streaks(connection, counts)
         if any(count.failures for count in given):
             _open_breakers(connection)
 
@@ -234,6 +244,7 @@ class Tally:
                 here.failures += count.failures
                 here.failed_at = count.failed_at or here.failed_at
                 here.declared = count.declared
+                here.failed_jobs |= count.failed_jobs
 
 
 def _watch(connection: psycopg.Connection[Any], failed: Mapping[str, Breaker]) -> None:
@@ -245,10 +256,20 @@ def _watch(connection: psycopg.Connection[Any], failed: Mapping[str, Breaker]) -
         watch_breakers(connection, declared, most=_KEYS_AT_MOST)
 
 
+def _update_streaks(connection: psycopg.Connection[Any], counts: Mapping[str, _Count]) -> None:
+    failed = {
+        subject.removeprefix(BREAKER): count.failed_jobs
+        for subject, count in counts.items()
+        if subject.startswith(BREAKER) and (count.successes or count.failed_jobs)
+    }
+    if failed and get_settings().isolate_failures:
+        update_streaks(connection, failed)
+
+
 def _open_breakers(connection: psycopg.Connection[Any]) -> None:
     """Open the breakers whose jobs have failed too often."""
     for breaker in read_breakers(connection):
-        change = due_change(breaker)
+        change = due_change(breaker, isolates=get_settings().isolate_failures)
         if change and change.state == "open" and change_breaker(connection, change):
             logger.warning("breaker opened: name=%r reason=%r", breaker.name, change.reason)
 

@@ -379,3 +379,12 @@ def test_a_failed_probe_counts_once_a_lock_is_gone(connection, session, tally, m
     tally.exchange(connection)
 
     assert counts(connection) == [("breaker bank", 0, 1), ("job pay", 0, 1)]
+
+
+def test_a_whole_failure_ratio_can_be_declared_beside_a_fraction(connection, registry, tally):
+    breaker = django_pgjobs.Breaker("mail", failure_ratio=1)
+    registry.add(JobDefinition(name="post", function=post, breaker=breaker))
+
+    tally.exchange_if_due(connection)
+
+    assert Breaker.objects.get(name="mail").failure_ratio == 1

@@ -142,7 +142,9 @@ class TestChunks:
 
         assert names_of(call(plain, *chunk)) == ["released"] * 2
 
-    def test_a_failure_follows_the_policy_for_every_job(self, call):
+    def test_a_failure_follows_the_policy_for_every_job(self, call, settings):
+        settings.PGJOBS = {**settings.PGJOBS, "ISOLATE_FAILURES": False}
+
         def handler(jobs):
             raise ValueError
 

@@ -60,6 +60,7 @@ from ....states import EXPIRED, FAILURES, Outcome
 from ....store.finish import Ending
 from ....store.migrations import awaited_migration
 from ...attempts import Attempt
+from .chunk_failures import isolated
 from .reporting import log
 from .uncounted_attempts import may_repeat, uncounted, uncounted_after_shutdown
 
@@ -114,7 +115,7 @@ def _classify(attempt: Attempt, error: BaseException) -> Ending:
             return for_newer_code(attempt, class_path(error), str(error))
         case StorageUnavailable():
             return _until_storage_works(attempt, error)
-    return _unbuilt(attempt, error) or _failed(attempt, error)
+    return _unbuilt(attempt, error) or isolated(attempt, _failed(attempt, error), error)
 
 
 def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> Ending:

@@ -1,0 +1,77 @@
+"""Splitting a chunk that has failed as a whole, so that only its bad job fails.
+
+Halving finds one bad job in a few calls, but in an outage it would end with a call for each job.
+So first a few *samples* run alone. If one passes, the service works, and the rest is halved
+whenever it fails. While all samples fail, the rest retries together and uses its attempts.
+A permanent error is no outage, and needs no samples.
+
+The parts are requeued like other jobs, so limits, timeouts and breakers apply to each call.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Sequence
+from dataclasses import asdict, dataclass
+from enum import StrEnum
+
+from ...schema.job_meta import SPLIT, read_entry
+from ...store.execute import JobId
+
+
+class Verdict(StrEnum):
+    """How a sample has fared. The statement ``check_samples`` has the same values."""
+
+    PASSED = "passed"
+    UNTRIED = "untried"
+    FAILED = "failed"
+
+
+@dataclass(frozen=True, slots=True)
+class Split:
+    """A job's place in a split chunk. It is stored until a snooze or a redrive.
+
+    Attributes:
+        part: Only jobs of the same part share a call.
+        samples: The jobs of which one must pass before this part is halved.
+        verdict: How this job has fared, if it is a sample.
+    """
+
+    part: str
+    samples: Sequence[JobId] = ()
+    verdict: str | None = None
+
+    def as_json(self) -> str:
+        """Return the value for ``Ending.split``."""
+        return json.dumps(asdict(self))
+
+
+def split_of(meta: str | None) -> Split | None:
+    """Return the split that a job's meta records, if any."""
+    stored = read_entry(meta, SPLIT)
+    return Split(stored["part"], stored["samples"], stored.get("verdict")) if stored else None
+
+
+def best_of(verdicts: Collection[str]) -> Verdict:
+    """Return the verdict on a chunk, given those on its samples."""
+    return next(verdict for verdict in Verdict if verdict in verdicts)
+
+
+def take_samples(job_id: JobId, failed: Sequence[JobId]) -> Split:
+    """Return a job's place after the first failure of its chunk."""
+    # Far apart, because bad jobs tend to be enqueued together.
+    samples = sorted({failed[0], failed[len(failed) // 2], failed[-1]})
+    if job_id in samples:
+        return Split(_name([job_id]), verdict=Verdict.UNTRIED)
+    return Split(_name(failed), samples)
+
+
+def halve(job_id: JobId, failed: Sequence[JobId]) -> Split:
+    """Return a job's place in its half of the jobs that have failed together."""
+    middle = len(failed) // 2
+    first = failed[:middle]
+    return Split(_name(first if job_id in first else failed[middle:]))
+
+
+def _name(part: Sequence[JobId]) -> str:
+    return f"{part[0]}-{part[-1]}"

@@ -1,0 +1,97 @@
+"""The endings of jobs whose chunk has failed as a whole. ``chunk_splits.py`` has the method."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import replace
+from datetime import timedelta
+from random import Random
+from typing import Final
+
+from ....conf import get_settings
+from ....definitions.attempts.chunk_splits import Split, Verdict, halve, split_of, take_samples
+from ....definitions.attempts.chunks import ChunkedJob
+from ....definitions.attempts.context import is_final_error
+from ....definitions.attempts.free_retries import UNSAMPLED, count_retry, slowdown
+from ....definitions.retries import backoff_bounds, longest_backoff
+from ....outcomes import Retry
+from ....states import FAILURES, Outcome
+from ....store.execute import JobId
+from ....store.finish import Ending
+from ...attempts import Attempt
+from .reporting import log
+
+#: The rest of a chunk is due this long after its samples, whose verdict it needs.
+_HEAD_START: Final = timedelta(seconds=1)
+
+
+def isolated(attempt: Attempt, failure: Ending, error: BaseException) -> Ending:
+    """Return an ending that doesn't count ``failure`` if another job may have caused it."""
+    job = attempt.context
+    is_chunked_failure = isinstance(job, ChunkedJob) and failure.outcome in FAILURES
+    if not (is_chunked_failure and get_settings().isolate_failures):
+        return failure
+    split = split_of(attempt.job.meta)
+    if split and split.verdict:
+        return replace(failure, split=replace(split, verdict=Verdict.FAILED).as_json())
+    failed = _list_failed_together(attempt)
+    # A handler that names a delay speaks of the service, as after a 429.
+    names_delay = isinstance(error, Retry) and error.delay is not None
+    if job.id not in failed or names_delay or is_final_error(job, error):
+        return failure
+    if failure.may_retry and split is None:
+        ending = _sampled(failure, failed)
+    elif failure.may_retry and split and attempt.job.verdict in {Verdict.UNTRIED, Verdict.FAILED}:
+        return _kept_together(attempt, failure, split)
+    else:
+        ending = _requeued(failure, timedelta(0), halve(failure.id, failed))
+    if job.id == failed[0]:
+        message = "A chunk has failed, and is split to find the cause: name=%s jobs=%s error=%s"
+        log(logging.WARNING, message, job.name, len(failed), failure.error_class)
+    return ending
+
+
+def _list_failed_together(attempt: Attempt) -> list[JobId]:
+    """Return the jobs that got the error of a shared call, and may run again."""
+    context = attempt.context
+    if not (isinstance(context, ChunkedJob) and len(context.chunk) > 1 and attempt.has_begun):
+        return []
+    return sorted(
+        JobId(job.id) for job in context.chunk if job.outcome is None and job.max_attempts > 1
+    )
+
+
+def _sampled(failure: Ending, failed: list[JobId]) -> Ending:
+    split = take_samples(failure.id, failed)
+    delay = failure.delay or timedelta(0)
+    ending = _requeued(failure, delay + _HEAD_START if split.samples else delay, split)
+    # One failure for the breaker, whose probe this may be. One for each job would open it.
+    return replace(ending, retries_call=failure.id == failed[0])
+
+
+def _kept_together(attempt: Attempt, failure: Ending, split: Split) -> Ending:
+    """Retry jobs in one call, because the service may be down."""
+    retry = count_retry(attempt.context, UNSAMPLED)
+    if attempt.job.verdict == Verdict.UNTRIED and retry.is_allowed:
+        delay = max(failure.delay or timedelta(0), slowdown(retry.number, after=0))
+        return replace(_requeued(failure, delay, split), outages=retry.counts)
+    failure = replace(failure, split=split.as_json())
+    if failure.delay is not None or attempt.definition is None:
+        return failure
+    # They share one random backoff. With one each, they would come back as single calls.
+    number = attempt.chunk[0].job.attempt
+    longest = longest_backoff(*backoff_bounds(attempt.definition.backoff), number)
+    jitter = Random(f"{split.part} {number}").random()  # noqa: S311
+    return replace(failure, delay=longest * jitter)
+
+
+def _requeued(failure: Ending, delay: timedelta, split: Split) -> Ending:
+    return replace(
+        failure,
+        outcome=Outcome.RELEASED,
+        may_retry=True,
+        delay=delay,
+        fingerprint=None,
+        outages=None,
+        split=split.as_json(),
+    )

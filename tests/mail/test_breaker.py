@@ -1,0 +1,43 @@
+"""With ISOLATE_FAILURES, a mail server's outage opens a breaker, and bad messages don't."""
+
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.testing import advance, run_jobs
+from tests.mail.sending import ANN, BOB, recipients, send
+from tests.suite_settings import base_settings
+
+#: The job gets its breaker when it is imported, before a test can change the settings.
+ISOLATES = base_settings().get("ISOLATE_FAILURES", False)
+
+
+def send_slowly(count):
+    for _ in range(count):
+        advance("2 min")
+        send(ANN)
+        run_jobs(raise_errors=False)
+
+
+def test_mail_waits_out_an_outage_only_with_the_setting(server):
+    with server.outage():
+        send_slowly(6)
+    assert (ActiveJob.objects.latest("id").status == "blocked") == ISOLATES
+
+    advance("10 min")
+    run_jobs()
+
+    assert len(server.received) == 6
+
+
+@pytest.mark.parametrize("replies", [{ANN: "452 Mailbox full"}, {"DATA": "451 Greylisted"}])
+def test_refused_messages_hold_up_no_other_mail(server, replies):
+    server.replies = replies
+    send_slowly(6)
+
+    server.replies = {}
+    send(BOB)
+    run_jobs()
+
+    assert [BOB] in recipients(server)
