@@ -6,6 +6,7 @@ This is a process of its own, so that it can import another revision of the pack
 from __future__ import annotations
 
 import os
+import re
 import signal
 from collections import defaultdict
 from time import monotonic, sleep
@@ -45,8 +46,9 @@ class Site:
         for process in [self.maintenance, *self.workers]:
             output = process.output()
             assert process.popen.poll() is None, output[-5000:]
-            assert "deadlock" not in output, output[-5000:]
-            assert "failed, will retry" not in output, output[-5000:]
+            assert not (errors := re.findall(".*(?:deadlock|failed, will retry).*", output)), (
+                errors
+            )
 
 
 def enqueue(numbers):

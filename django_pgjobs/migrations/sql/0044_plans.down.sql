@@ -4,7 +4,7 @@
 
 DROP FUNCTION pgjobs_plan_unblock_limits_836f6b86;
 
-DROP FUNCTION pgjobs_plan_take_permits_7644764a;
+DROP FUNCTION pgjobs_plan_take_permits_e62cfc0d;
 
 DROP FUNCTION pgjobs_plan_claim_jobs_of_tenant_430bbe70;
 

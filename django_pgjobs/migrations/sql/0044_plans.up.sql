@@ -426,7 +426,7 @@ FULL JOIN (
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_take_permits_7644764a(timestamptz, bigint[], bigint[], text[], integer[])
+CREATE FUNCTION pgjobs_plan_take_permits_e62cfc0d(timestamptz, bigint[], bigint[], text[], integer[])
 RETURNS TABLE ("id" bigint, "gate" text, "cost" integer, "has_row" boolean, "paid_at" timestamp with time zone)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -830,11 +830,22 @@ passed AS MATERIALIZED (
     WHERE requests.id NOT IN (SELECT closed.id FROM closed)
 ),
 redeemed AS (DELETE FROM pgjobs_reservations WHERE pgjobs_reservations.job_id = ANY (ARRAY(SELECT passed.id FROM passed))),
+forwarded AS MATERIALIZED (
+    SELECT requests.id, requests.gate, requests.cost
+    FROM requests
+    JOIN closed ON closed.id = requests.id
+    WHERE (starts_with(closed.gate, 'limit ') AND CASE WHEN (strpos(closed.gate, '/') = 0) THEN 2 WHEN closed.gate ~ '^[^/]*/tenant -?[0-9]+$' THEN 1 ELSE 0 END > CASE WHEN (strpos(requests.gate, '/') = 0) THEN 2 WHEN requests.gate ~ '^[^/]*/tenant -?[0-9]+$' THEN 1 ELSE 0 END)
+        AND (requests.ticket_expires_at IS NOT NULL OR requests.gate IN (SELECT closed.gate FROM closed))
+),
+issued AS (
+    INSERT INTO pgjobs_tickets (job_id, gate, cost, has_turn, expires_at)
+    SELECT forwarded.id, forwarded.gate, forwarded.cost, false, clock.now
+    FROM forwarded, clock
+    ON CONFLICT DO NOTHING
+),
 collected AS (
     DELETE FROM pgjobs_tickets WHERE pgjobs_tickets.job_id = ANY (ARRAY(SELECT asked.id FROM asked WHERE asked.held_cost IS NOT NULL))
-        AND NOT EXISTS (
-            SELECT FROM closed WHERE closed.id = pgjobs_tickets.job_id AND (starts_with(closed.gate, 'limit ') AND CASE WHEN (strpos(closed.gate, '/') = 0) THEN 2 WHEN closed.gate ~ '^[^/]*/tenant -?[0-9]+$' THEN 1 ELSE 0 END > CASE WHEN (strpos(pgjobs_tickets.gate, '/') = 0) THEN 2 WHEN pgjobs_tickets.gate ~ '^[^/]*/tenant -?[0-9]+$' THEN 1 ELSE 0 END)
-        )
+        AND (pgjobs_tickets.job_id, pgjobs_tickets.gate) NOT IN (SELECT forwarded.id, forwarded.gate FROM forwarded)
 ),
 seated AS (
     INSERT INTO job_seats (gate, fence_token, job_id, cost)

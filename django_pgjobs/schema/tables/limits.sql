@@ -75,7 +75,7 @@ CREATE TABLE limit_uses (
 
 CREATE INDEX limit_uses_expiry ON limit_uses (expires_at);
 
--- The jobs that a limit has unblocked, and that haven't started yet.
+-- The jobs that have passed a limit's line, and haven't started yet.
 --
 -- Written by any process that unblocks jobs; see `unblock_limits`. Admission deletes them.
 CREATE UNLOGGED TABLE pgjobs_tickets (

@@ -78,7 +78,11 @@ WHERE (limits.at_a_time, limits.per_period, limits.period)
 -- Locks   advisory locks of the class 1785160052 ('jgat' in ASCII), until commit.
 SELECT pg_advisory_xact_lock(1785160052, ordered.bucket)
 FROM (SELECT set_config('lock_timeout', %(timeout)s::text, true)) AS patience
-CROSS JOIN @lock_buckets(%(gates)s::text[], true) AS ordered
+CROSS JOIN (
+    SELECT DISTINCT hashtext(named.gate) & 1023 AS bucket
+    FROM unnest(%(gates)s::text[]) AS named (gate)
+    ORDER BY 1
+) AS ordered
 
 
 -- gates/refund_uses: give back what jobs have paid to rate limits, because they did not start.

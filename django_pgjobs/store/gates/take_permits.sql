@@ -178,11 +178,23 @@ passed AS MATERIALIZED (
     WHERE requests.id NOT IN (SELECT closed.id FROM closed)
 ),
 redeemed AS (@delete_for_jobs(pgjobs_reservations, ARRAY(SELECT passed.id FROM passed))),
+-- A job that goes on to wait for a wider limit keeps its ticket, or gets one if it leaves other jobs behind.
+forwarded AS MATERIALIZED (
+    SELECT requests.id, requests.gate, requests.cost
+    FROM requests
+    JOIN closed ON closed.id = requests.id
+    WHERE @is_wider_limit(closed.gate, requests.gate)
+        AND (requests.ticket_expires_at IS NOT NULL OR requests.gate IN (SELECT closed.gate FROM closed))
+),
+issued AS (
+    INSERT INTO pgjobs_tickets (job_id, gate, cost, has_turn, expires_at)
+    SELECT forwarded.id, forwarded.gate, forwarded.cost, false, clock.now
+    FROM forwarded, clock
+    ON CONFLICT DO NOTHING
+),
 collected AS (
     @delete_for_jobs(pgjobs_tickets, ARRAY(SELECT asked.id FROM asked WHERE asked.held_cost IS NOT NULL))
-        AND NOT EXISTS (
-            SELECT FROM closed WHERE closed.id = pgjobs_tickets.job_id AND @is_wider_limit(closed.gate, pgjobs_tickets.gate)
-        )
+        AND (pgjobs_tickets.job_id, pgjobs_tickets.gate) NOT IN (SELECT forwarded.id, forwarded.gate FROM forwarded)
 ),
 seated AS (
     INSERT INTO job_seats (gate, fence_token, job_id, cost)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import Any, Final
 
 import psycopg
 
@@ -20,6 +22,9 @@ from ..execute import (
     run,
     run_after_lock,
 )
+
+#: The most limits in one statement. A sweep over many keys would hold their locks for too long.
+_LINES_AT_ONCE: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,19 +77,29 @@ def unblock_limits(
     ``gates`` maps each limit to the tenant to start after if it has no recorded turn. Only tests
     pass ``now``.
     """
-    params = {
-        "gates": list(gates),
-        "after_tenants": bigints(gates.values()),
-        "site_share": site_share,
-        "crowd": CROWD,
-        "now": now,
-    }
-    if not isinstance(connection, psycopg.Connection):
-        # Django's connection would hold the lock between round trips, and could stall the workers.
-        return fetch_rows(connection, "gates/unblock_limits", params, UnblockedLimit)
-    lock = ("gates/lock_lines", {"gates": list(gates)})
-    rows = run_after_lock(connection, lock, "gates/unblock_limits", params)
-    return [UnblockedLimit(*row) for row in rows]
+    names = list(gates)
+    limits = []
+    for start in range(0, len(names), _LINES_AT_ONCE):
+        part = names[start : start + _LINES_AT_ONCE]
+        params = {
+            "gates": part,
+            "after_tenants": bigints(gates[gate] for gate in part),
+            "site_share": site_share,
+            "crowd": CROWD,
+            "now": now,
+        }
+        limits += [UnblockedLimit(*row) for row in _unblock_lines(connection, params)]
+    return limits
+
+
+def _unblock_lines(connection: Executor, params: Mapping[str, Any]) -> list[tuple[Any, ...]]:
+    """Unblock under the lines' locks if possible. Without them, only the order is less exact."""
+    # Django's connection would hold the locks between round trips, and could stall the workers.
+    if isinstance(connection, psycopg.Connection):
+        lock = ("gates/lock_lines", {"gates": params["gates"]})
+        with suppress(psycopg.errors.LockNotAvailable):
+            return run_after_lock(connection, lock, "gates/unblock_limits", params)
+    return run(connection, "gates/unblock_limits", params)
 
 
 def release_tickets(connection: Executor, gates: Iterable[str]) -> None:

@@ -1,6 +1,6 @@
 -- gates/lock_lines: take the exclusive right to unblock jobs at those of the given limits that have any.
 --
--- gates  text[]
+-- gates  text[]  few enough for the server's lock table
 --
 -- unblock_limits follows in the same transaction, and so sees the tickets of the previous lock holder. The timers of
 -- all workers fire together, and each would otherwise hand out the same permits. These are not the locks of lock_gates,
@@ -9,8 +9,13 @@
 -- Returns nothing useful.
 -- Locks   advisory locks of the class 1785489774 ('jlin' in ASCII), until commit.
 -- Index   jobs_active_lines
-SELECT pg_advisory_xact_lock(1785489774, ordered.bucket)
-FROM @lock_buckets(%(gates)s::text[], @has_line(named.gate)) AS ordered
+SELECT pg_advisory_xact_lock(1785489774, ordered.hash)
+FROM (
+    SELECT hashtext(named.gate) AS hash
+    FROM unnest(%(gates)s::text[]) AS named (gate)
+    WHERE @has_line(named.gate)
+    ORDER BY 1
+) AS ordered
 
 
 -- gates/release_tickets: stop setting permits aside at the given limits, because no worker is coming for them.

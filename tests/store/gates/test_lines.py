@@ -10,6 +10,7 @@ from django.db import connection
 
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.store.claim import find_work_left
+from django_pgjobs.store.execute import execute
 from django_pgjobs.store.gates import admission, unblocking
 from django_pgjobs.store.gates.admission import Entry
 from django_pgjobs.store.monitoring.gates import find_job_ahead
@@ -141,6 +142,18 @@ def test_processes_that_unblock_at_the_same_time_hand_out_a_permit_once(connect)
     assert other.result()[0].queues == []
 
 
+def test_a_session_that_keeps_a_lines_lock_does_not_stop_the_line(connect):
+    LimitFactory()
+    job = blocked()
+    stuck, other = connect(), connect(options="-c lock_timeout=10ms")
+
+    with stuck.transaction():
+        execute(stuck, "gates/lock_lines", {"gates": [BANK]})
+        unblocking.unblock_limits(other, {BANK: -1})
+
+    assert rows.pending_ids() == [job.id]
+
+
 @pytest.mark.django_db
 class TestSeveralLimits:
     @pytest.fixture
@@ -172,6 +185,16 @@ class TestSeveralLimits:
         LimitFactory(at_a_time=0), LimitFactory(name="shop", at_a_time=0)
 
         assert admit(running_job(), "limit bank/tenant 1", SHOP) == SHOP
+
+    def test_a_new_backlog_sends_on_only_its_first_job(self):
+        LimitFactory(at_a_time=0), LimitFactory(name="shop")
+        jobs = running_job(), running_job()
+        entries = [Entry(job.id, job.fence_token, gate) for job in jobs for gate in (BANK, SHOP)]
+        refusals = admission.admit_by_limits(connection.connection, entries, now=PAST)
+        tokens = [job.fence_token for job in jobs]
+        admission.block_jobs(connection, refusals, tokens, worker_id=WORKER)
+
+        assert ([refusal.gate for refusal in refusals], unblock(SHOP)) == ([BANK, SHOP], [])
 
     def test_a_backlog_stays_at_its_key(self, backlog):
         assert unblock(SHOP) == unblock(SHOP, now=PAST + HOUR) == []

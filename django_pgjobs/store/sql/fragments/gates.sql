@@ -22,13 +22,5 @@ substr(@gate, strpos(@gate, ' ') + 1)
 -- Gates have the "C" collation, in which '!' follows the space that ends a prefix.
 (rtrim(@prefix) || '!')
 
--- lock_buckets(gates, condition): the `bucket` of advisory locks for each `named` gate that meets a condition, in lock order.
-(
-    SELECT DISTINCT hashtext(named.gate) & 1023 AS bucket
-    FROM unnest(@gates) AS named (gate)
-    WHERE @condition
-    ORDER BY 1
-)
-
 -- has_line(gate): true if a job is blocked at a gate, or else null. Not EXISTS, for which the planner may hash all blocked jobs.
 (SELECT true FROM jobs_active WHERE jobs_active.held_by = @gate ORDER BY jobs_active.tenant_id LIMIT 1)
