@@ -18,9 +18,6 @@ from tests.combinations import ledger
 from tests.fairness.workload import load_workload
 from tests.fixtures.workers import Processes
 
-#: Seconds without a start after which a workload counts as stuck.
-PATIENCE = 20
-
 
 class Site:
     """The workers and the maintenance process."""
@@ -72,7 +69,7 @@ def produce(workload, site):
     # When each number of starts was reached.
     reached_at = [monotonic()]
     has_deployed = False
-    while len(reached_at) <= workload.starts and monotonic() < reached_at[-1] + PATIENCE:
+    while len(reached_at) <= workload.starts and monotonic() < reached_at[-1] + workload.patience:
         now = monotonic()
         starts = (ledger.folder() / "starts").stat().st_size
         reached_at += [now] * (starts + 1 - len(reached_at))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import replace
 from statistics import mean
 
@@ -76,4 +77,44 @@ def queue_weights(random, play):
     yield Figure("slots of the long jobs", record.busy_slots() - used, least=0.7)
 
 
-TRIALS = [other_pools, crowd, crowd_at_a_limit, site_backlog, queue_weights]
+def hanging_hosts(random, play):
+    """Once the breakers of 20 hosts that hang have opened, 20 healthy ones get the threads."""
+    slots, hang = random.choice([(3, 0.2), (10, 0.6)])
+    # The defaults, scaled as if a hang took ten seconds.
+    kinds = {"deliver": Kind(breaker={"period": 6 * hang, "cooldown": 3 * hang})}
+    healthy, hanging = [], []
+    for number in range(1600):
+        after = max(0, number // 20 * 20 - 200)
+        healthy.append(Job("deliver", about(random, hang / 4), key=number % 20, after=after))
+        hanging.append(Job("deliver", hang, key=20 + number % 20, fails=True, after=after))
+    jobs = [job for pair in zip(healthy, hanging, strict=True) for job in pair]
+    record = play(Workload(kinds, jobs, 1500, slots=slots))
+    yield from checks.limits_hold(record)
+    alone = play(Workload(kinds, healthy, 300, slots=slots)).busy_slots()
+    used = record.busy_slots(lambda job: not job.fails)
+    yield Figure("the healthy hosts' rate against theirs alone", used / alone, least=0.8)
+
+
+def bad_item(random, play):
+    """One bad item in a chunk of 100 fails alone, after a few more calls."""
+    bad = random.randrange(100)
+    items = [Job("index", 0.02, fails=number == bad) for number in range(100)]
+    options = {"chunk": 100, "max_attempts": random.choice([2, 3]), "backoff": "1 second"}
+    most = 40
+    # It ends when no handler starts anymore.
+    workload = Workload({"index": Kind(options=options)}, items, most + 1, random.randint(1, 3))
+    calls = play(replace(workload, patience=6)).calls
+    done = Counter(job for call in calls if items[bad] not in call.jobs for job in call.jobs)
+    yield Figure("items that succeeded once", list(done.values()).count(1), least=99)
+    yield Figure("calls", len(calls), most=most)
+
+
+TRIALS = [
+    other_pools,
+    crowd,
+    crowd_at_a_limit,
+    site_backlog,
+    queue_weights,
+    hanging_hosts,
+    bad_item,
+]

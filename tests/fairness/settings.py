@@ -8,7 +8,6 @@ import environ
 
 from django_pgjobs.conf.defaults import NEWEST
 from django_pgjobs.conf.values import PgJobsSettings
-from tests.fairness.workload import load_workload
 from tests.suite_settings import base_settings
 
 SECRET_KEY = "for-tests-only"
@@ -23,7 +22,7 @@ INSTALLED_APPS = [
 
 # An older revision gets the best settings that it knows.
 _known = {field.name.upper() for field in fields(PgJobsSettings)}
-_wanted = base_settings() | load_workload().settings
+_wanted = base_settings()
 PGJOBS = {name: value for name, value in _wanted.items() if name in _known}
 if "DEFAULTS" in _wanted:
     PGJOBS["DEFAULTS"] = NEWEST

@@ -58,7 +58,7 @@ class Job:
 
 @dataclass(frozen=True)
 class Workload:
-    """It ends after ``starts`` handler calls, or when no handler has started for a long time.
+    """It ends after ``starts`` handler calls, or after ``patience`` seconds without one.
 
     Attributes:
         old_workers: How many of the workers run the last release.
@@ -75,7 +75,7 @@ class Workload:
     deploy_after: float = inf
     caps: dict[int, int] = field(default_factory=dict)
     flags: tuple[str, ...] = ()
-    settings: dict = field(default_factory=dict)
+    patience: float = 30
 
     def with_rules(self, change):
         """Return a copy in which a function has changed each kind's limits."""
