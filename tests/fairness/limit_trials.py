@@ -102,6 +102,7 @@ def two_limits(random, play):
     record = play(workload)
     yield from checks.limits_hold(record)
     yield from checks.nothing_idles(record)
+    yield from checks.tenants_take_turns(record, slack=15)
     control = play(workload.with_rules(lambda rules: rules[:1]))
     yield from checks.uses_as_much("against one limit", record, control)
 

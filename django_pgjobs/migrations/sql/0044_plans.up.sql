@@ -426,7 +426,7 @@ FULL JOIN (
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_take_permits_e62cfc0d(timestamptz, bigint[], bigint[], text[], integer[])
+CREATE FUNCTION pgjobs_plan_take_permits_1cb7e7b0(timestamptz, bigint[], bigint[], text[], integer[])
 RETURNS TABLE ("id" bigint, "gate" text, "cost" integer, "has_row" boolean, "paid_at" timestamp with time zone)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -515,6 +515,7 @@ rooms AS MATERIALIZED (
         line.spare_seats,
         line.spare_uses,
         line.awaited_cost,
+        line.tenant_ids,
         coalesce(
             (
                 SELECT waiting.tenant_id
@@ -640,11 +641,13 @@ rooms AS MATERIALIZED (
                 ELSE unclaimed.uses
             END AS spare_uses,
             greatest(called.cost, CASE WHEN lacks.seats OR lacks.uses THEN head.cost END) AS awaited_cost,
+            called.tenant_ids,
             called.expires_at
         FROM (
             SELECT coalesce(sum(price.seats), 0) AS seats,
                 coalesce(sum(price.uses) FILTER (WHERE NOT ticket.is_prepaid), 0) AS uses,
                 max(ticket.cost) AS cost,
+                array_agg(ticket.tenant_id) AS tenant_ids,
                 min(ticket.expires_at) AS expires_at,
                 (array_agg(ticket.tenant_id ORDER BY ticket.expires_at DESC) FILTER (WHERE ticket.has_turn))[1] AS last_tenant
             FROM (
@@ -745,7 +748,8 @@ requests AS MATERIALIZED (
         asked.is_owned
             AND rooms.period IS NOT NULL
             AND (heads.id IS NULL OR asked.is_prepaid AND rooms.uses IS NOT NULL) AS is_eligible,
-        (asked.ticket_expires_at IS NULL AND asked.cost < rooms.awaited_cost) IS TRUE
+        asked.ticket_expires_at IS NULL
+            AND (asked.tenant_id <> ANY (rooms.tenant_ids) OR asked.cost < rooms.awaited_cost) IS TRUE
             AND (asked.id, asked.gate) NOT IN (SELECT reserved.job_id, reserved.gate FROM reserved) AS must_yield
     FROM asked
     JOIN rooms ON rooms.gate = asked.gate
@@ -778,7 +782,7 @@ own AS MATERIALIZED (
             AS is_open
     FROM requests AS request
     WHERE NOT (strpos(request.gate, '/') = 0)
-    WINDOW line AS (PARTITION BY request.gate ORDER BY NOT request.has_reserved, request.turn, request.position)
+    WINDOW line AS (PARTITION BY request.gate ORDER BY NOT request.has_reserved, request.must_yield, request.turn, request.position)
 ),
 judged AS MATERIALIZED (
     TABLE own
@@ -805,7 +809,7 @@ judged AS MATERIALIZED (
             AS is_open
     FROM requests AS request
     WHERE (strpos(request.gate, '/') = 0) AND request.id NOT IN (SELECT own.id FROM own WHERE NOT own.is_open)
-    WINDOW line AS (PARTITION BY request.gate ORDER BY NOT request.has_reserved, request.turn, request.position)
+    WINDOW line AS (PARTITION BY request.gate ORDER BY NOT request.has_reserved, request.must_yield, request.turn, request.position)
 ),
 closed AS MATERIALIZED (
     SELECT DISTINCT ON (judged.id) judged.id,
@@ -950,7 +954,7 @@ FROM payments;
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_unblock_limits_836f6b86(timestamptz, float8, text[], bigint[], integer)
+CREATE FUNCTION pgjobs_plan_unblock_limits_57325939(timestamptz, float8, text[], bigint[], integer)
 RETURNS TABLE ("gate" text, "queues" text[], "job_id" bigint, "opens_in" interval, "paused_tenant" bigint)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -1099,11 +1103,13 @@ rooms AS MATERIALIZED (
                 ELSE unclaimed.uses
             END AS spare_uses,
             greatest(called.cost, CASE WHEN lacks.seats OR lacks.uses THEN head.cost END) AS awaited_cost,
+            called.tenant_ids,
             called.expires_at
         FROM (
             SELECT coalesce(sum(price.seats), 0) AS seats,
                 coalesce(sum(price.uses) FILTER (WHERE NOT ticket.is_prepaid), 0) AS uses,
                 max(ticket.cost) AS cost,
+                array_agg(ticket.tenant_id) AS tenant_ids,
                 min(ticket.expires_at) AS expires_at,
                 (array_agg(ticket.tenant_id ORDER BY ticket.expires_at DESC) FILTER (WHERE ticket.has_turn))[1] AS last_tenant
             FROM (

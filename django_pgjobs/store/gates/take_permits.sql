@@ -99,6 +99,7 @@ rooms AS MATERIALIZED (
         line.spare_seats,
         line.spare_uses,
         line.awaited_cost,
+        line.tenant_ids,
         @next_in_line(named.gate, room.last_tenant) AS next_tenant,
         greatest(room.used_at, clock.now) AS now
     FROM clock
@@ -135,8 +136,9 @@ requests AS MATERIALIZED (
         asked.is_owned
             AND rooms.period IS NOT NULL
             AND (heads.id IS NULL OR asked.is_prepaid AND rooms.uses IS NOT NULL) AS is_eligible,
-        -- Small jobs would always fit, and never leave enough for a costly one.
-        (asked.ticket_expires_at IS NULL AND asked.cost < rooms.awaited_cost) IS TRUE
+        -- A job without a ticket may take its own tenant's turn, but not another's, nor what a costlier job needs.
+        asked.ticket_expires_at IS NULL
+            AND (asked.tenant_id <> ANY (rooms.tenant_ids) OR asked.cost < rooms.awaited_cost) IS TRUE
             AND (asked.id, asked.gate) NOT IN (SELECT reserved.job_id, reserved.gate FROM reserved) AS must_yield
     FROM asked
     JOIN rooms ON rooms.gate = asked.gate

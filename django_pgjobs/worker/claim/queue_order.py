@@ -56,8 +56,9 @@ class QueueOrder:
         self.refilled: set[str] = set()
         #: The queues whose last claim found jobs, and may have left some.
         self.backlogged: set[str] = set()
-        #: The queues that hold their share of slots, and so come last. See queue_shares.py.
-        self.satisfied: set[str] = set()
+        #: The queues that hold their share, and so come last, with their slots per weight.
+        #: See queue_shares.py.
+        self.satisfied: dict[str, float] = {}
 
     def weight_of(self, queue: str) -> int:
         """Return a queue's weight."""
@@ -107,7 +108,7 @@ class QueueOrder:
         if self._has_just_preferred or preferred in self.satisfied:
             preferred = None
         self._has_just_preferred = preferred is not None
-        expected = self.refilled - self.satisfied if expects else ()
+        expected = self.refilled.difference(self.satisfied) if expects else ()
         return sorted(queues, key=lambda queue: (queue != preferred, queue not in expected))
 
     def rank(self, queues: Iterable[str]) -> list[str]:
@@ -115,7 +116,7 @@ class QueueOrder:
         return sorted(
             self.served.intersection(queues),
             key=lambda queue: (
-                queue in self.satisfied,
+                self.satisfied.get(queue, 0.0),
                 0.0 if self.is_strict else self._positions[queue],
                 self._ranks[queue],
             ),

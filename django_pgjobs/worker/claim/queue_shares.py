@@ -76,8 +76,9 @@ class QueueShares:
                 held[attempt.job.queue_name].append(attempt)
         total_weight = self._weight_of(queues)
         for queue in queues:
-            lacking = self._share_of(queue, pool, total_weight) - count_slots(held[queue], load)
+            slots = count_slots(held[queue], load)
+            lacking = self._share_of(queue, pool, total_weight) - slots
             if lacking <= 0:
-                order.satisfied.add(queue)
+                order.satisfied[queue] = slots / order.weight_of(queue)
             jobs_per_slot = load.jobs_per_slot(self._names[queue])
             self._room[queue] = ceil(max(1, lacking) * jobs_per_slot)

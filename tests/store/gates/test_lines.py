@@ -65,6 +65,18 @@ class TestTickets:
         claim()
         assert unblock() == []
 
+    @pytest.mark.parametrize(("tenant", "refused"), [(1, "unblocked"), (2, "urgent")])
+    def test_an_urgent_job_takes_only_its_own_tenants_turn(self, tenant, refused):
+        LimitFactory()
+        blocked(tenant_id=1)
+        unblock()
+        jobs = {"urgent": running_job(tenant_id=tenant, priority=9), "unblocked": claim()[0]}
+        entries = [Entry(job.id, job.fence_token, BANK) for job in jobs.values()]
+
+        refusals = admission.admit_by_limits(connection.connection, entries, now=PAST)
+
+        assert ids(refusals) == [jobs[refused].id]
+
     def test_the_round_continues_after_jobs_that_have_not_started_yet(self):
         rate(1)
         jobs = [blocked(tenant_id=tenant) for tenant in (1, 1, 2)]

@@ -169,3 +169,16 @@ def test_an_empty_queue_leaves_its_share_to_the_others(start):
     jobs = run_until(worker, 12, lambda job: job.queue_name == "bulk")
 
     assert Counter(job.queue_name for job in jobs) == {"critical": 5, "bulk": 4}
+
+
+def test_a_worker_prefetches_from_the_queue_with_the_fewest_slots_for_its_weight(start):
+    worker = start(queues={"critical": 5, "bulk": 1}, concurrency=3)
+    for queue in ("critical", "bulk"):
+        pending_jobs(30, queue_name=queue)
+    run_until(worker, 10, lambda job: job.queue_name == "bulk")
+    worker.claim()
+
+    worker.feed.claimer._queue_shares.before_claim()
+
+    assert worker.feed.order.satisfied.keys() == {"critical", "bulk"}
+    assert worker.feed.order.candidates() == ["critical", "bulk"]

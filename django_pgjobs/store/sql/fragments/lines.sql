@@ -75,6 +75,7 @@ WHERE ticket.held_by IS NOT NULL
 --     is_saving      that job needs more than that, so the permits add up for it
 --     spare_seats, spare_uses    what other jobs can take without delaying that job
 --     awaited_cost   the highest cost that permits are set aside or saved for
+--     tenant_ids     the tenants that have tickets
 --     expires_at     when the first ticket expires
 (
     SELECT turn.last_tenant,
@@ -92,11 +93,13 @@ WHERE ticket.held_by IS NOT NULL
             ELSE unclaimed.uses
         END AS spare_uses,
         greatest(called.cost, CASE WHEN lacks.seats OR lacks.uses THEN head.cost END) AS awaited_cost,
+        called.tenant_ids,
         called.expires_at
     FROM (
         SELECT coalesce(sum(price.seats), 0) AS seats,
             coalesce(sum(price.uses) FILTER (WHERE NOT ticket.is_prepaid), 0) AS uses,
             max(ticket.cost) AS cost,
+            array_agg(ticket.tenant_id) AS tenant_ids,
             min(ticket.expires_at) AS expires_at,
             (array_agg(ticket.tenant_id ORDER BY ticket.expires_at DESC) FILTER (WHERE ticket.has_turn))[1] AS last_tenant
         FROM @tickets_at(@gate, @time, @time) AS ticket
@@ -130,7 +133,7 @@ SELECT request.id,
         AS is_open
 FROM requests AS request
 WHERE @condition
-WINDOW line AS (PARTITION BY request.gate ORDER BY NOT request.has_reserved, request.turn, request.position)
+WINDOW line AS (PARTITION BY request.gate ORDER BY NOT request.has_reserved, request.must_yield, request.turn, request.position)
 
 -- fit_together(request, counted, seats, uses): whether a request and the `counted` ones before it in the window `line` fit.
 (
