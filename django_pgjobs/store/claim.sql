@@ -259,7 +259,8 @@ OR EXISTS (
 WITH limited AS MATERIALIZED (
     SELECT job.held_by, job.held_cost
     FROM jobs_active AS job
-    WHERE starts_with(job.held_by, @LIMIT_GATE)
+    WHERE job.held_by >= @LIMIT_GATE
+        AND job.held_by < @end_of_gates(@LIMIT_GATE)
         AND (%(queues)s::text[] IS NULL OR job.queue_name = ANY (%(queues)s::text[]))
         AND NOT @is_job_paused(job)
 )
