@@ -116,9 +116,11 @@ def send_email(
             _share_connection(context, session, len(recipients))
         try:
             is_sent = _deliver(context, content, session)
-        except (MessageRejected, smtplib.SMTPRecipientsRefused, smtplib.SMTPDataError) as error:
-            # A full mailbox or a mistyped address is no outage.
-            blame(error, Fault.EVENT)
+        except Exception as error:
+            # A full mailbox, a refused sender or a domain that hangs is no outage.
+            refusals = MessageRejected, smtplib.SMTPRecipientsRefused, smtplib.SMTPDataError
+            if isinstance(error, refusals) or session.is_server_up:
+                blame(error, Fault.EVENT)
             raise
     row = ActiveJob.objects.using(context.database).filter(id=context.id, claims=context.claims)
     row.update(payload=Func("payload", template="%(expressions)s - 'content'"))

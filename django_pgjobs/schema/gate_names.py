@@ -69,6 +69,8 @@ def host_breaker_of(name: str) -> str:
 def gate_label(name: str | None) -> str:
     """Write a gate or a breaker for people: ``api/"shop","a.com"`` is ``api (shop, a.com)``."""
     declared, _slash, key = (name or "").partition("/")
+    if key == "null" and not declared.startswith(GROUP):
+        return declared
     shown = key.removesuffix(",null").replace('"', "").replace(",", ", ")
     is_json = '"' in key and not declared.startswith(GROUP)
     return f"{declared} ({shown})" if is_json else name or ""

@@ -54,6 +54,7 @@ def test_the_timeline_states_a_repeated_error_once(operator):
         ('outbox/"customers","localhost"', "outbox (customers, localhost)"),
         ('outbox/"kafka",null', "outbox (kafka)"),
         ('breaker api/tenant 7,"eu"', "breaker api (tenant 7, eu)"),
+        ("django_pgjobs.mail/null", "django_pgjobs.mail"),
         ("api/v2", "api/v2"),
         ('group 7/"a"', 'group 7/"a"'),
     ],

@@ -56,9 +56,11 @@ class Server:
             return "554 Too many messages on this connection"
         envelope.mail_from = address
         envelope.position = session.count
-        return "250 OK"
+        return self.replies.get("MAIL", "250 OK")
 
     async def handle_RCPT(self, server, session, envelope, address, options):
+        if hook := self.replies.get("before RCPT"):
+            hook(server)
         if address not in self.replies:
             envelope.rcpt_tos.append(address)
         return self.replies.get(address, "250 OK")

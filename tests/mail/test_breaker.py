@@ -31,7 +31,15 @@ def test_mail_waits_out_an_outage_only_with_the_setting(server):
     assert len(server.received) == 6
 
 
-@pytest.mark.parametrize("replies", [{ANN: "452 Mailbox full"}, {"DATA": "451 Greylisted"}])
+@pytest.mark.parametrize(
+    "replies",
+    [
+        {ANN: "452 Mailbox full"},
+        {"DATA": "451 Greylisted"},
+        {"MAIL": "450 Sender domain not found"},
+        {"before RCPT": lambda client: client.transport.abort()},
+    ],
+)
 def test_refused_messages_hold_up_no_other_mail(server, replies):
     server.replies = replies
     send_slowly(6)
@@ -41,3 +49,10 @@ def test_refused_messages_hold_up_no_other_mail(server, replies):
     run_jobs()
 
     assert [BOB] in recipients(server)
+
+
+def test_a_server_that_says_it_is_unavailable_has_an_outage(server):
+    server.replies = {"MAIL": "421 Try again later"}
+    send_slowly(6)
+
+    assert (ActiveJob.objects.latest("id").status == "blocked") == ISOLATES
