@@ -56,8 +56,8 @@ class QueueOrder:
         self.refilled: set[str] = set()
         #: The queues whose last claim found jobs, and may have left some.
         self.backlogged: set[str] = set()
-        #: The queues that hold their share, and so come last, with their slots per weight.
-        #: See queue_shares.py.
+        #: The queues that hold their share, and so come last, with the slots per weight that one
+        #: more job would give them. See queue_shares.py.
         self.satisfied: dict[str, float] = {}
 
     def weight_of(self, queue: str) -> int:

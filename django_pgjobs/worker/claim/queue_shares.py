@@ -79,6 +79,6 @@ class QueueShares:
             slots = count_slots(held[queue], load)
             lacking = self._share_of(queue, pool, total_weight) - slots
             if lacking <= 0:
-                order.satisfied[queue] = slots / order.weight_of(queue)
+                order.satisfied[queue] = (slots + 1) / order.weight_of(queue)
             jobs_per_slot = load.jobs_per_slot(self._names[queue])
             self._room[queue] = ceil(max(1, lacking) * jobs_per_slot)

@@ -171,8 +171,11 @@ def test_an_empty_queue_leaves_its_share_to_the_others(start):
     assert Counter(job.queue_name for job in jobs) == {"critical": 5, "bulk": 4}
 
 
-def test_a_worker_prefetches_from_the_queue_with_the_fewest_slots_for_its_weight(start):
-    worker = start(queues={"critical": 5, "bulk": 1}, concurrency=3)
+@pytest.mark.parametrize(("weight", "slots"), [(5, 3), (3, 4)])
+def test_a_worker_prefetches_from_the_queue_with_the_fewest_slots_for_its_weight(
+    start, weight, slots
+):
+    worker = start(queues={"critical": weight, "bulk": 1}, concurrency=slots)
     for queue in ("critical", "bulk"):
         pending_jobs(30, queue_name=queue)
     run_until(worker, 10, lambda job: job.queue_name == "bulk")
