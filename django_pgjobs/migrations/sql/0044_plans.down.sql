@@ -2,9 +2,9 @@
 --
 -- Locks: no table.
 
-DROP FUNCTION pgjobs_plan_unblock_limits_57325939;
+DROP FUNCTION pgjobs_plan_unblock_limits_a22ae16f;
 
-DROP FUNCTION pgjobs_plan_take_permits_1cb7e7b0;
+DROP FUNCTION pgjobs_plan_take_permits_2a112143;
 
 DROP FUNCTION pgjobs_plan_claim_jobs_of_tenant_430bbe70;
 

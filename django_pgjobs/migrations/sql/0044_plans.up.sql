@@ -426,7 +426,7 @@ FULL JOIN (
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_take_permits_1cb7e7b0(timestamptz, bigint[], bigint[], text[], integer[])
+CREATE FUNCTION pgjobs_plan_take_permits_2a112143(timestamptz, bigint[], bigint[], text[], integer[])
 RETURNS TABLE ("id" bigint, "gate" text, "cost" integer, "has_row" boolean, "paid_at" timestamp with time zone)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -494,7 +494,8 @@ heads AS MATERIALIZED (
     SELECT line.gate, line.tenant_id, head.claim_order, head.id
     FROM (SELECT DISTINCT asked.gate, asked.tenant_id FROM asked WHERE asked.held_cost IS NULL) AS line
     CROSS JOIN LATERAL (
-        SELECT foremost.id, foremost.claim_order, foremost.tenant_id, foremost.queue_name, coalesce(foremost.held_cost, 1) AS cost
+        SELECT foremost.id, foremost.claim_order, foremost.tenant_id, foremost.queue_name, foremost.scheduled_at,
+            coalesce(foremost.held_cost, 1) AS cost
         FROM jobs_active AS foremost
         WHERE foremost.held_by = line.gate
             AND foremost.tenant_id = line.tenant_id
@@ -689,7 +690,8 @@ rooms AS MATERIALIZED (
             SELECT room.seats - others.reserved - called.seats AS seats, room.uses - others.reserved - called.uses AS uses
         ) AS unclaimed
         LEFT JOIN LATERAL (
-            SELECT foremost.id, foremost.claim_order, foremost.tenant_id, foremost.queue_name, coalesce(foremost.held_cost, 1) AS cost
+            SELECT foremost.id, foremost.claim_order, foremost.tenant_id, foremost.queue_name, foremost.scheduled_at,
+                coalesce(foremost.held_cost, 1) AS cost
             FROM jobs_active AS foremost
             WHERE foremost.held_by = named.gate
                 AND foremost.tenant_id = (SELECT coalesce(
@@ -722,6 +724,7 @@ rooms AS MATERIALIZED (
                     head.queue_name = ANY (ARRAY(SELECT queue_config.queue_name FROM queue_config WHERE queue_config.paused))
                     OR (SELECT config.max_concurrent_jobs = 0 FROM tenant_config AS config WHERE config.tenant_id = head.tenant_id) IS TRUE
                 )
+                AND NOT ((room.period >= interval '1 hour') AND head.cost > greatest(room.per_period / 2, 1) AND head.scheduled_at > clock.now - room.period)
         ) AS lacks ON true
         OFFSET 0
     ) AS line
@@ -954,7 +957,7 @@ FROM payments;
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_unblock_limits_57325939(timestamptz, float8, text[], bigint[], integer)
+CREATE FUNCTION pgjobs_plan_unblock_limits_a22ae16f(timestamptz, float8, text[], bigint[], integer)
 RETURNS TABLE ("gate" text, "queues" text[], "job_id" bigint, "opens_in" interval, "paused_tenant" bigint)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -977,7 +980,8 @@ rooms AS MATERIALIZED (
         (
             SELECT floor(least(least(line.seats, line.uses) / greatest(own.cost, 1), 1000) * $2::float8 + random())
             FROM (
-                SELECT foremost.id, foremost.claim_order, foremost.tenant_id, foremost.queue_name, coalesce(foremost.held_cost, 1) AS cost
+                SELECT foremost.id, foremost.claim_order, foremost.tenant_id, foremost.queue_name, foremost.scheduled_at,
+                    coalesce(foremost.held_cost, 1) AS cost
                 FROM jobs_active AS foremost
                 WHERE foremost.held_by = named.gate
                     AND foremost.tenant_id = 0
@@ -990,10 +994,11 @@ rooms AS MATERIALIZED (
         line.spare_uses,
         room.concurrency,
         room.per_period,
+        room.period,
         room.uses < coalesce(room.seats, room.per_period) AS is_rate_lower,
         line.next_id IS NOT NULL AND least(room.seats, room.uses, 1) > 0 AS is_underused,
         CASE WHEN line.next_id IS NOT NULL THEN least(line.seats, line.uses, 1000) ELSE 0 END AS reach,
-        clock.now + CASE WHEN room.concurrency IS NULL AND room.period >= interval '1 hour' THEN interval '3 s' ELSE interval '250 ms' END AS expires_at,
+        clock.now + CASE WHEN room.concurrency IS NULL AND (room.period >= interval '1 hour') THEN interval '3 s' ELSE interval '250 ms' END AS expires_at,
         CASE
             WHEN line.next_id IS NOT NULL THEN least(room.opens_at, line.expires_at)
             WHEN least(line.seats, line.uses) <= 0 THEN room.opens_at
@@ -1151,7 +1156,8 @@ rooms AS MATERIALIZED (
             SELECT room.seats - coalesce(reserved.cost, 0) - called.seats AS seats, room.uses - coalesce(reserved.cost, 0) - called.uses AS uses
         ) AS unclaimed
         LEFT JOIN LATERAL (
-            SELECT foremost.id, foremost.claim_order, foremost.tenant_id, foremost.queue_name, coalesce(foremost.held_cost, 1) AS cost
+            SELECT foremost.id, foremost.claim_order, foremost.tenant_id, foremost.queue_name, foremost.scheduled_at,
+                coalesce(foremost.held_cost, 1) AS cost
             FROM jobs_active AS foremost
             WHERE foremost.held_by = named.gate
                 AND foremost.tenant_id = (SELECT coalesce(
@@ -1184,6 +1190,7 @@ rooms AS MATERIALIZED (
                     head.queue_name = ANY (ARRAY(SELECT queue_config.queue_name FROM queue_config WHERE queue_config.paused))
                     OR (SELECT config.max_concurrent_jobs = 0 FROM tenant_config AS config WHERE config.tenant_id = head.tenant_id) IS TRUE
                 )
+                AND NOT ((room.period >= interval '1 hour') AND head.cost > greatest(room.per_period / 2, 1) AND head.scheduled_at > clock.now - room.period)
         ) AS lacks ON true
         OFFSET 0
     ) AS line
@@ -1333,6 +1340,7 @@ names AS MATERIALIZED (
 ),
 candidates AS MATERIALIZED (
     SELECT tenants.gate, tenants.step, tenants.tenant_id, locked.id, locked.job_name, locked.priority, locked.claim_order,
+        locked.scheduled_at,
         coalesce(locked.held_cost, 1) AS cost,
         (
             locked.queue_name = ANY (ARRAY(SELECT queue_config.queue_name FROM queue_config WHERE queue_config.paused))
@@ -1340,7 +1348,7 @@ candidates AS MATERIALIZED (
         ) AS is_paused
     FROM tenants
     CROSS JOIN LATERAL (
-        SELECT job.id, job.job_name, job.priority, job.claim_order, job.held_cost, job.queue_name, job.tenant_id
+        SELECT job.id, job.job_name, job.priority, job.claim_order, job.scheduled_at, job.held_cost, job.queue_name, job.tenant_id
         FROM jobs_active AS job
         WHERE NOT tenants.is_delayed AND job.held_by = tenants.gate AND job.tenant_id = tenants.tenant_id
         ORDER BY job.claim_order, job.id
@@ -1349,6 +1357,7 @@ candidates AS MATERIALIZED (
     ) AS locked
     UNION ALL
     SELECT names.gate, names.step, names.tenant_id, locked.id, locked.job_name, locked.priority, locked.claim_order,
+        locked.scheduled_at,
         coalesce(locked.held_cost, 1) AS cost,
         (
             locked.queue_name = ANY (ARRAY(SELECT queue_config.queue_name FROM queue_config WHERE queue_config.paused))
@@ -1356,7 +1365,7 @@ candidates AS MATERIALIZED (
         ) AS is_paused
     FROM names
     CROSS JOIN LATERAL (
-        SELECT job.id, job.job_name, job.priority, job.claim_order, job.held_cost, job.queue_name, job.tenant_id
+        SELECT job.id, job.job_name, job.priority, job.claim_order, job.scheduled_at, job.held_cost, job.queue_name, job.tenant_id
         FROM jobs_active AS job
         WHERE starts_with(job.held_by, 'limit ') AND coalesce(job.held_by, '') = names.gate AND job.tenant_id = names.tenant_id AND job.job_name = names.job_name
         ORDER BY job.claim_order, job.id
@@ -1376,9 +1385,11 @@ line AS (
         rooms.spare_seats,
         rooms.spare_uses,
         rooms.is_saving,
+        bool_or(((rooms.period >= interval '1 hour') AND candidates.cost > greatest(rooms.per_period / 2, 1) AND candidates.scheduled_at > clock.now - rooms.period)) OVER own IS TRUE AS gives_way,
         row_number() OVER own AS position,
         (sum(taken.seats) OVER own > rooms.spare_seats OR sum(taken.uses) OVER own > rooms.spare_uses) IS TRUE AS is_too_costly
     FROM candidates
+    CROSS JOIN clock
     JOIN rooms ON rooms.gate = candidates.gate
     CROSS JOIN LATERAL (SELECT least(CASE WHEN candidates.is_paused THEN 0 ELSE candidates.cost END, rooms.concurrency) AS seats, least(CASE WHEN candidates.is_paused THEN 0 ELSE candidates.cost END, rooms.per_period) AS uses) AS taken
     WINDOW own AS (PARTITION BY candidates.gate, candidates.tenant_id ORDER BY candidates.claim_order, candidates.id)
@@ -1394,7 +1405,7 @@ next AS MATERIALIZED (
         (sum(line.seats) OVER turns <= line.spare_seats) IS NOT FALSE AS fits_concurrency,
         (sum(line.uses) OVER turns <= line.spare_uses) IS NOT FALSE AS fits_rate
     FROM line
-    WHERE NOT ((line.is_saving OR line.step = 0) AND line.is_too_costly)
+    WHERE NOT ((line.is_saving OR line.gives_way OR line.step = 0) AND line.is_too_costly)
     WINDOW turns AS (PARTITION BY line.gate ORDER BY line.step > 0, line.position, line.step)
 ),
 bulk_turns AS (
@@ -1433,6 +1444,7 @@ waiting_for_rate AS MATERIALIZED (
     FROM rooms
     WHERE rooms.is_rate_lower
         OR rooms.is_saving AND rooms.per_period IS NOT NULL
+        OR rooms.gate IN (SELECT line.gate FROM line WHERE line.gives_way AND line.is_too_costly)
         OR rooms.gate IN (SELECT next.gate FROM next WHERE next.fits_concurrency AND NOT next.fits_rate)
 ),
 resumed AS MATERIALIZED (

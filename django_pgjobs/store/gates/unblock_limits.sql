@@ -44,6 +44,7 @@ rooms AS MATERIALIZED (
         line.spare_uses,
         room.concurrency,
         room.per_period,
+        room.period,
         room.uses < coalesce(room.seats, room.per_period) AS is_rate_lower,
         line.next_id IS NOT NULL AND least(room.seats, room.uses, 1) > 0 AS is_underused,
         -- How many jobs to examine. Each may need more than one permit.
@@ -185,9 +186,11 @@ line AS (
         rooms.spare_seats,
         rooms.spare_uses,
         rooms.is_saving,
+        bool_or(@gives_way(candidates, rooms, clock.now)) OVER own IS TRUE AS gives_way,
         row_number() OVER own AS position,
         (sum(taken.seats) OVER own > rooms.spare_seats OR sum(taken.uses) OVER own > rooms.spare_uses) IS TRUE AS is_too_costly
     FROM candidates
+    CROSS JOIN clock
     JOIN rooms ON rooms.gate = candidates.gate
     CROSS JOIN LATERAL @taken_by(CASE WHEN candidates.is_paused THEN 0 ELSE candidates.cost END, rooms) AS taken
     WINDOW own AS (PARTITION BY candidates.gate, candidates.tenant_id ORDER BY candidates.claim_order, candidates.id)
@@ -204,7 +207,7 @@ next AS MATERIALIZED (
         (sum(line.seats) OVER turns <= line.spare_seats) IS NOT FALSE AS fits_concurrency,
         (sum(line.uses) OVER turns <= line.spare_uses) IS NOT FALSE AS fits_rate
     FROM line
-    WHERE NOT ((line.is_saving OR line.step = 0) AND line.is_too_costly)
+    WHERE NOT ((line.is_saving OR line.gives_way OR line.step = 0) AND line.is_too_costly)
     WINDOW turns AS (PARTITION BY line.gate ORDER BY line.step > 0, line.position, line.step)
 ),
 bulk_turns AS (
@@ -244,6 +247,7 @@ waiting_for_rate AS MATERIALIZED (
     FROM rooms
     WHERE rooms.is_rate_lower
         OR rooms.is_saving AND rooms.per_period IS NOT NULL
+        OR rooms.gate IN (SELECT line.gate FROM line WHERE line.gives_way AND line.is_too_costly)
         OR rooms.gate IN (SELECT next.gate FROM next WHERE next.fits_concurrency AND NOT next.fits_rate)
 ),
 -- Resumed workflows don't wait for the rate. The conditions on max_attempts and claims find them in jobs_active_held_by.

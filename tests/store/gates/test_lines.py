@@ -292,6 +292,33 @@ class TestCostlyJobs:
         assert admit(running_job(tenant_id=2), cost=30) is None
         assert blocked(cost=20, tenant_id=3).id in unblock()
 
+    @pytest.mark.parametrize(("waited", "is_passed"), [(MINUTE, True), (2 * HOUR, False)])
+    def test_most_of_a_budget_is_saved_only_after_a_period(self, waited, is_passed):
+        rate(100, HOUR)
+        rows.add_use(BANK, used_at=PAST - MINUTE, total=10, cost=10, last_tenant=0)
+        costly = blocked(cost=95, tenant_id=1, scheduled_at=PAST - waited)
+        blocked(cost=10, tenant_id=1, scheduled_at=PAST)
+        small = blocked(cost=10, tenant_id=2)
+
+        assert unblock() == ([small.id] if is_passed else [])
+        assert admit(running_job(tenant_id=3), cost=10) == (None if is_passed else BANK)
+        assert unblock(now=PAST + 2 * HOUR) == [costly.id]
+
+    def test_a_resumed_workflow_has_paid_and_gives_no_way(self):
+        LimitFactory(at_a_time=5, per_period=100, period=HOUR)
+        rows.add_use(BANK, used_at=PAST - MINUTE, total=60, cost=60)
+        resumed = blocked(cost=60, scheduled_at=PAST, claims=1, meta={"prepaid": True})
+
+        assert unblock() == [resumed.id]
+
+    def test_half_of_a_budget_is_saved_at_once(self):
+        rate(100, HOUR)
+        rows.add_use(BANK, used_at=PAST - 2 * MINUTE, total=10, cost=10)
+        rows.add_use(BANK, used_at=PAST - MINUTE, total=60, cost=50, last_tenant=0)
+        blocked(cost=50, tenant_id=1, scheduled_at=PAST)
+
+        assert admit(running_job(tenant_id=2), cost=10) == BANK
+
     def test_concurrency_permits_add_up_too(self):
         LimitFactory(at_a_time=3)
         admit(running_job())

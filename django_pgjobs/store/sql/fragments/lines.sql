@@ -13,9 +13,16 @@ CASE WHEN @is_shared_limit(@gate) THEN 2 WHEN @gate ~ '^[^/]*/tenant -?[0-9]+$' 
 -- is_wider_limit(other, gate): whether all jobs of a name and tenant at a limit's gate share this other one, if one of them does.
 (starts_with(@other, @LIMIT_GATE) AND @limit_breadth(@other) > @limit_breadth(@gate))
 
+-- is_budget(room): whether a usable_room has an hourly or daily rate.
+(@room.period >= interval '1 hour')
+
+-- gives_way(job, room, time): whether other tenants pass a job that doesn't fit. Saving up for most of a budget
+-- stops them for hours, so that begins only once the job has waited for a whole period.
+(@is_budget(@room) AND @job.cost > greatest(@room.per_period / 2, 1) AND @job.scheduled_at > @time - @room.period)
+
 -- ticket_lifetime(room): how long the permits of a usable_room are set aside for an unblocked job. That is briefly,
 -- because they are idle if no worker claims it, except where its next turn may be hours away.
-CASE WHEN @room.concurrency IS NULL AND @room.period >= interval '1 hour' THEN interval '3 s' ELSE interval '250 ms' END
+CASE WHEN @room.concurrency IS NULL AND @is_budget(@room) THEN interval '3 s' ELSE interval '250 ms' END
 
 -- tickets_at(gate, since, time): a limit's latest tickets that expire after `since`, with their jobs. A ticket counts
 -- while its job is on the way to admission, or waits for a wider limit.
@@ -60,7 +67,8 @@ WHERE ticket.held_by IS NOT NULL
 
 -- first_in_line(gate, tenant): a tenant's most urgent blocked job at a gate, if it has one.
 (
-    SELECT foremost.id, foremost.claim_order, foremost.tenant_id, foremost.queue_name, coalesce(foremost.held_cost, 1) AS cost
+    SELECT foremost.id, foremost.claim_order, foremost.tenant_id, foremost.queue_name, foremost.scheduled_at,
+        coalesce(foremost.held_cost, 1) AS cost
     FROM jobs_active AS foremost
     WHERE foremost.held_by = @gate
         AND foremost.tenant_id = @tenant
@@ -117,6 +125,7 @@ WHERE ticket.held_by IS NOT NULL
         FROM @taken_by(head.cost, @room) AS price
         WHERE head.id IS NOT NULL
             AND NOT @is_job_paused(head)
+            AND NOT @gives_way(head, @room, @time)
     ) AS lacks ON true
     -- OFFSET keeps the planner from repeating the lookups for each mention.
     OFFSET 0
@@ -149,11 +158,12 @@ starts_with(@job.held_by, @LIMIT_GATE) AND coalesce(@job.held_by, '') = @gate AN
 
 -- lock_next_in_line(quotas, condition): for each row of `quotas`, lock the most urgent of each `job` that meets a condition.
 SELECT @quotas.gate, @quotas.step, @quotas.tenant_id, locked.id, locked.job_name, locked.priority, locked.claim_order,
+    locked.scheduled_at,
     coalesce(locked.held_cost, 1) AS cost,
     @is_job_paused(locked) AS is_paused
 FROM @quotas
 CROSS JOIN LATERAL (
-    SELECT job.id, job.job_name, job.priority, job.claim_order, job.held_cost, job.queue_name, job.tenant_id
+    SELECT job.id, job.job_name, job.priority, job.claim_order, job.scheduled_at, job.held_cost, job.queue_name, job.tenant_id
     FROM jobs_active AS job
     WHERE @condition
     ORDER BY job.claim_order, job.id
