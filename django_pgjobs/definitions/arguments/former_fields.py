@@ -12,6 +12,7 @@ fields of its classes.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import is_dataclass
 from functools import cached_property
 from typing import Any
 
@@ -49,8 +50,7 @@ class FormerFields:
         ``lacking`` has the fields of today's class that the data has no value for.
         """
         if self._noted is None:
-            # The data of one member of a union could pass for a smaller member.
-            is_removed = not lacking and not self._has_alternatives
+            is_removed = not lacking and self._is_evident(kind, data)
         else:
             is_noted = unknown | lacking <= set(self._noted.get(kind.__name__, ()))
             is_removed = is_noted and not self._has_closer_namesake(kind, data)
@@ -70,6 +70,20 @@ class FormerFields:
                 if any(stored_name(kind, name) not in former for name in unset):
                     return kind
         return None
+
+    def _is_evident(self, kind: Any, data: Any) -> bool:
+        """Return whether data without notes counts as this class's, despite its unknown keys.
+
+        The data of one member of a union could pass for a smaller member. But a pydantic dataclass
+        ignores unknown keys by itself, so it takes the data unless another class comes closer.
+        """
+        if not self._has_alternatives:
+            return True
+        is_lenient = is_dataclass(kind) and hasattr(kind, "__pydantic_validator__")
+        likeness = self.likeness(kind, data)
+        return is_lenient and all(
+            self.likeness(other, data) <= likeness for other in self._classes
+        )
 
     def _has_closer_namesake(self, kind: Any, data: Any) -> bool:
         """The notes don't tell the members of ``cards.Receipt | banks.Receipt`` apart."""

@@ -280,6 +280,20 @@ def test_a_pydantic_dataclass_reads_a_renamed_field_only_by_its_alias(returning,
             _ = job.result
 
 
+@pytest.mark.parametrize("added", [{}, {"note": (str, "")}], ids=["removed", "renamed"])
+def test_a_pydantic_dataclass_without_notes_can_lose_a_field_in_a_union(returning, added):
+    old = validated_record("Paid", order=int, cents=int, memo=str)
+    job = finished(returning(old, old(order=1, cents=5, memo="x")))
+    new = validated_record("Paid", order=int, cents=int, **added)
+    returning(validated_record("Declined", order=int) | new)
+
+    if added:
+        with pytest.raises(ResultNotStored):
+            _ = job.result
+    else:
+        assert job.result == new(order=1, cents=5)
+
+
 def test_a_tagged_union_in_a_model_survives_a_removed_field(returning):
     paid = model("Paid", kind=Literal["paid"])
     old = model("Declined", kind=Literal["declined"], code=int)
