@@ -5,7 +5,7 @@ on:
     branches: [main]
   pull_request:
   workflow_call:
-  # Each night, only `make exhaustive`.
+  # Each night, only `make exhaustive`, and Django's main branch.
   schedule:
     - cron: "17 2 * * *"
 
@@ -25,7 +25,7 @@ jobs:
         # The parts of .ci/run.
         part: >-
           ${{ fromJSON(github.event_name == 'schedule' &&
-          '["exhaustive 1", "exhaustive 2", "exhaustive 3", "exhaustive 4", "exhaustive 5", "exhaustive 6", "versions"]' ||
+          '["exhaustive 1", "exhaustive 2", "exhaustive 3", "exhaustive 4", "exhaustive 5", "exhaustive 6", "versions", "django-main"]' ||
           '["tests", "thorough", "compatibility", "docs", "py311-lowest", "py315-django61-pg15", "py314t-core"]') }}
     runs-on: ubuntu-latest
     timeout-minutes: 120

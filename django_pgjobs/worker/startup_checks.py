@@ -17,6 +17,7 @@ import psycopg
 from django.conf import settings as django_settings
 from django.db import DatabaseError, connections
 
+from ..adapters.django import explain_changed_internals
 from ..adapters.versions import explain_untested
 from ..administration.cron.declared_schedules import list_unsynced, synchronize
 from ..conf import PgJobsSettings, get_settings
@@ -79,6 +80,8 @@ class StartupChecks:
         registry.discover()
         adapt_to_patches()
         if message := explain_untested():
+            logger.warning(message)
+        for message in explain_changed_internals():
             logger.warning(message)
         if self.celery_tasks is None:
             _mention_original_defaults()

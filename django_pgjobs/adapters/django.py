@@ -1,0 +1,60 @@
+"""The undocumented names in Django that the package reads, sets or wraps.
+
+Python lets us set a name that Django no longer reads, so most renames would raise no error.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from operator import attrgetter
+from typing import Final
+
+from django.db import transaction
+from django.db.backends.postgresql.base import DatabaseWrapper
+
+from . import Assumption
+
+
+def _connection_has(*names: str) -> bool:
+    # A new one, because a connection in use has the names that we have set. It never connects.
+    attrgetter(*names)(DatabaseWrapper({}))
+    return True
+
+
+def _probe_blocks() -> bool:
+    attrgetter("_from_testcase")(transaction.atomic())
+    return _connection_has("atomic_blocks", "in_atomic_block", "needs_rollback", "run_on_commit")
+
+
+def _probe_errors() -> bool:
+    connection = DatabaseWrapper({})
+    return connection in vars(connection.wrap_database_errors).values()
+
+
+_SESSION_NAMES: Final = (
+    "Database",
+    "_connection_pools",
+    "close_at",
+    "close_if_health_check_failed",
+    "closed_in_transaction",
+    "errors_occurred",
+    "health_check_done",
+    "health_check_enabled",
+    "init_connection_state",
+    "savepoint_ids",
+)
+
+ASSUMPTIONS: Final = (
+    Assumption("Django", "commits and rollbacks may go unnoticed", _probe_blocks),
+    Assumption("Django", "a database outage may use up a job's attempts", _probe_errors),
+    Assumption(
+        "Django",
+        "a job may get a broken connection, or the state of another job's session",
+        partial(_connection_has, *_SESSION_NAMES),
+    ),
+)
+
+
+def explain_changed_internals() -> list[str]:
+    """Return a message for each assumption that doesn't hold."""
+    return [assumption.problem for assumption in ASSUMPTIONS if assumption.problem]

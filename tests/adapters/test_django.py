@@ -1,0 +1,90 @@
+"""When Django renames something private, a worker warns, or doesn't depend on the name."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+from django.db import DataError, connections
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.transaction import Atomic, atomic, on_commit
+from django.db.utils import DatabaseErrorWrapper
+
+from django_pgjobs.adapters.django import ASSUMPTIONS
+from django_pgjobs.store.outages import connection_of
+from django_pgjobs.testing import run_jobs
+from django_pgjobs.worker.startup_checks import StartupChecks
+from tests.worker.options import worker_options
+
+pytestmark = pytest.mark.quick
+
+
+@pytest.fixture
+def start(probe_again, caplog):
+    """Return a function that checks a worker, and returns its warnings about internals."""
+
+    def start():
+        probe_again(*ASSUMPTIONS)
+        options = worker_options()
+        StartupChecks(worker_id="w", options=options, maintains=False, sends_alerts=False).run([])
+        return [message for message in caplog.messages if "internals of Django" in message]
+
+    return start
+
+
+def test_the_installed_version_is_as_assumed(start):
+    assert start() == []
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "told"),
+    [
+        (BaseDatabaseWrapper, "close_at", "close_at"),
+        (BaseDatabaseWrapper, "run_on_commit", "run_on_commit"),
+        (Atomic, "_from_testcase", "_from_testcase"),
+        (DatabaseErrorWrapper, "wrapper", "outage"),
+    ],
+)
+def test_a_lost_attribute_gets_a_warning(start, monkeypatch, kind, name, told):
+    connections.all()
+    initialize = kind.__init__
+
+    def initialize_without(instance, *args, **kwargs):
+        initialize(instance, *args, **kwargs)
+        delattr(instance, name)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(kind, "__init__", initialize_without)
+        (warning,) = start()
+
+    assert told in warning
+
+
+def test_the_connection_of_an_error_is_found_under_any_name():
+    connection = connections.create_connection("default")
+    errors = connection.wrap_database_errors
+    with pytest.raises(DataError) as raised, errors:
+        raise connection.Database.DataError
+    errors.renamed = vars(errors).pop("wrapper")
+
+    assert connection_of(raised.value) is connection
+
+
+def test_a_commit_hook_is_found_in_any_local_variable(db, declare, monkeypatch, settings):
+    settings.PGJOBS = {"UNIQUE_NEXT_RUN": True}
+    method = BaseDatabaseWrapper.run_and_clear_commit_hooks
+    names = tuple(f"{name}_2" for name in method.__code__.co_varnames)
+    monkeypatch.setattr(method, "__code__", method.__code__.replace(co_varnames=names))
+    pages = []
+
+    @declare(unique_by="feed")
+    def fetch(*, feed, page):
+        pages.append(page)
+        if page < 3:
+            with atomic():
+                on_commit(partial(fetch.enqueue, feed=feed, page=page + 1))
+
+    fetch.enqueue(feed=1, page=1)
+    run_jobs()
+
+    assert pages == [1, 2, 3]
