@@ -19,6 +19,7 @@ exclude_patterns = ["_build"]
 html_theme = "furo"
 html_title = f"django-pgjobs {release}"
 html_static_path = ["_static"]
+html_css_files = ["tables.css"]
 html_js_files = ["sidebar.js"]
 html_search_scorer = str(Path(__file__).parent / "_extensions" / "search_scorer.js")
 

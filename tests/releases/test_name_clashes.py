@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
 OWN_SCHEMA, MOVE_FORMAT_1 = (
     block.code
-    for page in ("reference/databases.md", "reference/stability.md")
+    for page in ("reference/databases.md", "reference/database-formats.md")
     for block in blocks_of(DOCS / page)
     if "= pgjobs, public" in block.code or "SET SCHEMA" in block.code
 )
