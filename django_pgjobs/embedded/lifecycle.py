@@ -1,7 +1,4 @@
-"""The embedded worker: runs jobs in threads of the web process, for small projects or development.
-
-The worker starts on a process's first request, or from a hook of the web server, because threads
-don't survive a fork. With a preforking web server, each process gets its own worker.
+"""Start and stop the threads of an embedded worker.
 
 The web server owns the process and its signals, and each server ends it differently:
 
@@ -19,7 +16,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -31,123 +28,33 @@ from types import FrameType
 from typing import TYPE_CHECKING, Any, Final
 
 from asgiref.sync import async_to_sync
-from django.core.signals import request_started
 from django.db import OperationalError, connections
 
-from .conf import get_settings
-from .definitions.registry import registry
-from .exceptions import OperationError
-from .observability.database.schema import explain_unusable
-from .producer.guards.mistakes import worker_check
-from .sentry import empty_scope
-from .store.outages import outages_as_operational
-from .terminal import has_log_handlers, log_to_stderr
-from .worker.forks import isolate_forks, terminate_children
-from .worker.monkey_patches import explain_broken_threads
-from .worker.options import COMMAND_CONCURRENCY, WorkerOptions, parse_queue_names, share_memory
-from .worker.run.connections.cleanup import QueryMonitor
-from .worker.run.log_capture import LogCapture
-from .worker.startup import flush_each_line, note_embedding
-from .worker.watchdog import empty_context
-from .worker.worker import ExitReason, Worker
+from ..definitions.registry import registry
+from ..observability.database.schema import explain_unusable
+from ..sentry import empty_scope
+from ..store.outages import outages_as_operational
+from ..terminal import has_log_handlers, log_to_stderr
+from ..worker.forks import isolate_forks, terminate_children
+from ..worker.monkey_patches import explain_broken_threads
+from ..worker.options import WorkerOptions
+from ..worker.run.connections.cleanup import QueryMonitor
+from ..worker.run.log_capture import LogCapture
+from ..worker.startup import flush_each_line
+from ..worker.watchdog import empty_context
+from ..worker.worker import ExitReason, Worker
 
 if TYPE_CHECKING:
-    from .alerts.watcher import Watcher
-    from .maintenance.maintainer import Maintainer
+    from ..alerts.watcher import Watcher
+    from ..maintenance.maintainer import Maintainer
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
-
-#: The default is low, because jobs compete with requests for the CPU.
-_CONCURRENCY: Final = 2
 
 #: The pause before a failed worker is replaced.
 _RESTART_AFTER: Final = timedelta(seconds=5)
 
 #: Extra seconds after the shutdown timeout for recording the last outcomes.
 _SLACK: Final = 5.0
-
-_UID: Final = "django_pgjobs.embedded"
-
-#: One for each call of ``run_worker_here``. Only the first ever starts.
-_workers: Final[list[EmbeddedWorker]] = []
-
-
-def run_worker_here(
-    *,
-    queues: Mapping[str, int] | None = None,
-    exclude_queues: Collection[str] = (),
-    concurrency: int | None = None,
-    maintains: bool = True,
-) -> None:
-    """Run jobs in threads of this process, starting with its next request.
-
-    Call this in ``wsgi.py`` or ``asgi.py``. The worker shuts down gracefully when the process
-    exits or gets SIGTERM. It logs to standard error, unless ``LOGGING`` has a handler for it.
-
-    Args:
-        queues: The queues to serve, with their weights. Defaults to all queues.
-        exclude_queues: Serve all queues except these.
-        concurrency: How many jobs to run at once. Defaults to 2, or to 1 if memory is short and
-            ``PGJOBS["FOLLOW_MEMORY_LIMIT"]`` is on.
-        maintains: Whether to also run maintenance: cron schedules, retries of lost jobs and so on.
-
-    Raises:
-        OperationError: ``concurrency`` or ``exclude_queues`` is invalid.
-    """
-    is_default = concurrency is None
-    if concurrency is None:
-        concurrency = _CONCURRENCY
-    if type(concurrency) is not int or concurrency < 1:
-        raise OperationError(f"concurrency must be a positive integer, not {concurrency!r}.")
-    try:
-        excluded = parse_queue_names(exclude_queues)
-    except ValueError as error:
-        raise OperationError(f"exclude_queues: {error}") from None
-    if excluded and queues is not None:
-        raise OperationError("exclude_queues can't be combined with queues.")
-    note_embedding(sys._getframe(1).f_globals)
-    worker_check.acquire(blocking=False)
-    settings = get_settings()
-    # A chosen number of processes is a maximum, and the process pool takes one of them.
-    chosen = settings.process_concurrency
-    commands = chosen - 1 if chosen else COMMAND_CONCURRENCY
-    options = WorkerOptions(
-        queues=queues,
-        excluded_queues=excluded,
-        is_strict=False,
-        concurrency=concurrency,
-        async_concurrency=concurrency,
-        settings=settings,
-        process_concurrency=1,
-        command_concurrency=min(concurrency, commands),
-        memory_bytes=share_memory(settings, _count_web_processes()) if is_default else None,
-    )
-    worker = EmbeddedWorker(options, maintains=maintains)
-    _workers.append(worker)
-    request_started.connect(worker.ensure_started, weak=False, dispatch_uid=_UID)
-    worker.handle_default_sigterm()
-    worker.wrap_gunicorn_sigterm()
-
-
-def start_worker() -> None:
-    """Start the worker of ``run_worker_here()`` now, instead of with the next request.
-
-    Call this in gunicorn's ``post_worker_init`` hook, so that jobs and schedules run after a
-    restart even if nobody visits the site. Don't call it in ``wsgi.py``, which a server may load
-    before it forks. If the worker is already running, nothing happens.
-
-    Raises:
-        OperationError: ``run_worker_here()`` has not been called.
-    """
-    if not _workers:
-        raise OperationError(
-            "start_worker() found no worker to start. Call run_worker_here() in wsgi.py, and "
-            "start_worker() after that is loaded, as in gunicorn's post_worker_init hook."
-        )
-    worker = _workers[0]
-    # With --preload, uvicorn's worker class has reset the handler since run_worker_here().
-    worker.handle_default_sigterm()
-    worker.ensure_started()
 
 
 @dataclass(slots=True)
@@ -181,8 +88,8 @@ class EmbeddedWorker:
             return
         flush_each_line()
         # These import the models, and wsgi.py imports this module before Django is set up.
-        from .alerts.watcher import watchers_of  # noqa: PLC0415
-        from .maintenance.maintainer import Maintainer  # noqa: PLC0415
+        from ..alerts.watcher import watchers_of  # noqa: PLC0415
+        from ..maintenance.maintainer import Maintainer  # noqa: PLC0415
 
         try:
             _before_exit(self._drain_at_exit)
@@ -261,7 +168,7 @@ class EmbeddedWorker:
 
     def _run_if_usable(self, run: Callable[[], object]) -> None:
         # This imports the models.
-        from .worker.role_checks import explain_required_grants  # noqa: PLC0415
+        from ..worker.role_checks import explain_required_grants  # noqa: PLC0415
 
         for settings in self.options.served:
             # If the database is down, the worker and maintenance wait for it themselves.
@@ -274,7 +181,7 @@ class EmbeddedWorker:
 
     def _work(self, *, sends_alerts: bool) -> None:
         # This imports the models too.
-        from .worker.startup_checks import StartupChecks  # noqa: PLC0415
+        from ..worker.startup_checks import StartupChecks  # noqa: PLC0415
 
         while not self._stopping.is_set():
             worker = self._worker = Worker(self.options, registry)
@@ -316,12 +223,6 @@ class EmbeddedWorker:
         if self._holds_sigterm:
             terminate_children()
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
-
-
-def _count_web_processes() -> int:
-    """Return how many processes share the memory. Both gunicorn and uvicorn read this variable."""
-    text = os.environ.get("WEB_CONCURRENCY", "").strip()
-    return max(1, int(text)) if text.isdecimal() else 1
 
 
 def _before_exit(function: Callable[[], None]) -> None:
