@@ -15,6 +15,8 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import CommandError
 from django.db import connections, router
 from django.db.models.signals import post_migrate, post_save, pre_migrate
+from django.dispatch import receiver
+from django.utils.autoreload import BaseReloader, autoreload_started
 from django.utils.translation import gettext_lazy as _
 
 from .conf import PgJobsSettings, get_settings, get_shards
@@ -80,6 +82,14 @@ class PgJobsConfig(AppConfig):
         post_save.connect(keep_key_on_save, sender=CronSchedule, dispatch_uid=__name__)
         pre_migrate.connect(_before_migrate, sender=self, dispatch_uid=__name__)
         post_migrate.connect(_after_migrate, sender=self, dispatch_uid=__name__)
+
+
+# Not in ready(), which is never called if a models.py imports a job module that has a mistake.
+@receiver(autoreload_started)
+def _attach_to_reloader(sender: BaseReloader, **kwargs: Any) -> None:
+    from .worker.runserver import attach_to_reloader  # noqa: PLC0415
+
+    attach_to_reloader(sender)
 
 
 def _find_email_job(name: str) -> JobDefinition | None:

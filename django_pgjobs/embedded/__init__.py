@@ -1,7 +1,7 @@
 """The embedded worker: runs jobs in threads of the web process, for small projects or development.
 
-The worker starts on a process's first request, or from a hook of the web server, because threads
-don't survive a fork. With a preforking web server, each process gets its own worker.
+Threads don't survive a fork, so the worker starts only in a process that serves: on its first
+request, from a hook of gunicorn, or when uvicorn listens. Each such process gets its own worker.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def run_worker_here(
     concurrency: int | None = None,
     maintains: bool = True,
 ) -> None:
-    """Run jobs in threads of this process, starting with its next request.
+    """Run jobs in threads of this process, starting with its next request or with uvicorn.
 
     Call this in ``wsgi.py`` or ``asgi.py``. The worker shuts down gracefully when the process
     exits or gets SIGTERM. It logs to standard error, unless ``LOGGING`` has a handler for it.
@@ -45,7 +45,7 @@ def run_worker_here(
         queues: The queues to serve, with their weights. Defaults to all queues.
         exclude_queues: Serve all queues except these.
         concurrency: How many jobs to run at once. Defaults to 2, or to 1 if memory is short and
-            ``PGJOBS["FOLLOW_MEMORY_LIMIT"]`` is on.
+            ``PGJOBS["FOLLOW_MEMORY_LIMIT"]`` is on. Only the default comes with a spare thread.
         maintains: Whether to also run maintenance: cron schedules, retries of lost jobs and so on.
 
     Raises:
@@ -75,15 +75,18 @@ def run_worker_here(
         concurrency=concurrency,
         async_concurrency=concurrency,
         settings=settings,
+        is_embedded_default=is_default,
         process_concurrency=1,
         command_concurrency=min(concurrency, commands),
         memory_bytes=share_memory(settings, _count_web_processes()) if is_default else None,
     )
     worker = EmbeddedWorker(options, maintains=maintains)
     _workers.append(worker)
-    request_started.connect(worker.ensure_started, weak=False, dispatch_uid=_UID)
+    request_started.connect(worker.note_request, weak=False, dispatch_uid=_UID)
     worker.handle_default_sigterm()
     worker.wrap_gunicorn_sigterm()
+    if worker is _workers[0]:
+        worker.start_with_uvicorn()
 
 
 def start_worker() -> None:

@@ -10,6 +10,7 @@ The web server owns the process and its signals, and each server ends it differe
 
 from __future__ import annotations
 
+import asyncio
 import atexit
 import logging
 import os
@@ -20,7 +21,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
-from functools import partial
+from functools import partial, wraps
 from importlib import import_module
 from multiprocessing.util import Finalize
 from time import monotonic
@@ -32,6 +33,7 @@ from django.db import OperationalError, connections
 
 from ..definitions.registry import registry
 from ..observability.database.schema import explain_unusable
+from ..producer.guards.mistakes import is_test_run
 from ..sentry import empty_scope
 from ..store.outages import outages_as_operational
 from ..terminal import has_log_handlers, log_to_stderr
@@ -40,9 +42,11 @@ from ..worker.monkey_patches import explain_broken_threads
 from ..worker.options import WorkerOptions
 from ..worker.run.connections.cleanup import QueryMonitor
 from ..worker.run.log_capture import LogCapture
+from ..worker.runserver import choose_shutdown_timeout
 from ..worker.startup import flush_each_line
 from ..worker.watchdog import empty_context
 from ..worker.worker import ExitReason, Worker
+from .servers import RequestLimit, may_become_uvicorn, take_over_request_limit, wait_for_uvicorn
 
 if TYPE_CHECKING:
     from ..alerts.watcher import Watcher
@@ -52,6 +56,13 @@ logger: Final = logging.getLogger("django_pgjobs.worker")
 
 #: The pause before a failed worker is replaced.
 _RESTART_AFTER: Final = timedelta(seconds=5)
+
+#: Seconds between checks of tables that can't be used yet, as before ``migrate``.
+_RECHECK_TABLES_EVERY: Final = 3.0
+
+#: Seconds for which long jobs may postpone the web server's ``max_requests``, and between checks.
+_RECYCLE_WITHIN: Final = 3600.0
+_RECHECK_JOBS_EVERY: Final = 0.2
 
 #: Extra seconds after the shutdown timeout for recording the last outcomes.
 _SLACK: Final = 5.0
@@ -70,8 +81,30 @@ class EmbeddedWorker:
     _loops: list[Maintainer | Watcher] = field(default_factory=list)
     _threads: list[threading.Thread] = field(default_factory=list)
     _holds_sigterm: bool = False
+    _waiting_for_tables: threading.Lock = field(default_factory=threading.Lock)
+    _has_served: bool = False
+    _request_limit: RequestLimit | None = None
 
-    def ensure_started(self, **kwargs: Any) -> None:
+    def note_request(self, sender: object, **kwargs: Any) -> None:
+        """Receive ``request_started``: start the worker, and enforce ``max_requests``."""
+        if _is_test_client(sender):
+            return
+        self.ensure_started(is_asgi="scope" in kwargs)
+        if limit := self._take_reached_limit():
+            _new_thread("pgjobs-recycling", partial(self._recycle, limit)).start()
+
+    def start_with_uvicorn(self) -> None:
+        """Start the worker as soon as uvicorn listens, if that is what has loaded the project."""
+
+        def start() -> None:
+            if loop := wait_for_uvicorn():
+                asyncio.run_coroutine_threadsafe(self._wrap_server_sigterm(), loop).result()
+                self.ensure_started()
+
+        if may_become_uvicorn():
+            _new_thread("pgjobs-starting", start).start()
+
+    def ensure_started(self, *, is_asgi: bool = False) -> None:
         """Start the worker, unless it is already running in this process."""
         if self._pid == os.getpid():
             return
@@ -96,7 +129,7 @@ class EmbeddedWorker:
         except RuntimeError:
             # The process is already exiting.
             return
-        if "scope" in kwargs:
+        if is_asgi:
             # Under ASGI, this moves the call to the server's event loop, in the main thread.
             async_to_sync(self._wrap_server_sigterm)()
         # With --preload, gunicorn has installed its handler since run_worker_here().
@@ -135,6 +168,7 @@ class EmbeddedWorker:
         """Drain while gunicorn finishes its requests: both have to fit its graceful timeout."""
         handle_in_server: Any = signal.getsignal(signal.SIGTERM)
 
+        @wraps(handle_in_server, assigned=(), updated=())
         def handle(number: int, frame: FrameType | None) -> None:
             self._request_stop()
             handle_in_server(number, frame)
@@ -151,6 +185,7 @@ class EmbeddedWorker:
         if not (callable(handle_in_server) and _is_main_thread()):
             return
 
+        @wraps(handle_in_server, assigned=(), updated=())
         def handle(number: int, frame: FrameType | None) -> None:
             # raise_signal() signals only its own thread, where the signal now stays pending.
             signal.pthread_sigmask(signal.SIG_BLOCK, {number})
@@ -162,22 +197,33 @@ class EmbeddedWorker:
             signal.signal(signal.SIGTERM, handle)
 
     def _thread(self, name: str, run: Callable[[], object]) -> threading.Thread:
-        return threading.Thread(
-            target=self._run_if_usable, args=[run], name=name, daemon=True, **empty_context()
-        )
+        return _new_thread(name, partial(self._run_when_usable, run))
 
-    def _run_if_usable(self, run: Callable[[], object]) -> None:
-        # This imports the models.
-        from ..worker.role_checks import explain_required_grants  # noqa: PLC0415
+    def _run_when_usable(self, run: Callable[[], object]) -> None:
+        if all(self._wait_for_tables(settings.database) for settings in self.options.served):
+            run()
 
-        for settings in self.options.served:
+    def _wait_for_tables(self, alias: str) -> bool:
+        """Wait until a database's tables can be used. Return False if the process stops first."""
+        try:
+            if not _explain_unusable_tables(alias):
+                return True
+        except OperationalError:
             # If the database is down, the worker and maintenance wait for it themselves.
-            alias = settings.database
-            with suppress(OperationalError), outages_as_operational(), closing(connections[alias]):
-                if problem := explain_unusable(alias) or explain_required_grants(alias):
-                    logger.error("the embedded worker cannot run jobs. %s", problem)
-                    return
-        run()
+            return True
+        reported = None
+        # One thread polls and logs, and the others line up behind it.
+        with self._waiting_for_tables:
+            while not self._stopping.is_set():
+                with suppress(OperationalError):
+                    problem = _explain_unusable_tables(alias)
+                    if not problem:
+                        return True
+                    if problem != reported:
+                        logger.error("the embedded worker cannot run jobs. %s", problem)
+                        reported = problem
+                self._stopping.wait(_RECHECK_TABLES_EVERY)
+        return False
 
     def _work(self, *, sends_alerts: bool) -> None:
         # This imports the models too.
@@ -199,30 +245,87 @@ class EmbeddedWorker:
             logger.error("the embedded worker stopped unexpectedly and will be restarted")
             self._stopping.wait(_RESTART_AFTER.total_seconds())
 
-    def _request_stop(self) -> None:
+    def _take_reached_limit(self) -> RequestLimit | None:
+        """Return the server's request limit to the one request that reaches it."""
+        with self._starting:
+            if not self._has_served:
+                self._has_served = True
+                self._request_limit = take_over_request_limit()
+            limit = self._request_limit
+            if limit is None or not limit.is_reached():
+                return None
+            self._request_limit = None
+            return limit
+
+    def _recycle(self, limit: RequestLimit) -> None:
+        """Wait for long jobs and drain while the process still serves requests, and then end it.
+
+        The server starts a replacement only after the exit, so visitors would wait for a drain
+        there. The worker keeps claiming until the drain, or mail would wait for the long jobs.
+        """
+        deadline = monotonic() + _RECYCLE_WITHIN
+        if self._has_long_jobs():
+            logger.info("max_requests is reached, waiting up to %.0f s for jobs", _RECYCLE_WITHIN)
+        while self._has_long_jobs() and monotonic() < deadline:
+            if self._stopping.wait(_RECHECK_JOBS_EVERY):
+                return
+        logger.info("max_requests is reached, replacing this process")
+        self._drain()
+        limit.end_process()
+
+    def _has_long_jobs(self) -> bool:
+        return self._worker is not None and self._worker.has_long_jobs
+
+    def _request_stop(self, timeout: float | None = None) -> None:
         self._stopping.set()
         if self._worker is not None:
-            self._worker.stop()
+            self._worker.stop(timeout=timeout)
         for loop in self._loops:
             loop.stop()
 
-    def _drain(self) -> None:
+    def _drain(self, timeout: float | None = None) -> None:
         # A forked child inherits the exit hooks, but not the worker.
         if self._pid != os.getpid():
             return
+        if timeout is None:
+            timeout = self.options.settings.shutdown_timeout.total_seconds()
         with _sigterm_ignored():
-            self._request_stop()
-            threads, self._threads = self._threads, []
+            self._request_stop(timeout)
             # One deadline for all threads: the server kills a process that takes much longer.
-            end = monotonic() + self.options.settings.shutdown_timeout.total_seconds() + _SLACK
-            for thread in threads:
-                thread.join(max(end - monotonic(), 0))
+            end = monotonic() + timeout + _SLACK
+            try:
+                for thread in self._threads:
+                    thread.join(max(end - monotonic(), 0))
+            finally:
+                # Even after a second Ctrl-C, the next exit hook must not wait again.
+                self._threads = []
 
     def _drain_at_exit(self) -> None:
-        self._drain()
+        self._drain(choose_shutdown_timeout())
         if self._holds_sigterm:
             terminate_children()
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
+
+
+def _is_test_client(sender: object) -> bool:
+    """Return whether a test has made a request without a server."""
+    if not is_test_run():
+        return False
+    from django.test.client import AsyncClientHandler, ClientHandler  # noqa: PLC0415
+
+    return isinstance(sender, type) and issubclass(sender, ClientHandler | AsyncClientHandler)
+
+
+def _explain_unusable_tables(alias: str) -> str | None:
+    # This imports the models.
+    from ..worker.role_checks import explain_required_grants  # noqa: PLC0415
+
+    with outages_as_operational(), closing(connections[alias]):
+        return explain_unusable(alias) or explain_required_grants(alias)
+
+
+def _new_thread(name: str, run: Callable[[], object]) -> threading.Thread:
+    return threading.Thread(target=run, name=name, daemon=True, **empty_context())
 
 
 def _before_exit(function: Callable[[], None]) -> None:

@@ -56,6 +56,7 @@ class WorkerOptions:
         is_strict: Serve the queues strictly in the given order.
         concurrency: The size of the thread pool, unless it has to shrink. See ``sizes``.
         is_concurrency_default: Neither a flag nor a setting has chosen that size.
+        is_embedded_default: That size is the default of a worker in a web process.
         async_concurrency: The number of handlers that run concurrently in the event loop.
         pool: The pool for synchronous handlers that do not declare one.
         process_concurrency: The size of the process pool. Defaults to the number of CPUs.
@@ -74,6 +75,7 @@ class WorkerOptions:
     settings: PgJobsSettings
     excluded_queues: Sequence[str] = ()
     is_concurrency_default: bool = False
+    is_embedded_default: bool = False
     pool: str = THREADS
     process_concurrency: int | None = None
     command_concurrency: int | None = None
@@ -105,6 +107,8 @@ class WorkerOptions:
 
     def count_spare_threads(self, registry: Registry) -> int:
         """Return the number of threads beyond the size of the thread pool."""
+        if self.is_embedded_default:
+            return self._count_embedded_spare_threads(registry)
         shrunk = self.shrunk_sizes.get(THREADS)
         settings = replace(self.settings, concurrency=shrunk) if shrunk else self.settings
         pools = read_pool_sizes().values()
@@ -113,6 +117,17 @@ class WorkerOptions:
         )
         # A spare thread may get a job that needs as much memory as the others.
         return min(spare, 1) if shrunk else spare
+
+    def _count_embedded_spare_threads(self, registry: Registry) -> int:
+        """Allow one, unless it would exceed ``CONCURRENCY``, or leave requests no connection."""
+        threads = self.sizes[THREADS]
+        spare = count_spare_threads(
+            replace(self.settings, concurrency=threads),
+            [size - 1 for size in read_pool_sizes().values()],
+            registry,
+            is_default=threads < self.settings.concurrency,
+        )
+        return min(spare, 1)
 
     def count_threads(self, registry: Registry) -> int:
         """Return how many threads of the worker's own process may hold a Django connection."""

@@ -19,9 +19,10 @@ from collections import Counter
 from contextlib import suppress
 from datetime import timedelta
 from enum import Enum
+from math import inf
 from queue import Empty, SimpleQueue
 from random import Random, SystemRandom
-from time import monotonic
+from time import monotonic, perf_counter
 from typing import ClassVar, Final
 
 from ..definitions.pools import ASYNC, THREADS
@@ -34,6 +35,7 @@ from ..store.outages import LONGEST_OUTAGE
 from .attempts import Attempt
 from .burst import report_left_behind, seconds_until_room
 from .capacity import MAX_PREFETCH_WAIT, SPARE, Capacity, Turns
+from .claim.bypass import SLOW
 from .extensions import find_extension
 from .feed import Feed, FeedDependencies
 from .frames import stack_of_thread
@@ -122,6 +124,7 @@ class Worker:
         self._stopping = threading.Event()
         self._exit_reason: ExitReason | None = None
         self._restart_by: float | None = None
+        self._requeue_by = inf
         # SimpleQueue.put() is reentrant, so a signal handler can call stop().
         self._stops: SimpleQueue[ExitReason] = SimpleQueue()
         shared = self._feed_dependencies(sum(sizes[name] for name in wanted))
@@ -174,6 +177,16 @@ class Worker:
         return self._pools.is_busy
 
     @property
+    def has_long_jobs(self) -> bool:
+        """True if a job in flight has run for long, usually does, or is the first of its name."""
+        now = perf_counter()
+        for attempt in self._unfinished():
+            usual = self._capacity.loads[attempt.pool].times.seconds_of(attempt.job.job_name, inf)
+            if max(usual, now - (attempt.started_at or now)) >= SLOW:
+                return True
+        return False
+
+    @property
     def is_stopping(self) -> bool:
         """True as soon as there is a reason to stop."""
         return self._stopping.is_set() or not self._stops.empty()
@@ -182,8 +195,13 @@ class Worker:
         # Only the first reason counts. Any other may be a job's fault, even if a signal follows.
         return self._exit_reason is ExitReason.ASKED
 
-    def stop(self) -> None:
-        """Request a graceful shutdown. Safe to call from a signal handler."""
+    def stop(self, *, timeout: float | None = None) -> None:
+        """Request a graceful shutdown. Safe to call from a signal handler.
+
+        With ``timeout``, running jobs get at most that many seconds of the shutdown timeout.
+        """
+        if timeout is not None:
+            self._requeue_by = monotonic() + timeout
         self._stops.put(ExitReason.ASKED)
 
     def run(self) -> ExitReason:
@@ -360,6 +378,7 @@ class Worker:
         end(self._pools.begin_drain())
         if self._extension:
             self._extension.worker_stopping()
+        deadline = min(deadline, self._requeue_by)
         if running := self._unfinished():
             message = "waiting up to %.0f s for running jobs: jobs=%s %s"
             log_aside(logging.INFO, message, _until(deadline), len(running), _named(running))

@@ -9,15 +9,13 @@ import pytest
 
 from tests.acceptance.fork_jobs import async_orm_after, executors_after, leave_child
 from tests.acceptance.jobs import gated, quick
-from tests.acceptance.web_servers import GUNICORN, WEB, serving
+from tests.acceptance.web_servers import GUNICORN, RUNSERVER, UVICORN, WEB, serving
 from tests.acceptance.workers import is_gone
 from tests.fixtures.workers import wait_until
 from tests.tiers import sample
 
 pytestmark = pytest.mark.slow
 
-UVICORN = f"uvicorn --host 127.0.0.1 --port 0 {WEB}:asgi"
-RUNSERVER = "django runserver 127.0.0.1:0"
 
 SITE = """
 from time import sleep
@@ -88,7 +86,7 @@ def test_a_repeated_sigterm_does_not_end_the_drain(processes, tmp_path):
     gate = tmp_path / "gate"
     job = async_orm_after.enqueue(str(gate))
     with serving(processes, RUNSERVER, job) as (server, pid):
-        # As when the code has changed, the autoreloader's child exits the interpreter.
+        # The autoreloader's child exits the interpreter.
         os.kill(pid, signal.SIGTERM)
         wait_until(lambda: "worker stopping" in server.output(), "the worker stops")
 

@@ -10,8 +10,8 @@ import pytest
 
 from django_pgjobs import embedded
 from django_pgjobs.exceptions import OperationError
-from tests.acceptance.jobs import gated
-from tests.acceptance.web_servers import GUNICORN, WEB
+from tests.acceptance.jobs import gated, quick
+from tests.acceptance.web_servers import GUNICORN, UVICORN, WEB
 from tests.docs.blocks import DOCS, blocks_of
 from tests.fixtures.workers import wait_until
 from tests.tiers import sample
@@ -43,6 +43,15 @@ run_worker_here(maintains=False)
 request_started.send(None)
 while ActiveJob.objects.exists():
     time.sleep(0.05)
+"""
+
+DEFAULT_WORKER = """
+import signal
+from django_pgjobs.embedded import run_worker_here, start_worker
+
+run_worker_here()
+start_worker()
+signal.pause()
 """
 
 OWN = {"handlers": ["own"], "level": "INFO"}
@@ -119,3 +128,87 @@ def test_starting_a_worker_that_was_never_embedded_is_refused(monkeypatch):
 
     with pytest.raises(OperationError, match="run_worker_here"):
         embedded.start_worker()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", sample(["", "--workers 2"]))
+def test_uvicorn_starts_and_drains_a_worker_without_a_request(processes, tmp_path, options):
+    job = gated.enqueue(gate=str(tmp_path / "gate"))
+    module, *arguments = f"{UVICORN} {options}".split()
+
+    server = processes.start(*arguments, module=module, durations={"SHUTDOWN_TIMEOUT": 0.2})
+    try:
+        processes.wait_for_start(job.id)
+    finally:
+        server.send(signal.SIGTERM)
+
+    server.wait()
+    assert processes.status_of(job.id) == "pending"
+
+
+@pytest.mark.slow
+def test_a_worker_starts_once_migrate_has_run(processes):
+    job = quick.enqueue()
+    rename = "UPDATE django_migrations SET app = %s WHERE app = %s"
+    processes.connection.execute(rename, ["unapplied", "django_pgjobs"])
+    try:
+        site = processes.start("shell", "-c", DEFAULT_WORKER)
+        wait_until(lambda: "manage.py migrate" in site.output(), "it asks for migrate")
+        assert processes.status_of(job.id) == "pending"
+    finally:
+        processes.connection.execute(rename, ["django_pgjobs", "unapplied"])
+
+    processes.wait_for_start(job.id)
+    wait_until(lambda: "maintenance started" in site.output(), "maintenance starts")
+    assert site.output().count("cannot run jobs") == 1
+
+
+TEST_RUN = """
+import threading, uvicorn
+from asgiref.sync import async_to_sync
+from django.test import AsyncClient, Client
+from django.test.testcases import LiveServerThread
+from django.test.utils import setup_test_environment
+from django_pgjobs.embedded import run_worker_here, start_worker
+from tests.acceptance.web_servers import answers
+
+def visit_live_server():
+    server = LiveServerThread("127.0.0.1", lambda handler: handler)
+    server.daemon = True
+    server.start()
+    server.is_ready.wait()
+    answers(server.port)
+
+def report():
+    print("started:", any(one.name == "pgjobs-embedded" for one in threading.enumerate()))
+
+setup_test_environment()
+run_worker_here(maintains=False)
+Client().get("/")
+async_to_sync(AsyncClient().get)("/")
+report()
+{start}()
+report()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("start", sample(["visit_live_server", "start_worker"]))
+def test_only_a_test_that_asks_for_a_worker_gets_one(processes, start):
+    tests = processes.start("shell", "-c", TEST_RUN.format(start=start))
+
+    assert tests.wait() == 0
+    assert re.findall("started: (True|False)", tests.output()) == ["False", "True"]
+
+
+@pytest.mark.slow
+def test_a_short_job_passes_two_long_ones_by_default(processes, tmp_path):
+    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"FAIR_NAMES": True})
+    *running, waiting = [gated.enqueue(gate=str(tmp_path / "gate")) for _ in range(3)]
+    processes.start("shell", "-c", DEFAULT_WORKER)
+    for job in running:
+        processes.wait_for_start(job.id)
+
+    processes.wait_for_start(quick.enqueue().id)
+
+    assert processes.status_of(waiting.id) == "pending"

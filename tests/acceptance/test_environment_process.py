@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import signal
 
 import pytest
 from django.core.management import CommandError, call_command
@@ -47,8 +48,11 @@ def test_a_worker_refuses_a_copy_and_runs_a_restore(processes, command):
 
     refused = processes.start(*command)
 
+    wait_until(lambda: REMEDY in refused.output(), "it refuses")
+    if EMBEDDED in command:
+        # It keeps checking, because nothing would restart it.
+        refused.send(signal.SIGTERM)
     refused.wait()
-    assert REMEDY in refused.output()
     assert processes.status_of(job.id) == "pending"
 
     name_site(processes, "production")

@@ -12,6 +12,13 @@ from tests.fixtures.workers import PATIENCE, wait_until
 
 WEB = "tests.acceptance.web"
 GUNICORN = "gunicorn --bind 127.0.0.1:0 --graceful-timeout 120 --timeout 120"
+UVICORN = f"uvicorn --host 127.0.0.1 --port 0 {WEB}:asgi"
+RUNSERVER = "django runserver 127.0.0.1:0"
+
+
+def port_of(server):
+    url = wait_until(lambda: re.search(r"http://127.0.0.1:([1-9]\d*)\D", server.output()), "a URL")
+    return int(url[1])
 
 
 def answers(port):
@@ -36,9 +43,8 @@ def serving(processes, command, *jobs, timeout=120.0):
     )
     module, *arguments = command.split()
     server = processes.start(*arguments, module=module, durations={"SHUTDOWN_TIMEOUT": timeout})
-    url = wait_until(lambda: re.search(r"http://127.0.0.1:([1-9]\d*)\D", server.output()), "a URL")
-    wait_until(lambda: answers(int(url[1])), "the server answers")
-    (pid,) = {processes.wait_for_start(job.id) for job in jobs}
+    wait_until(lambda: answers(port_of(server)), "the server answers")
+    pid, *_ = [processes.wait_for_start(job.id) for job in jobs]
     try:
         yield server, pid
     except BaseException:
@@ -46,3 +52,6 @@ def serving(processes, command, *jobs, timeout=120.0):
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
         raise
+    finally:
+        server.send(signal.SIGTERM)
+        server.wait()

@@ -133,15 +133,15 @@ def test_with_the_recommended_settings_a_worker_starts_only_with_its_grants(site
 
 
 EMBEDDED = """
-import threading
+import logging, threading
 from django.core.signals import request_started
 from django_pgjobs.embedded import run_worker_here
 
+logged = threading.Event()
+logging.getLogger("django_pgjobs.worker").addFilter(lambda record: logged.set() or True)
 run_worker_here(maintains=False)
 request_started.send(None)
-for thread in threading.enumerate():
-    if thread.name == "pgjobs-embedded":
-        thread.join(60)
+logged.wait(60)
 """
 
 CELERY = """

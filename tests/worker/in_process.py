@@ -39,7 +39,7 @@ def worker(connection, settings, caplog):
         thread = threading.Thread(target=running.run)
         thread.start()
         try:
-            yield
+            yield running
         finally:
             running.stop()
             thread.join(PATIENCE)

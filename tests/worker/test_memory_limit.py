@@ -187,14 +187,39 @@ def test_an_embedded_worker_shrinks_too(  # noqa: PLR0917
 ):
     machine(megabytes)
     monkeypatch.setenv("WEB_CONCURRENCY", web_processes)
+
+    sizes = embedded_options(monkeypatch, **given).sizes
+
+    assert (sizes["threads"], sizes["commands"]) == (size, size)
+
+
+def embedded_options(monkeypatch, **given):
     monkeypatch.setattr(embedded, "_workers", [])
     monkeypatch.setattr(request_started, "connect", lambda *args, **kwargs: None)
     monkeypatch.setattr(signal, "signal", lambda *args: None)
-
     embedded.run_worker_here(**given)
+    return embedded._workers[0].options
 
-    sizes = embedded._workers[0].options.sizes
-    assert (sizes["threads"], sizes["commands"]) == (size, size)
+
+@pytest.mark.parametrize(
+    ("given", "own", "pool", "spare"),
+    [
+        ({}, {}, None, 1),
+        ({"concurrency": 2}, {}, None, 0),
+        ({}, {"CONCURRENCY": 2}, None, 0),
+        ({}, {"CONCURRENCY": 3}, None, 1),
+        ({}, {"FAIR_NAMES": False}, None, 0),
+        ({}, {}, {"max_size": 4}, 1),
+        ({}, {}, {"max_size": 3}, 0),
+    ],
+)
+def test_an_embedded_worker_has_a_spare_thread_within_the_sizes_that_are_set(  # noqa: PLR0917
+    settings, monkeypatch, given, own, pool, spare
+):
+    settings.PGJOBS = {"FAIR_NAMES": True, **own}
+    monkeypatch.setitem(connections.settings["default"]["OPTIONS"], "pool", pool)
+
+    assert embedded_options(monkeypatch, **given).count_spare_threads(Registry()) == spare
 
 
 @pytest.mark.parametrize(("megabytes", "threads"), [(512, 3), (256, 1)])

@@ -1,0 +1,75 @@
+"""Django's ``runserver``: what it watches after a mistake, and how long it waits for jobs."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+import threading
+from pathlib import Path
+from traceback import walk_tb
+from types import FrameType
+from typing import Any, Final
+
+from django.urls import get_resolver
+from django.utils import autoreload
+
+from ..definitions.attempts.errors import chain_of
+
+#: Enough seconds to send an email, and few enough for the developer who is waiting.
+_BRIEFLY: Final = 2.0
+
+_code_changed: Final = threading.Event()
+_terminated: Final = threading.Event()
+
+
+def attach_to_reloader(reloader: autoreload.BaseReloader) -> None:
+    """Have the reloader watch the modules that failed to load, and note why it exits."""
+    # pgjobs_worker --reload has a reloader too, in another thread.
+    if threading.current_thread() is threading.main_thread():
+        reloader.extra_files.update(_find_failed_files())
+        autoreload.file_changed.connect(_note_change)
+        _watch_sigterm()
+
+
+def choose_shutdown_timeout() -> float | None:
+    """Return the seconds that jobs get as this process exits, or None for the usual timeout."""
+    if sys.argv[1:2] != ["runserver"] or _terminated.is_set():
+        return None
+    if autoreload.DJANGO_AUTORELOAD_ENV in os.environ and not _code_changed.is_set():
+        # After Ctrl-C, the parent process kills this one within a quarter of a second.
+        return 0.0
+    return _BRIEFLY
+
+
+def _find_failed_files() -> set[Path]:
+    """Return the files in the traceback of a failed start.
+
+    Django watches only the innermost. For a mistake in ``@job(…)``, that is one of ours.
+    """
+    try:
+        autoreload.raise_last_exception()
+        _ = get_resolver().urlconf_module
+    except Exception as error:
+        frames = (frame for cause in chain_of(error) for frame, _ in walk_tb(cause.__traceback__))
+        files = {Path(frame.f_code.co_filename) for frame in frames}
+        return {file.resolve() for file in files if file.is_file()}
+    return set()
+
+
+def _note_change(file_path: Path, **kwargs: Any) -> None:
+    # A template or a translation causes no restart.
+    if file_path.suffix == ".py":
+        _code_changed.set()
+
+
+def _watch_sigterm() -> None:
+    handle_in_django = signal.getsignal(signal.SIGTERM)
+    if not callable(handle_in_django):
+        return
+
+    def handle(number: int, frame: FrameType | None) -> None:
+        _terminated.set()
+        handle_in_django(number, frame)
+
+    signal.signal(signal.SIGTERM, handle)
