@@ -18,10 +18,11 @@ from django_pgjobs.management.worker_process import SLACK
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.programs import require_program
 
-from .blocks import DOCS
+from .blocks import DOCS, blocks_of
 
 ROOT = DOCS.parent
 DEPLOY = ROOT / "example_project" / "deploy"
+UNITS = ["shop-worker@.service", "shop-maintenance.service", "club.service"]
 
 #: How long a manager of processes waits until it kills a worker.
 GRACE = re.compile(r"(?:terminationGracePeriodSeconds: |stop_grace_period: |TimeoutStopSec=)(\d+)")
@@ -61,11 +62,32 @@ def test_compose_names_only_the_image_that_it_does_not_build():
     assert re.findall(r"image: (\w+)", text) == ["postgres"]
 
 
+def read_unit(name):
+    if name != "club.service":
+        return (DEPLOY / name).read_text(encoding="utf-8")
+    (block,) = [one for one in blocks_of(DOCS / "start/small-site.md") if one.language == "ini"]
+    return block.code
+
+
+@pytest.mark.parametrize("name", UNITS)
+def test_a_reboot_stops_a_unit_before_its_database(name):
+    assert re.search(r"^After=.*\bpostgresql\.service", read_unit(name), re.M)
+
+
+@pytest.mark.parametrize("name", ["shop-worker@.service", "club.service"])
+def test_the_defaults_of_systemd_stop_no_job_or_migration(name):
+    unit = dict(re.findall(r"^(\w+)=(.*)", read_unit(name), re.M))
+
+    assert unit["OOMPolicy"] == "continue"
+    assert "ProtectSystem" not in unit or "ReadWritePaths" in unit
+    assert "ExecStartPre" not in unit or "TimeoutStartSec" in unit
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["shop-worker@.service", "shop-maintenance.service"])
+@pytest.mark.parametrize("name", UNITS)
 def test_systemd_understands_each_line_of_a_unit(name, tmp_path):
-    unit, text = tmp_path / name, (DEPLOY / name).read_text(encoding="utf-8")
-    unit.write_text(text.replace("/srv/shop/.venv/bin/python", sys.executable))
+    unit = tmp_path / name
+    unit.write_text(re.sub(r"/srv/\w+/.venv/bin/python", sys.executable, read_unit(name)))
 
     verify = [require_program("systemd-analyze"), "verify", unit]
     done = subprocess.run(verify, capture_output=True, text=True, check=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+import signal
 import textwrap
 from urllib.parse import urlsplit
 
@@ -63,6 +64,7 @@ class Owner(Stranger):
             "ALERT_HEARTBEAT_URL": heartbeat_url,
         }
         self.unit = ""
+        self.development = ""
         self.server = None
 
     def follow(self, block):
@@ -75,6 +77,8 @@ class Owner(Stranger):
             assert self.variables.keys() <= variables.keys()
             variables |= self.variables
             self.write(".env", "\n".join(map("=".join, variables.items())))
+        elif block.caption == ".env, in development":
+            self.development = re.sub("postgres://.*", self.variables["DATABASE_URL"], block.code)
         elif block.language == "ini":
             self.unit = block.code
         elif block.caption.startswith("In the view"):
@@ -102,6 +106,18 @@ class Owner(Stranger):
         (arguments,) = re.findall(r"^ExecStart=\S+/python (.+)", self.unit, re.M)
         self.server = self.start(*arguments.split())
 
+    def reload_service(self):
+        *commands, last = re.findall(r"^ExecReload=\S+ (.+)", self.unit, re.M)
+        for arguments in commands:
+            self.run(*arguments.split())
+        assert last == "-HUP $MAINPID"
+        self.server.send_signal(signal.SIGHUP)
+
+    def develop(self):
+        self.write(".env", self.development)
+        self.server = self.start("manage.py", "runserver", str(self.port))
+        wait_for(self._answers, "the website answers")
+
     def stop_service(self):
         self.server.terminate()
         assert self.server.wait(timeout=60) == 0
@@ -126,16 +142,34 @@ class Owner(Stranger):
         self.start_service()
 
 
-@pytest.mark.timeout(900)
-@pytest.mark.parametrize("django", DJANGOS)
-def test_the_page_leads_to_a_site_with_mail_a_command_and_thumbnails(
-    django, wheel, tmp_path, smtp, web
-):
+@pytest.fixture(params=DJANGOS)
+def owner(request, wheel, tmp_path, smtp, web):
+    django = request.param
     python = find_python(DJANGOS[django])
     if python is None:
         pytest.skip(f"Django {django} needs Python {' or '.join(DJANGOS[django])}.")
-    owner = Owner(tmp_path, wheel, django, python, smtp_port=smtp.port, heartbeat_url=web.url)
+    return Owner(tmp_path, wheel, django, python, smtp_port=smtp.port, heartbeat_url=web.url)
 
+
+@pytest.mark.timeout(900)
+def test_in_development_the_site_serves_localhost_and_sends_nothing(owner, smtp, web):
+    with owner.running:
+        for block in blocks_of(PAGE):
+            if "systemctl" not in block.code:
+                owner.follow(block)
+        owner.run("manage.py", "migrate")
+        owner.develop()
+
+        owner.site.upload("/", "image", PHOTO)
+
+        owner.see_job("send_email", 1)
+        assert "Subject: Thank you" in owner.output()
+        assert not smtp.messages
+        assert not web.pings
+
+
+@pytest.mark.timeout(900)
+def test_the_page_leads_to_a_site_with_mail_a_command_and_thumbnails(owner, tmp_path, smtp, web):
     def has_mail(address, text):
         return any(one["To"] == address and text in one.as_string() for one in smtp.messages)
 
@@ -164,6 +198,13 @@ def test_the_page_leads_to_a_site_with_mail_a_command_and_thumbnails(
 
         owner.site.upload("/", "image", "This is no image.")
         wait_for(lambda: has_mail("you@example.com", "make_thumbnail"), "the alert")
+
+        # A refused request would raise.
+        owner.reload_service()
+        wait_for(
+            lambda: owner.site.get("/") and owner.output().count("worker started") == 3,
+            "the new process has started",
+        )
 
         owner.move_to_a_separate_worker()
         wait_for(owner._answers, "the website answers")
