@@ -22,8 +22,8 @@ class Alert:
         id: identifies the incident. An alert, its escalations and its recovery share it.
         kind: the kind of problem, which is never translated.
         text: what is wrong, in one sentence. A recovery describes the problem at its worst.
-        detail: the cause and the remedy. In a recovery, the total of lost jobs if ``text``
-            counts fewer, and otherwise empty.
+        detail: what is affected, the cause and the remedy. In a recovery, the total of lost jobs
+            if ``text`` counts fewer, and otherwise empty.
         is_error: False for a warning.
         database: the alias of the database, or shard, that has the problem.
         started_at: when the problem began or, if that is unknown, was first seen.

@@ -326,6 +326,8 @@ def _follow(
     sentences = [_("This problem has worsened since the last alert.")]
     if largest_first[0] is not main:
         sentences += [_("As a result:"), _redacted(largest_first[0])[0]]
+    elif main.consequences:
+        sentences.append(_redacted_effects(main))
     growth.note_alert(now)
     escalation = dataclasses.replace(
         incident.alert,
@@ -358,6 +360,12 @@ def _redacted(problem: Problem) -> tuple[str, str]:
     return text, detail
 
 
+def _redacted_effects(problem: Problem) -> str:
+    """Return what a problem affects, without the parts that come from arguments."""
+    public = [dataclasses.replace(one, text=_redacted(one)[0]) for one in problem.consequences]
+    return dataclasses.replace(problem, consequences=tuple(public)).effects
+
+
 def _alert_of(problem: Problem, incident: Incident, database: str, alert_id: str) -> Alert:
     text, detail = _redacted(problem)
     # Most problems are only seen once they have outlasted a target.
@@ -366,7 +374,7 @@ def _alert_of(problem: Problem, incident: Incident, database: str, alert_id: str
         id=alert_id,
         kind=str(problem.kind),
         text=text,
-        detail=detail,
+        detail=f"{_redacted_effects(problem)} {detail}".strip(),
         is_error=problem.is_error,
         database=database,
         started_at=min(incident.started_at, incident.seen_at - age),

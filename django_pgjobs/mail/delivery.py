@@ -25,11 +25,12 @@ from ..definitions.attempts.faults import blame
 from ..definitions.integrations import brings_stages
 from ..models import ActiveJob, JobAttempt
 from ..schema.faults import Fault
-from ..schema.mail_names import BULK_EMAIL_JOB, EMAIL_JOB
+from ..schema.mail_names import BULK_EMAIL_JOB, EMAIL_BREAKER, EMAIL_JOB
 from ..store.execute import JobId
 from ..store.history import read_lifetimes
 from .backlog import has_bulk_mail, shares_concurrency
 from .options import read_limits
+from .rejections import Scope, scope_of_error, scope_of_statuses
 from .serialization import StoredMessage
 from .smtp import Session
 
@@ -47,12 +48,20 @@ _DELIVERED: Final = "delivered"
 
 #: The short period leaves it to a streak of different messages, so one's retries can't open it.
 _BREAKER: Final = Breaker(
-    "django_pgjobs.mail", by="mailer", minimum=5, failure_ratio=1, period="1 second"
+    EMAIL_BREAKER, by="mailer", minimum=5, failure_ratio=1, period="1 second"
 )
 
 
 class MessageRejected(Exception):
     """The mail server or the backend has permanently refused an email, so it isn't retried."""
+
+
+class RecipientRefused(MessageRejected):
+    """The provider takes no mail for a recipient, whose mailbox may be full or blocked."""
+
+
+class UnknownAddress(RecipientRefused):
+    """A recipient's address doesn't exist, so sending the email again can't help."""
 
 
 class Unanswered(Retry):
@@ -164,7 +173,8 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
         if is_sent or session.reached + accepted != reached:
             context.save_cursor(_DELIVERED if is_sent else session.reached + accepted)
     if refused:
-        raise MessageRejected(f"The provider refused these recipients: {refused}") from error
+        text = f"The provider refused these recipients: {refused}"
+        _reject(text, scope_of_statuses(refused.values()), error)
     # A server may close a connection while it is idle, or take no more messages on it.
     is_stale = isinstance(error, smtplib.SMTPServerDisconnected | smtplib.SMTPSenderRefused)
     if error and is_sent:
@@ -219,8 +229,14 @@ def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoRetu
         if (earlier := _count_unanswered(context)) <= 1:
             raise Unanswered(text, delay=timedelta(minutes=30) if earlier else None) from error
     if may_be_sent or _is_permanent(error):
-        raise MessageRejected(text) from error
+        _reject(text, scope_of_error(error), error)
     raise error
+
+
+def _reject(text: str, scope: Scope, cause: Exception | None) -> NoReturn:
+    """Raise a class for each scope. Errors are muted by class, so a typo can't hide an outage."""
+    classes = {Scope.UNKNOWN_ADDRESS: UnknownAddress, Scope.RECIPIENT: RecipientRefused}
+    raise classes.get(scope, MessageRejected)(text) from cause
 
 
 def _count_unanswered(context: JobContext) -> int:

@@ -275,7 +275,7 @@ def test_the_only_process_keeps_running_out_of_memory(site, on_call):
 
     on_call.wait(has_finished, "the jobs")
     assert "thumbnail" in on_call.paged("Workers keep crashing").title
-    assert "Lower the worker's concurrency" in site.mail.messages[0].get_content()
+    assert "Run fewer of them at once" in site.mail.messages[0].get_content()
     worker.terminate()
     site.pgjobs["RELEASE"] = "1.1"
     site.worker("--maintain", "--concurrency", "1")

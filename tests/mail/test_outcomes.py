@@ -508,3 +508,20 @@ def test_an_oversized_message_is_refused_unrendered_unless_it_compresses(setting
         message.send()
     assert raised.value.size > raised.value.limit == 100_000
     assert EmailMessage(to=[ANN], attachments=[("a", bytes(300_000), "a/b")]).send() == 1
+
+
+@pytest.mark.parametrize(
+    ("to", "statuses", "error"),
+    [
+        (["ann"], {}, "UnknownAddress"),
+        ([ANN], {ANN: "invalid"}, "UnknownAddress"),
+        ([ANN], {ANN: "rejected"}, "RecipientRefused"),
+        ([ANN, BOB], {ANN: "invalid", BOB: "failed"}, "MessageRejected"),
+    ],
+)
+def test_an_api_tells_a_bad_address_from_a_failure(api, to, statuses, error):
+    provider.statuses = statuses
+    send(*to)
+
+    assert attempt() == "dead"
+    assert CompletedJob.objects.get().error_class.endswith(f".{error}")

@@ -206,7 +206,7 @@ def fix_for_job(job: ActiveJob | CompletedJob, request: HttpRequest) -> Fix | No
 def _redrive(problem: Problem, request: HttpRequest) -> Fix | None:
     """Return the button that redrives the jobs that a problem counts, if it is about lost jobs."""
     is_loss = problem.subject in {Subject.DEAD_JOBS, Subject.EXPIRED_JOBS}
-    if not (is_loss and problem.name and may(request.user, REDRIVE_JOB)):
+    if problem.is_final or not (is_loss and problem.name and may(request.user, REDRIVE_JOB)):
         return None
     query = _filter_of_lost_jobs(problem, request)
     return Fix(_("Redrive…"), admin_url(request, "completedjob", "redrive", **query))

@@ -14,6 +14,7 @@ from ...models import ActiveJob, CompletedJob
 from ...models.jobs import BaseJob
 from ...producer.keys.former_names import all_aliases
 from ...schema.job_meta import TASK_ID
+from ...schema.mail_names import UNKNOWN_ADDRESS
 from ...states import JobStatus
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_busy_fallbacks, find_unmet
@@ -26,10 +27,20 @@ def warn_of_work(error_class: str | None) -> str:
     return _(forecasts.INTERRUPTED) if error_class in forecasts.INTERRUPTIONS else ""
 
 
+def advise_on_address() -> str:
+    """Say what to do about an email to an unknown address, which a redrive can't deliver."""
+    return _(
+        "The recipient's address doesn't exist. Correct it where your site stores it, and send a "
+        "new email."
+    )
+
+
 def advise_redrive(job: CompletedJob) -> str:
     """Say how to run a dead or cancelled job again, or why a redrive wouldn't."""
     if refusal := explain_refusal(job):
         return refusal
+    if job.error_class == UNKNOWN_ADDRESS:
+        return advise_on_address()
     if _is_interrupted_task(job):
         return _(
             "The Celery task was already running, and may have finished. Don't redrive it if its "

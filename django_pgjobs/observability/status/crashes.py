@@ -108,4 +108,8 @@ def _explain(workers: Sequence[CrashedWorker]) -> tuple[str, Remedy]:
     cause = _(
         "The usual cause is that the jobs together need more memory than the worker may use."
     )
-    return cause, remedy(_("Lower the worker's concurrency."))
+    # A lower concurrency for the whole worker would make mail wait behind these jobs.
+    advice = _(
+        "Run fewer of them at once, with `@job(concurrency=…)`, or give the worker more memory."
+    )
+    return cause, remedy(advice)

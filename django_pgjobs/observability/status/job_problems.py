@@ -15,6 +15,7 @@ from ...conf import get_settings
 from ...definitions.attempts.errors import http_status_in
 from ...definitions.registry import registry
 from ...parsing.suggestions import nearest
+from ...schema.mail_names import UNKNOWN_ADDRESS
 from ...states import EXPIRED
 from ...store.administer import NO_ERROR
 from ...store.monitoring.errors import DEAD_EXAMINED, DeadJobs, RefusedJobs
@@ -23,7 +24,7 @@ from ...store.monitoring.stuck import Failures
 from ...store.monitoring.workers import Vitals
 from ..database.findings import grouped
 from ..durations import duration
-from ..jobs.redrives import warn_of_work
+from ..jobs.redrives import advise_on_address, warn_of_work
 from .late_queues import Occupancy, explain_wait
 from .lateness import is_unknown_job
 from .problems import Kind, Problem, Subject, counted, describe, key_of
@@ -79,7 +80,10 @@ def problems_of_queues(
             continue
         wait = queue.oldest_ungated_age if queue.queue_name in gated else age
         if wait is not None and wait > queue.target:
-            yield _late_queue(queue, wait, occupancy.get(queue.queue_name, Occupancy()))
+            examined = occupancy.get(queue.queue_name, Occupancy())
+            yield _late_queue(queue, wait, examined)
+            if examined.late_emails:
+                yield _late_mail(queue, examined.late_emails)
 
 
 def _of_queue(
@@ -209,6 +213,23 @@ def _late_queue(queue: QueueState, age: timedelta, occupancy: Occupancy) -> Prob
     )
 
 
+def _late_mail(queue: QueueState, emails: int) -> Problem:
+    text = ngettext(
+        "%(count)s email is waiting to be sent.",
+        "%(count)s emails are waiting to be sent.",
+        emails,
+    )
+    return Problem(
+        text % {"count": counted(emails)},
+        kind=Kind.LATE_QUEUE,
+        key=key_of("mail", queue.queue_name),
+        cause=key_of("queue", queue.queue_name),
+        # Its cause counts the jobs.
+        size=0,
+        is_error=True,
+    )
+
+
 def error_name(error_class: str | None, fingerprint: str | None = None) -> str:
     """Return the name of an exception class without its module, and any HTTP status code."""
     name = (error_class or _("unknown error")).rpartition(".")[2]
@@ -246,6 +267,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
     error = error_name(jobs.error_class, jobs.fingerprint)
     key = key_of("error", jobs.job_name, jobs.fingerprint or "")
     advice = _advice_on_dead_jobs(jobs)
+    is_typo = jobs.error_class == UNKNOWN_ADDRESS
     retry = _("To retry the rest: `manage.py pgjobs_reschedule --job %(name)s --status retrying`")
     return describe(
         text % {"jobs": count, "name": jobs.job_name, "error": error},
@@ -261,14 +283,15 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         message=latest.message if latest else "",
         subject=Subject.DEAD_JOBS,
         name=jobs.fingerprint or "",
-        is_error=True,
+        is_error=not is_typo,
+        is_final=is_typo,
         tenants=jobs.tenants,
         has_more=jobs.has_more,
         age=jobs.first_age,
         size=jobs.jobs,
         last_age=jobs.last_age,
         job_name=jobs.job_name,
-        advice=str(advice) if jobs.is_redrivable else "",
+        advice=str(advice) if jobs.is_redrivable and not is_typo else "",
         error_classes=_error_classes_of(jobs),
     )
 
@@ -305,6 +328,9 @@ def unchecked_dead_jobs_problem() -> Problem:
 
 
 def _advice_on_dead_jobs(jobs: DeadJobs) -> Remedy:
+    if jobs.error_class == UNKNOWN_ADDRESS:
+        mute = _("To hear less of mistyped addresses, mute this error in the admin.")
+        return remedy(f"{advise_on_address()} {mute}")
     if not jobs.is_redrivable:
         text = _(
             "A redrive would run nothing: the arguments were erased, or a duplicate has "

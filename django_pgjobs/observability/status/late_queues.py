@@ -12,7 +12,7 @@ from django.utils.translation import gettext as _
 
 from ...store.execute import Executor
 from ...store.monitoring.jobs import TenantCap, list_caps
-from ...store.monitoring.occupancy import SlotHolder, list_slot_holders
+from ...store.monitoring.occupancy import SlotHolder, count_late_emails, list_slot_holders
 from ...store.monitoring.queues import QueueState, QueueWait, read_waits
 from ...store.monitoring.stuck import LongRun
 from ..tenant_names import label_of, names_of
@@ -22,6 +22,9 @@ from .remedies import Action, Remedy, remedy
 
 #: One check examines this many late queues. The others get general advice.
 _QUEUES_AT_MOST: Final = 10
+
+#: Mail normally passes a backlog, so this wait is worth a mention even within the queue's target.
+_MAIL_LATE_AFTER: Final = timedelta(seconds=30)
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,12 +36,14 @@ class Occupancy:
         cap: the cap of the tenant that has waited longest, if only tenants at their caps are late.
         holder_caps: the caps of the holders' tenants.
         reached_caps: by tenant, the caps that keep pending jobs from starting.
+        late_emails: how many emails are held up.
     """
 
     holders: Sequence[SlotHolder] = ()
     cap: TenantCap | None = None
     holder_caps: Sequence[TenantCap] = ()
     reached_caps: Mapping[int, TenantCap] = field(default_factory=dict)
+    late_emails: int = 0
 
 
 def read_occupancy(
@@ -58,7 +63,9 @@ def _examine(connection: Executor, queue: QueueState, unresponsive_after: timede
     holder_caps = list_caps(connection, {holder.tenant_id for holder in holders})
     caps = list_caps(connection, sorted({0, *queue.tenants})[:ROWS_AT_MOST])
     reached = {cap.tenant_id: cap for cap in caps if _is_reached(cap, queue)}
-    return Occupancy(holders, _find_cap(connection, queue, reached), holder_caps, reached)
+    after = min(queue.target, _MAIL_LATE_AFTER)
+    emails = count_late_emails(connection, queue.queue_name, after=after, limit=COUNT_AT_MOST)
+    return Occupancy(holders, _find_cap(connection, queue, reached), holder_caps, reached, emails)
 
 
 def _read_holders(
@@ -102,6 +109,10 @@ def explain_wait(queue: QueueState, occupancy: Occupancy) -> Iterator[str | Reme
         yield from _explain_cap(occupancy.cap)
     elif queue.is_busy:
         yield from _explain_holders(queue, occupancy.holders, occupancy.holder_caps)
+        if occupancy.late_emails:
+            yield remedy(
+                _("To keep a slot free for mail, limit long jobs: `@job(concurrency=…)`.")
+            )
         yield from _explain_slots(queue)
         yield remedy(_("If this wait is expected, raise the queue's target."))
     else:
@@ -118,8 +129,11 @@ def _explain_slots(queue: QueueState) -> Iterator[str | Remedy]:
         "A worker has fewer slots than usual, because it has only %(megabytes)d MB of memory."
     )
     yield text % {"megabytes": queue.shrunk_for // 2**20}
-    # Another worker in the same memory would only bring the OOM killer.
-    yield remedy(_("Give it more memory, or set its concurrency if its jobs need little."))
+    # Another worker in the same memory would only bring the OOM killer, and a concurrency that
+    # is set would cost mail its spare thread.
+    yield remedy(
+        _("Give it more memory, or turn off `FOLLOW_MEMORY_LIMIT` if its jobs need little.")
+    )
 
 
 def _explain_cap(cap: TenantCap) -> Iterator[str | Remedy]:

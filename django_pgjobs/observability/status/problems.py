@@ -124,6 +124,7 @@ class Problem:
         last_age: the time since it last lost a job, if known.
         job_name: the name of the jobs that are dead.
         advice: the sentence of ``detail`` that says to redrive them.
+        is_final: whether a redrive is certain to fail again.
         error_classes: what tells them from others with their fingerprint, as in a filter.
         is_urgent: whether its alert is sent at once, without waiting to see if it lasts.
         remedies: the end of ``detail``. The first is the one to try; the others are alternatives.
@@ -154,20 +155,23 @@ class Problem:
     error_classes: str = ""
     is_urgent: bool = False
     remedies: tuple[Remedy, ...] = ()
+    is_final: bool = False
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "key", self.key or self.kind.value)
 
     def __str__(self) -> str:
-        texts = " ".join(problem.text for problem in self.consequences[:_CONSEQUENCES_AT_MOST])
-        parts = [self.text]
-        if texts:
-            # Problems with the same key are grouped too, although none causes another.
-            is_similar = self.consequences[0].key == self.key
-            parts.append(_("Similarly:") if is_similar else _("As a result:"))
-            parts.append(texts)
-        parts.append(self.detail)
-        return " ".join(filter(None, parts))
+        return " ".join(filter(None, [self.text, self.effects, self.detail]))
+
+    @property
+    def effects(self) -> str:
+        """The sentences that list its first consequences; empty if it has none."""
+        if not self.consequences:
+            return ""
+        # Problems with the same key are grouped too, although none causes another.
+        is_similar = self.consequences[0].key == self.key
+        texts = [problem.text for problem in self.consequences[:_CONSEQUENCES_AT_MOST]]
+        return " ".join([_("Similarly:") if is_similar else _("As a result:"), *texts])
 
     @property
     def facts(self) -> str:

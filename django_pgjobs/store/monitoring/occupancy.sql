@@ -21,3 +21,24 @@ WHERE @is_running(job)
 GROUP BY job.tenant_id, job.job_name, job.queue_name
 ORDER BY count(*) DESC, job.tenant_id, job.job_name
 LIMIT %(limit)s::integer
+
+
+-- observe/count_late_emails: count the emails that have been waiting for a slot, without bulk mail.
+--
+-- queue  text
+-- after  interval  count those that have been due for this long
+-- limit  int       maximum number of emails to examine
+--
+-- Returns the count.
+-- Index   jobs_active_mail
+SELECT count(*)
+FROM (
+    SELECT job.status, job.queue_name, job.scheduled_at
+    FROM jobs_active AS job
+    WHERE job.job_name = @EMAIL_JOB
+        AND coalesce(job.held_by, '') = ''
+    LIMIT %(limit)s::integer
+) AS email
+WHERE email.status = 'pending'
+    AND email.queue_name = %(queue)s::text
+    AND email.scheduled_at < statement_timestamp() - %(after)s::interval

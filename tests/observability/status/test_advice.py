@@ -138,7 +138,7 @@ def a_worker_that_vanished(site, request):
     running_for(worker="gone:1:a")
 
 
-@case(Kind.CRASHING_WORKERS, "Lower the worker's concurrency", nearest="a_worker_that_vanished")
+@case(Kind.CRASHING_WORKERS, "Run fewer of them at once", nearest="a_worker_that_vanished")
 def workers_that_keep_crashing(site, request):
     rows.crashed("gone:1:a", recovered=2 * MINUTE)
     rows.crashed("gone:2:a")

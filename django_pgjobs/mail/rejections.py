@@ -1,0 +1,60 @@
+"""Permanent refusals of an email: whether they are about its recipient, or may affect all mail."""
+
+from __future__ import annotations
+
+import re
+import smtplib
+from collections.abc import Iterable
+from enum import IntEnum, auto
+from typing import Final
+
+#: An enhanced status code (RFC 3463), and those for a bad mailbox, domain or address syntax.
+_STATUS: Final = re.compile(r"(?<![\d.])5\.\d\.\d+(?!\.?\d)")
+_BAD_ADDRESS: Final = frozenset({"5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10"})
+
+#: Exim, among others, sends no such code.
+_UNKNOWN: Final = re.compile(
+    r"(no such|unknown) (user|mailbox|recipient)|user unknown|unroute?able address"
+)
+
+#: Many servers only refuse a sender once it has named a recipient.
+_OF_SENDER: Final = re.compile(r"\b(sender|sending|relay|authenticat|suspended)")
+
+_ADDRESS: Final = re.compile(r"\S+@\S+")
+
+
+class Scope(IntEnum):
+    """What a refusal may apply to, the narrowest first."""
+
+    UNKNOWN_ADDRESS = auto()
+    RECIPIENT = auto()
+    ANY_MAIL = auto()
+
+
+def scope_of_error(error: Exception) -> Scope:
+    """Return the widest scope among the refusals that a backend has raised."""
+    if isinstance(error, smtplib.SMTPRecipientsRefused):
+        replies = (reply for _code, reply in error.recipients.values())
+        return max(map(_scope_of_reply, replies), default=Scope.ANY_MAIL)
+    # Only the message says which field Anymail couldn't parse.
+    if type(error).__name__ == "AnymailInvalidAddress" and re.search("`(to|b?cc)`", str(error)):
+        return Scope.UNKNOWN_ADDRESS
+    return Scope.ANY_MAIL
+
+
+def scope_of_statuses(statuses: Iterable[str]) -> Scope:
+    """Return the widest scope among Anymail's statuses of refused recipients."""
+    scopes = {"invalid": Scope.UNKNOWN_ADDRESS, "rejected": Scope.RECIPIENT}
+    return max(scopes.get(status, Scope.ANY_MAIL) for status in statuses)
+
+
+def _scope_of_reply(reply: bytes | str) -> Scope:
+    text = reply.decode(errors="replace") if isinstance(reply, bytes) else str(reply)
+    text = _ADDRESS.sub("", text).lower()
+    status = next(iter(_STATUS.findall(text)), "")
+    if status in _BAD_ADDRESS and "sender" not in text:
+        return Scope.UNKNOWN_ADDRESS
+    # 5.2 is about the mailbox, which may be full or disabled, and 5.0 says nothing.
+    if _OF_SENDER.search(text) or (status and not status.startswith(("5.0.", "5.2."))):
+        return Scope.ANY_MAIL
+    return Scope.UNKNOWN_ADDRESS if _UNKNOWN.search(text) else Scope.RECIPIENT

@@ -1,0 +1,86 @@
+"""A mistyped address is told apart from a refusal that may affect all mail."""
+
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs import operations
+from django_pgjobs.models import CompletedJob, JobAttempt
+from django_pgjobs.observability.jobs.redrives import advise_redrive
+from django_pgjobs.testing import run_jobs
+from tests.alerts.watching import alerts_within
+from tests.mail.sending import ANN, BOB, send
+from tests.observability.backlogs import set_up_site
+
+TYPO = {ANN: "550 5.1.1 No such user"}
+SUSPENDED = {"DATA": "554 5.7.1 Account suspended"}
+
+
+def refuse(server, replies, *to):
+    server.replies = replies
+    send(*to)
+    run_jobs(raise_errors=False)
+    return CompletedJob.objects.latest("id")
+
+
+@pytest.mark.parametrize(
+    ("reply", "error"),
+    [
+        (
+            "550 5.1.1 <sender@example.com>: User unknown in relay recipient table",
+            "UnknownAddress",
+        ),
+        ("550 5.1.10 RESOLVER.ADR.RecipientNotFound", "UnknownAddress"),
+        ("550 Unrouteable address", "UnknownAddress"),
+        ("550 5.2.2 Mailbox full", "RecipientRefused"),
+        ("550 Not from 5.1.1.9", "RecipientRefused"),
+        ("554 5.7.1 Access denied", "MessageRejected"),
+        ("550 5.1.1 Sender address rejected: User unknown", "MessageRejected"),
+        ("550 No such user here. Sender verify failed", "MessageRejected"),
+        ("550 Relay not permitted", "MessageRejected"),
+    ],
+)
+def test_the_reply_to_a_recipient_decides_the_error(server, reply, error):
+    job = refuse(server, {ANN: reply})
+
+    assert (job.status, job.error_class.rpartition(".")[2]) == ("dead", error)
+
+
+def test_a_typo_hides_no_other_refusal_of_the_same_message(server):
+    job = refuse(server, TYPO | {BOB: "554 5.7.1 Access denied"}, ANN, BOB)
+
+    assert job.error_class.endswith(".MessageRejected")
+
+
+@pytest.mark.parametrize(
+    ("muted", "other", "error"),
+    [(TYPO, SUSPENDED, "MessageRejected"), (SUSPENDED, TYPO, "UnknownAddress")],
+)
+def test_muting_one_never_hides_the_other(server, connection, muted, other, error):
+    set_up_site(connection)
+    operations.mute_error(JobAttempt.objects.get(job_id=refuse(server, muted).id).fingerprint)
+    for _ in range(6):
+        refuse(server, muted)
+    assert alerts_within(60, connection) == []
+
+    refuse(server, other)
+
+    (alert,) = alerts_within(60, connection)
+    assert error in alert.text
+
+
+@pytest.mark.parametrize(("replies", "may_help"), [(TYPO, False), (SUSPENDED, True)])
+def test_a_retry_is_advised_only_where_it_may_help(
+    server, connection, admin_client, replies, may_help
+):
+    set_up_site(connection)
+    job = refuse(server, replies)
+
+    (alert,) = alerts_within(60, connection)
+    overview = admin_client.get("/admin/django_pgjobs/").text
+
+    assert alert.is_error == may_help
+    assert ("Fix the cause" in alert.detail) == may_help
+    assert ("completedjob/redrive/" in overview) == may_help
+    assert ("pgjobs_redrive" in advise_redrive(job)) == may_help
+    assert ANN not in alert.text + alert.detail
