@@ -187,10 +187,14 @@ class JobDefinition:
         return self._takes_default_timeout and get_settings().progress_extends_timeout
 
     @property
+    def is_command(self) -> bool:
+        """Whether ``schedule_command()`` has declared it."""
+        return isinstance(getattr(self.function, "pgjobs_command", None), str)
+
+    @property
     def needs_fresh_process(self) -> bool:
         """Whether this is a scheduled command that gets a child process for each run."""
-        is_command = isinstance(getattr(self.function, "pgjobs_command", None), str)
-        return is_command and self.pool != THREADS and get_settings().isolate_commands
+        return self.is_command and self.pool != THREADS and get_settings().isolate_commands
 
     @property
     def runs_at_most_once(self) -> bool:

@@ -96,7 +96,7 @@ def test_the_night(processes, says, fix, tmp_path):
     enqueue_many(bill.prepare(release=str(release)) for _ in range(3))
     says("3 ", "tests.acceptance.jobs.bill", "dead", "KeyError")
     release.touch()
-    fix("Redrive…", "Redrive 3 jobs")
+    fix("Retry…", "Retry 3 jobs")
     says()
 
     # The host of a webhook does not answer.

@@ -51,7 +51,7 @@ def test_an_error_is_shown_with_its_location_and_release(operator):
     assert "KeyError: &#x27;vat_id&#x27;" in page
     assert "billing.py:88" in page
     assert "new in b41f9c2" in page
-    assert "Redrive 1…" in page
+    assert "Retry 1…" in page
 
 
 def test_a_release_that_the_environment_names_counts_too(operator, monkeypatch, connection):

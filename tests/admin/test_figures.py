@@ -80,7 +80,7 @@ def test_the_last_redrive_is_in_the_timeline_of_a_job(admin_client):
 
     events = admin_client.get(url("activejob", "change", job.pk)).context["events"]
 
-    assert events[-1].text == "Redriven"
+    assert events[-1].text == "Retried manually"
 
 
 def test_failed_probes_do_not_reset_the_age_of_an_outage(connection):

@@ -22,9 +22,9 @@ def test_an_engineer_finds_the_job_sees_why_it_died_and_redrives_it(visitor):
     expect(page.get_by_role("heading", name="1 job matches order_id=88412")).to_be_visible()
     page.get_by_role("link", name="tests.noop").click()
     expect(page.get_by_text("all 3 attempts failed")).to_be_visible()
-    page.get_by_role("button", name="Redrive").click()
+    page.get_by_role("button", name="Retry").click()
 
-    expect(page.locator("#attempts")).to_contain_text("Redriven")
+    expect(page.locator("#attempts")).to_contain_text("Retried manually")
     assert ActiveJob.objects.get().pk == job.pk
 
 

@@ -71,3 +71,20 @@ def test_the_first_job_is_on_the_first_screen_of_a_phone(visitor, pages):
 
     # A phone's browser shows about 660 pixels, and Django's header takes 160.
     assert job["y"] + job["height"] - ours["y"] < 500
+
+
+@pytest.mark.exhaustive
+def test_each_label_fits_its_button_on_a_phone(visitor, pages):
+    buttons = visitor.open(pages["jobs dead"], width=390).locator("#jobs .actions .button")
+
+    excess = buttons.evaluate_all("all => all.map((one) => one.scrollWidth - one.clientWidth)")
+
+    assert set(excess) == {0}
+
+
+@pytest.mark.exhaustive
+def test_code_stands_on_the_line_of_its_sentence(visitor, pages):
+    code = visitor.open(pages["overview"]).locator(".pg-problems code").first
+
+    # An inline block that scrolls has its baseline at its bottom edge.
+    expect(code).to_have_css("overflow", "visible")

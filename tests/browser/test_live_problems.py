@@ -39,7 +39,7 @@ def test_a_new_problem_appears_beside_an_unfolded_part(visitor, label):
 def test_a_focused_button_is_not_replaced(visitor):
     factories.dead_job(fingerprint="f1")
     page = visitor.open(ADMIN)
-    button = page.locator("#problems").get_by_role("link", name="Redrive…")
+    button = page.locator("#problems").get_by_role("link", name="Retry…")
     button.focus()
 
     refresh_with_a_new_problem(page)

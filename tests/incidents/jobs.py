@@ -79,7 +79,7 @@ def resize() -> None:
         os.kill(os.getpid(), signal.SIGKILL)
 
 
-@job
+@job(concurrency=1 if "INCIDENT_LIMITED" in os.environ else None)
 def thumbnail() -> None:
     """One fits in the worker's memory. A second one at the same time invokes the OOM killer."""
     if not _MEMORY.acquire(blocking=False):

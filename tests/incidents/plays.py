@@ -28,7 +28,7 @@ def test_a_release_raises_until_its_jobs_are_dead(on_call, worker):
     problem = on_call.paged("dead: KeyError")
     assert "Release: 2.0" in problem.text
     on_call.deploy(worker, "2.1")
-    on_call.press(problem, "Redrive…", reason="Fixed in 2.1")
+    on_call.press(problem, "Retry…", reason="Fixed in 2.1")
 
     on_call.recovered(completed=30, name="invoice")
 
@@ -54,7 +54,7 @@ def test_an_outage_follows_one_dead_job(site, on_call, worker):
     on_call.wait(lambda: site.subjects[1:] and on_call.count("dead") == 126, "an escalation")
     assert "welcome jobs are dead" in site.subjects[1]
     on_call.deploy(worker, "2.1")
-    on_call.press(on_call.first_problem("126"), "Redrive…", reason="Fixed in 2.1", pace="all")
+    on_call.press(on_call.first_problem("126"), "Retry…", reason="Fixed in 2.1", pace="all")
 
     on_call.recovered(completed=126, name="welcome", escalations=1)
     assert site.subjects[-1].startswith("Resolved: 126 ")
@@ -258,7 +258,7 @@ def test_a_job_kills_its_workers(site, on_call):
 
     problem = on_call.paged("resize job is dead: PoisonPill")
     on_call.deploy(supervisor, "2.1")
-    on_call.press(problem, "Redrive…", reason="Fixed in 2.1")
+    on_call.press(problem, "Retry…", reason="Fixed in 2.1")
 
     on_call.recovered(completed=1, name="resize")
 
@@ -278,7 +278,8 @@ def test_the_only_process_keeps_running_out_of_memory(site, on_call):
     assert "Run fewer of them at once" in site.mail.messages[0].get_content()
     worker.terminate()
     site.pgjobs["RELEASE"] = "1.1"
-    site.worker("--maintain", "--concurrency", "1")
+    site.environment["INCIDENT_LIMITED"] = "1"
+    site.worker("--maintain")
     on_call.shell("enqueue_many([thumbnail.prepare() for _ in range(4)])")
 
     on_call.recovered(completed=8, name="thumbnail")
@@ -340,7 +341,7 @@ def test_a_callback_is_cancelled_by_a_dead_member(on_call, worker):
     problem = on_call.paged("dead: KeyError")
     assert "send_mail job was cancelled" in problem.text
     on_call.deploy(worker, "2.1")
-    on_call.press(problem, "Redrive…", reason="Fixed in 2.1")
+    on_call.press(problem, "Retry…", reason="Fixed in 2.1")
 
     on_call.recovered(completed=1, name="send_mail")
 

@@ -33,7 +33,7 @@ def test_jobs_expire_in_a_mistyped_queue(site, on_call, worker):
 
     problem = on_call.paged("in queue 'emial' expired")
     assert "Did you mean 'email'?" in problem.text
-    on_call.press(problem, "Redrive…", reason="A typo", pace="all")
+    on_call.press(problem, "Retry…", reason="A typo", pace="all")
     on_call.wait(lambda: on_call.count("pending") == 30, "the redrive")
     site.run(*on_call.command(problem, "pgjobs_move")[:-1], "email", "--no-input")
 
@@ -78,6 +78,6 @@ def test_a_member_of_a_chord_does_not_return(on_call, worker, fault, error):
 
     problem = on_call.paged(f"dead: {error}")
     on_call.deploy(worker, "2.1")
-    on_call.press(problem, "Redrive…", reason="Fixed in 2.1")
+    on_call.press(problem, "Retry…", reason="Fixed in 2.1")
 
     on_call.recovered(completed=1, name="body")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import operations
-from django_pgjobs.models import CompletedJob, JobAttempt
+from django_pgjobs.models import CompletedJob
 from django_pgjobs.observability.jobs.redrives import advise_redrive
 from django_pgjobs.testing import run_jobs
 from tests.alerts.watching import alerts_within
@@ -58,7 +58,7 @@ def test_a_typo_hides_no_other_refusal_of_the_same_message(server):
 )
 def test_muting_one_never_hides_the_other(server, connection, muted, other, error):
     set_up_site(connection)
-    operations.mute_error(JobAttempt.objects.get(job_id=refuse(server, muted).id).fingerprint)
+    operations.mute_error(refuse(server, muted).fingerprint)
     for _ in range(6):
         refuse(server, muted)
     assert alerts_within(60, connection) == []

@@ -48,8 +48,8 @@ _LABELS: Final = {
     "pause schedule": gettext_lazy("paused schedule"),
     "probe breaker": gettext_lazy("probed breaker"),
     "purge jobs": gettext_lazy("deleted jobs"),
-    "redrive from step": gettext_lazy("redrove a job from step"),
-    "redrive jobs": gettext_lazy("redrove jobs"),
+    "redrive from step": gettext_lazy("retried a job from step"),
+    "redrive jobs": gettext_lazy("retried jobs"),
     "release tenant": gettext_lazy("released the hold on tenant"),
     "reschedule jobs": gettext_lazy("rescheduled jobs"),
     "send message": gettext_lazy("sent message"),
@@ -63,7 +63,7 @@ _LABELS: Final = {
     "stop to cancel jobs": gettext_lazy("stopped cancelling jobs"),
     "stop to move jobs": gettext_lazy("stopped moving jobs"),
     "stop to purge jobs": gettext_lazy("stopped deleting jobs"),
-    "stop to redrive jobs": gettext_lazy("stopped redriving jobs"),
+    "stop to redrive jobs": gettext_lazy("stopped retrying jobs"),
     "stop to reschedule jobs": gettext_lazy("stopped rescheduling jobs"),
     "unmute error": gettext_lazy("unmuted error"),
     "write schedule": gettext_lazy("saved schedule"),
@@ -77,7 +77,7 @@ _FOR_ONE_JOB: Final = {
     "move jobs": gettext_lazy("moved job"),
     "force stop job": gettext_lazy("force stopped job"),
     "purge jobs": gettext_lazy("deleted job"),
-    "redrive jobs": gettext_lazy("redrove job"),
+    "redrive jobs": gettext_lazy("retried job"),
     "reschedule jobs": gettext_lazy("rescheduled job"),
 }
 

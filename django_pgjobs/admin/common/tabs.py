@@ -8,16 +8,18 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from django.db import DatabaseError
-from django.db.models import Value
+from django.db.models import Q, QuerySet, Value
 from django.http import HttpRequest
 from django.urls import NoReverseMatch
 from django.utils.translation import gettext_lazy as _
 
 from ...administration.access.actors import may
 from ...conf import get_settings
+from ...definitions.registry import registry
 from ...models import Breaker, CronSchedule, JobBatch, Limit, Quota
 from ...models.internal import JobPlace
 from ...schema.gate_names import GROUP
+from ...schema.mail_names import EMAIL_BREAKER
 from .links import NO_PAGE, admin_url, is_on_site, url_of_overview
 from .shards import shard_of_page, with_shard
 from .tenancy import shows_tenants
@@ -81,7 +83,7 @@ def tabs_of(request: HttpRequest) -> Iterator[ShownTab]:
 def _find_unused() -> set[str]:
     """Return the first model of each tab that has nothing to show. If in doubt, it has."""
     sets: list[Any] = [("limit", JobPlace.objects.filter(gate__startswith=GROUP))]
-    sets += [("limit", model.objects) for model in (Limit, Breaker, Quota)]
+    sets += [("limit", rows) for rows in (_notable_limits(), _notable_breakers(), Quota.objects)]
     sets += [("cronschedule", CronSchedule.objects), ("jobbatch", JobBatch.objects)]
     first, *others = (rows.order_by().values_list(Value(tab), flat=True)[:1] for tab, rows in sets)
     # The pages that explain a standby or an outage have tabs too.
@@ -89,6 +91,22 @@ def _find_unused() -> set[str]:
         used = None if get_settings().shards else with_timeout(lambda: set(first.union(*others)))
         return set() if used is None else {tab for tab, _rows in sets} - used
     return set()
+
+
+def _notable_limits() -> QuerySet[Limit]:
+    """Leave out the limit that each scheduled command gets, unless somebody has changed it."""
+    return Limit.objects.exclude(
+        name__in=[definition.name for definition in registry if definition.is_command],
+        at_a_time=1,
+        at_a_time_override=None,
+        per_period_override=None,
+    )
+
+
+def _notable_breakers() -> QuerySet[Breaker]:
+    """Leave out the breakers that the email backend brings, while they are closed."""
+    is_for_mail = Q(name=EMAIL_BREAKER) | Q(keyed_by=EMAIL_BREAKER)
+    return Breaker.objects.exclude(is_for_mail, state=Breaker.State.CLOSED)
 
 
 def tenant_url(request: HttpRequest, tenant: int) -> str:

@@ -303,7 +303,7 @@ CANCEL: Final = BulkConfirmation(
 )
 REDRIVE: Final = BulkConfirmation(
     name="redrive",
-    label=gettext_lazy("Redrive jobs"),
+    label=gettext_lazy("Retry jobs"),
     filter=UnsuccessfulFilter,
     explain=texts.explain_redrive,
     warn=texts.warn_of_redrive,

@@ -30,7 +30,7 @@ def button_text(action: str, jobs: int) -> str:
     """Return the label of the submit button, such as "Redrive 143 jobs"."""
     labels = {
         "cancel": ngettext("Cancel %(count)s job", "Cancel %(count)s jobs", jobs),
-        "redrive": ngettext("Redrive %(count)s job", "Redrive %(count)s jobs", jobs),
+        "redrive": ngettext("Retry %(count)s job", "Retry %(count)s jobs", jobs),
         "reschedule": ngettext("Reschedule %(count)s job", "Reschedule %(count)s jobs", jobs),
         "move": ngettext("Move %(count)s job", "Move %(count)s jobs", jobs),
         "purge": ngettext("Delete %(count)s job", "Delete %(count)s jobs", jobs),

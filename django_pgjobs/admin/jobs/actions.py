@@ -200,8 +200,8 @@ def redrive_result(job: BaseJob, done: operations.Redrive) -> Result:
     if job.pk in done.conflicting:
         raise OperationError(_("An unfinished job has the same idempotency key."))
     if done.redriven and get_job(job.pk).status == JobStatus.CANCELLED:
-        raise OperationError(_("The job was cancelled again. Redrive the jobs it depends on."))
-    return Result(_("The job was redriven.") if done.redriven else "", job.pk)
+        raise OperationError(_("The job was cancelled again. Retry the jobs it depends on."))
+    return Result(_("The job was retried.") if done.redriven else "", job.pk)
 
 
 def _reschedule(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
@@ -252,7 +252,7 @@ def _clone(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 
 REDRIVE: Final[JobAction] = JobAction(
-    label=gettext_lazy("Redrive"),
+    label=gettext_lazy("Retry"),
     permission=operations.REDRIVE_JOB,
     statuses=frozenset({JobStatus.DEAD, JobStatus.CANCELLED}),
     run=_redrive,
@@ -292,7 +292,7 @@ FORCE_STOP: Final[JobAction] = JobAction(
     paragraphs=(
         gettext_lazy(
             "The job is cancelled at once, without waiting for its handler. This frees its "
-            "limits and its group, and rolls back its open transaction. You can redrive it "
+            "limits and its group, and rolls back its open transaction. You can retry it "
             "later."
         ),
         gettext_lazy(

@@ -269,7 +269,7 @@ def _events_of(
     for attempt in attempts:
         if attempt.generation > generation:
             generation = attempt.generation
-            yield Event(attempt.started_at, _("Redriven"))
+            yield Event(attempt.started_at, _("Retried manually"))
         known = {"attempt": attempt.attempt, "outcome": attempt.get_outcome_display()}
         if attempt.outcome == "snoozed" and any(
             row.waits_at(attempt.finished_at) for row in steps
@@ -290,7 +290,7 @@ def _events_of(
             show_log(job.pk, attempt.log) if shows_payloads else None,
         )
     if is_newest and job.generation > generation:
-        yield Event(job.locked_at or job.scheduled_at, _("Redriven"))
+        yield Event(job.locked_at or job.scheduled_at, _("Retried manually"))
 
 
 def _last_events(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> Iterator[Event]:

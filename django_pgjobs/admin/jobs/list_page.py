@@ -68,7 +68,7 @@ TITLES: Final[dict[State | None, Any]] = {
 #: Keyed by name, because the hash of a confirmation's lazy label depends on the language.
 _LABELS: Final = {
     "cancel": (gettext_lazy("Cancel selected…"), gettext_lazy("Cancel all %(count)s…")),
-    "redrive": (gettext_lazy("Redrive selected…"), gettext_lazy("Redrive all %(count)s…")),
+    "redrive": (gettext_lazy("Retry selected…"), gettext_lazy("Retry all %(count)s…")),
     "reschedule": (
         gettext_lazy("Reschedule selected…"),
         gettext_lazy("Reschedule all %(count)s…"),

@@ -55,7 +55,7 @@ MEANINGS: Final[dict[State | None, Any]] = {
     Suspension.WAITING: _("A workflow that is waiting for a time, a message or other jobs."),
     JobStatus.BLOCKED: _("Held back by a limit, breaker, group, pause or dependency."),
     JobStatus.COMPLETED: _("Finished successfully."),
-    JobStatus.DEAD: _("Failed permanently. A redrive runs the job again."),
+    JobStatus.DEAD: _("Failed permanently. A retry runs the job again."),
     JobStatus.CANCELLED: _("Cancelled or expired before it could complete."),
 }
 

@@ -90,7 +90,7 @@ _BUTTONS: Final[Mapping[Action, tuple[Any, tuple[str, ...], str, str]]] = {
     Action.CHANGE_CAP: (gettext_lazy("Change cap…"), (CHANGE_TENANT,), "tenantconfig", "cap"),
     Action.FORCE_STOP: (gettext_lazy("Force stop…"), (CANCEL_JOB,), "activejob", "act-force-stop"),
     Action.MOVE_JOBS: (gettext_lazy("Move jobs…"), (MOVE_JOB,), "activejob", "move"),
-    Action.REDRIVE_JOB: (gettext_lazy("Redrive…"), (REDRIVE_JOB,), "completedjob", "act-redrive"),
+    Action.REDRIVE_JOB: (gettext_lazy("Retry…"), (REDRIVE_JOB,), "completedjob", "act-redrive"),
     Action.RESUME_JOBS: (gettext_lazy("Resume…"), (PAUSE_QUEUE,), "activejob", "resume-job"),
     Action.RESUME_LIMIT: (gettext_lazy("Resume…"), (CHANGE_LIMIT,), "limit", "resume"),
     Action.RETRY_JOBS: (gettext_lazy("Retry now…"), (RESCHEDULE_JOB,), "activejob", "reschedule"),
@@ -209,7 +209,7 @@ def _redrive(problem: Problem, request: HttpRequest) -> Fix | None:
     if problem.is_final or not (is_loss and problem.name and may(request.user, REDRIVE_JOB)):
         return None
     query = _filter_of_lost_jobs(problem, request)
-    return Fix(_("Redrive…"), admin_url(request, "completedjob", "redrive", **query))
+    return Fix(_("Retry…"), admin_url(request, "completedjob", "redrive", **query))
 
 
 def _delete(problem: Problem, request: HttpRequest) -> Fix | None:

@@ -197,7 +197,7 @@ def _with_fixes(
         if fix and name and name not in paused:
             fix = replace(fix, pause=admin_url(request, "activejob", "pause-job", job=name))
         if fix and any(redrive.covers(problem) for redrive in redrives):
-            remedies = (remedy(_("A redrive is under way.")), *problem.remedies[1:])
+            remedies = (remedy(_("A retry is under way.")), *problem.remedies[1:])
             fix = fix if fix.is_alternative else replace(fix, label=fix.about_label, url=fix.about)
             yield problem.with_detail(problem.facts, *remedies), fix
         else:

@@ -101,7 +101,7 @@ SEND: Final[StepAction] = StepAction(
 )
 
 REDRIVE_FROM: Final[StepAction] = StepAction(
-    label=gettext_lazy("Redrive from this step"),
+    label=gettext_lazy("Retry from this step"),
     permission=REDRIVE_JOB,
     statuses=frozenset({JobStatus.DEAD, JobStatus.CANCELLED}),
     run=_redrive,
@@ -111,7 +111,7 @@ REDRIVE_FROM: Final[StepAction] = StepAction(
             "This step and all later ones run again, including atomic ones. What they have "
             "already done is not undone. Waits among them start over."
         ),
-        gettext_lazy("To continue after the last finished step instead, use Redrive."),
+        gettext_lazy("To continue after the last finished step instead, use Retry."),
     ),
     is_dangerous=True,
 )

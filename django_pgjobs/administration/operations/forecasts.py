@@ -48,22 +48,22 @@ EXPIRING: Final = gettext_noop("The job expires before that time.")
 SUSPENDED: Final = gettext_noop("The workflow continues when its wait is over.")
 ALREADY_THERE: Final = gettext_noop("The job is already there.")
 NOT_FAILED: Final = gettext_noop("The job is neither dead nor cancelled.")
-ERASED: Final = gettext_noop("Its arguments were erased, so it can't be redriven.")
+ERASED: Final = gettext_noop("Its arguments were erased, so it can't be retried.")
 KEY_HELD: Final = gettext_noop("Another job holds its idempotency key.")
 BUSY_FALLBACK: Final = gettext_noop("Its fallback is under way.")
 UNMET: Final = gettext_noop(
-    "A redrive would not run it, because its dependencies are still not met."
+    "A retry would not run it, because its dependencies are still not met."
 )
 DEPENDENT: Final = gettext_noop("It is a dependent that comes back too, and waits again.")
 CANCELLED_AGAIN: Final = gettext_noop("It won't run: an unmet dependency cancels it again.")
-FALLBACK_RAN: Final = gettext_noop("Its fallback has already run. Check that before you redrive.")
+FALLBACK_RAN: Final = gettext_noop("Its fallback has already run. Check that before you retry.")
 STARTS_HOOK: Final = gettext_noop("Cancelling it enqueues its on_failure job.")
 CHORD_LOST: Final = gettext_noop(
-    "Its chord has expired or is in another result backend, so a redrive can't be relied on to "
+    "Its chord has expired or is in another result backend, so a retry can't be relied on to "
     "run the body. Send the chord again."
 )
 INTERRUPTED: Final = gettext_noop(
-    "The handler may already have done its work. Check that before you redrive."
+    "The handler may already have done its work. Check that before you retry."
 )
 
 #: After these errors, it is unknown how far the handler got. Django raises its own in an outage.

@@ -43,7 +43,7 @@ def advise_redrive(job: CompletedJob) -> str:
         return advise_on_address()
     if _is_interrupted_task(job):
         return _(
-            "The Celery task was already running, and may have finished. Don't redrive it if its "
+            "The Celery task was already running, and may have finished. Don't retry it if its "
             "result is SUCCESS: the tasks that follow it would run twice."
         )
     warning = _(forecasts.INTERRUPTED) if forecasts.was_interrupted(job) else ""
@@ -57,7 +57,7 @@ def advise_redrive(job: CompletedJob) -> str:
 def _warn_of_fallback(job: CompletedJob) -> str:
     """Warn if an ``after_failed`` job has started, and so may have done this job's work."""
     fallback = forecasts.find_started_fallbacks([job]).get(JobId(job.pk))
-    text = _("Job #%(job)d has run because this one failed. Check that before you redrive.")
+    text = _("Job #%(job)d has run because this one failed. Check that before you retry.")
     return text % {"job": fallback} if fallback else ""
 
 
@@ -70,9 +70,7 @@ def _advise_step(job: CompletedJob) -> str:
     since = CompletedJob.objects.filter(**awaited, completed_at__gt=step.finished_at)
     if not (since.exists() or ActiveJob.objects.filter(**awaited).exists()):
         return ""
-    text = _(
-        "Step '%(step)s' has saved an outdated failure. In the admin, redrive from that step."
-    )
+    text = _("Step '%(step)s' has saved an outdated failure. In the admin, retry from that step.")
     return text % {"step": step.name}
 
 
@@ -86,7 +84,7 @@ def _advise_failed_step(job: CompletedJob, again: str) -> str:
     with suppress(EncryptionKeyMissing, UndecodablePayload):
         error = Owner(job.pk, job.tenant_id).unseal(step.name, step.error or "")
         if error["classes"][0] == job.error_class:
-            then = _("A plain redrive would fail again. In the admin, redrive from a step.")
+            then = _("A plain retry would fail again. In the admin, retry from a step.")
             return f"{named} {then}"
     return ""
 
@@ -115,17 +113,17 @@ def explain_refusal(job: BaseJob) -> str:
         elif find_unmet(connection, [job.pk]):
             then = _("It comes back with job #%(job)d.")
         else:
-            then = _("Redrive job #%(job)d first.")
+            then = _("Retry job #%(job)d first.")
         return _(forecasts.UNMET) + " " + then % {"job": failed_id}
     if check.holder_id:
         text = (
-            _("A superseded job can't be redriven. The latest job with its key is #%(job)d.")
+            _("A superseded job can't be retried. The latest job with its key is #%(job)d.")
             if check.is_superseded
-            else _("Job #%(job)d holds its idempotency key, so it can't be redriven now.")
+            else _("Job #%(job)d holds its idempotency key, so it can't be retried now.")
         )
         return text % {"job": check.holder_id}
     if fallback := find_busy_fallbacks(connection, [job.pk]).get(check.id):
-        text = _("Its fallback, job #%(job)d, is under way, so it can't be redriven now.")
+        text = _("Its fallback, job #%(job)d, is under way, so it can't be retried now.")
         return text % {"job": fallback}
     return ""
 

@@ -316,7 +316,7 @@ def unchecked_dead_jobs_problem() -> Problem:
     """Warn that customers' dead webhooks are so many that they may hide other dead jobs."""
     text = _("At least %(jobs)s jobs have died in the last day, too many to check them all.")
     advice = _(
-        "Most are webhooks to customers. Redrive or delete those, so that they hide no others."
+        "Most are webhooks to customers. Retry or delete those, so that they hide no others."
     )
     return describe(
         text % {"jobs": grouped(DEAD_EXAMINED)},
@@ -333,12 +333,12 @@ def _advice_on_dead_jobs(jobs: DeadJobs) -> Remedy:
         return remedy(f"{advise_on_address()} {mute}")
     if not jobs.is_redrivable:
         text = _(
-            "A redrive would run nothing: the arguments were erased, or a duplicate has "
+            "A retry would run nothing: the arguments were erased, or a duplicate has "
             "completed. To dismiss this problem, delete the dead jobs."
         )
         return remedy(text)
     text = ngettext(
-        "Fix the cause, then redrive the job.", "Fix the cause, then redrive the jobs.", jobs.jobs
+        "Fix the cause, then retry the job.", "Fix the cause, then retry the jobs.", jobs.jobs
     )
     return remedy(f"{text} {warn_of_work(jobs.error_class)}".rstrip())
 

@@ -102,7 +102,7 @@ def _advice_on_queue(queue: str, served: Collection[str]) -> Iterator[str | Reme
         yield _("Did you mean %(name)s?") % {"name": repr(close)}
     # The default pace of a redrive waits for the first jobs to complete, which they can't here.
     text = _(
-        "Start a worker with `--queues %(queue)s`. Or redrive the jobs with the pace “All at "
+        "Start a worker with `--queues %(queue)s`. Or retry the jobs with the pace “All at "
         "once”, and move them: `manage.py pgjobs_move --queue %(queue)s --to-queue NAME`."
     )
     yield remedy(text, queue=queue)
@@ -126,7 +126,7 @@ def expired_jobs_problem(jobs: undone.ExpiredJobs, *advice: str | Remedy) -> Pro
     return describe(
         text % {"jobs": count, "name": jobs.job_name, "queue": jobs.queue_name},
         *advice,
-        remedy(_("Redrive the jobs to run them without an expiry.")),
+        remedy(_("Retry the jobs to run them without an expiry.")),
         _advice_on_dismissal(),
         kind=Kind.EXPIRED_JOBS,
         key=key_of(Kind.EXPIRED_JOBS, jobs.queue_name),

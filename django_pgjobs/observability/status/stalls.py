@@ -117,8 +117,7 @@ def with_stalls(others: Sequence[Problem], stalls: Stalls) -> list[Problem]:
 def _deadlock_problem(cycle: Sequence[Blocker]) -> Problem:
     named = [f"#{job.id} ({job.job_name})" for job in cycle[:3]] + ["…"] * bool(cycle[3:])
     advice = _(
-        "Cancel one, and redrive it when the others have finished: `manage.py "
-        "pgjobs_cancel %(id)d`"
+        "Cancel one, and retry it when the others have finished: `manage.py pgjobs_cancel %(id)d`"
     )
     return describe(
         _("Jobs wait for each other (a deadlock): %(jobs)s.") % {"jobs": ", ".join(named)},

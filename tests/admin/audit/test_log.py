@@ -29,7 +29,7 @@ def rows_of(response):
         ("cancel jobs", "", [1, 2, 3, 4], "cancelled jobs #1, #2, #3 …"),
         ("cancel jobs", "1, 2 …", [], "cancelled jobs #1, #2 …"),
         ("cancel jobs", "tenant:7", [], "cancelled jobs (Tenant 7)"),
-        ("redrive jobs", "status:dead job:a.b since:2025-01-01", [], "redrove jobs (dead, a.b)"),
+        ("redrive jobs", "status:dead job:a.b since:2025-01-01", [], "retried jobs (dead, a.b)"),
         ("cancel jobs", "", [], "cancelled jobs"),
         ("stop to cancel jobs", "108", [], "stopped cancelling jobs #108"),
         ("pause queue", "108", [], "paused queue 108"),

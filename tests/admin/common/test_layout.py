@@ -8,7 +8,9 @@ import pytest
 from django.urls import reverse
 
 from django_pgjobs import enqueue_batch
+from django_pgjobs.commands import schedule_command
 from django_pgjobs.models import Quota
+from django_pgjobs.schema.mail_names import EMAIL_BREAKER
 from tests import factories
 from tests.admin.conftest import MODELS, url
 from tests.app.jobs import noop
@@ -62,6 +64,26 @@ def test_a_tab_is_hidden_until_its_feature_is_used(viewer, tab, model, use):
     use()
 
     assert set(tabs_of(viewer.get(url("jobworker")))[0]) == {*before, tab}
+
+
+@pytest.mark.usefixtures("declare")
+@pytest.mark.parametrize(
+    ("limit", "state", "is_shown"),
+    [
+        ({}, "closed", False),
+        ({}, "open", True),
+        ({"at_a_time": 2}, "closed", True),
+        ({"at_a_time_override": 0}, "closed", True),
+        ({"name": "own"}, "closed", True),
+    ],
+)
+def test_commands_and_mail_bring_no_limits_tab_while_all_is_usual(viewer, limit, state, is_shown):
+    command = schedule_command("clearsessions", cron="0 3 * * *")
+    factories.LimitFactory(**{"name": command.name, "at_a_time": 1, **limit})
+    factories.BreakerFactory(name=EMAIL_BREAKER)
+    factories.BreakerFactory(name=f"{EMAIL_BREAKER}/smtp", keyed_by=EMAIL_BREAKER, state=state)
+
+    assert ("Limits" in tabs_of(viewer.get(url("jobworker")))[0]) == is_shown
 
 
 @pytest.mark.slow

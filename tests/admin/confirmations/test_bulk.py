@@ -44,7 +44,7 @@ def test_the_page_says_what_will_happen_and_does_nothing(operator):
     page = operator.get(url("completedjob", "redrive"), {"status": "dead", "job": "a"})
     text = page.content.decode()
 
-    assert "Redrive 2 jobs?" in text
+    assert "Retry 2 jobs?" in text
     assert "2 tenants" in text
     assert re.search(r"\b1 job [^.]*idempotency key", text)
     assert page.context["warning"][0] in text
@@ -245,7 +245,7 @@ def test_redriving_cancelled_jobs_gets_no_warning(operator):
 
     page = operator.get(url("completedjob", "redrive"), {"status": "cancelled"})
 
-    assert "Redrive 1 job?" in page.text
+    assert "Retry 1 job?" in page.text
     assert page.context["warning"] is None
 
 

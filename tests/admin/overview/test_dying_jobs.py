@@ -16,7 +16,7 @@ from tests.night import ADMIN
 pytestmark = pytest.mark.django_db
 
 PAUSE = "/pause-job/?job=tests.noop"
-ADVICE, NOTICE = "then redrive the job", "A redrive is under way"
+ADVICE, NOTICE = "then retry the job", "A retry is under way"
 
 
 @pytest.fixture(autouse=True)

@@ -130,7 +130,7 @@ def test_the_button_redrives_the_parent_of_cancelled_jobs(admin_client, site):
 def test_a_folded_button_deletes_only_the_dead_jobs_of_its_problem(admin_client, site):
     factories.dead_job(job_name="shop.resize", fingerprint="f1")
     _problem, fix, visible, folded = card_of(admin_client, "dead_jobs")
-    assert ("Redrive…" in visible, DELETE in visible, DELETE in folded) == (True, False, True)
+    assert ("Retry…" in visible, DELETE in visible, DELETE in folded) == (True, False, True)
     others = {
         factories.dead_job(job_name="shop.resize", fingerprint="f2").pk,
         factories.dead_job(job_name="shop.welcome", fingerprint="f1").pk,

@@ -77,24 +77,24 @@ def test_no_redrive_is_advised_while_a_completed_duplicate_holds_the_key(worker,
 
     job = monthly.enqueue()
     die(worker, *worker.begin())
-    assert "then redrive" in health(worker)
+    assert "then retry" in health(worker)
     holder = monthly.enqueue()
     worker.drain()
 
     assert f"#{holder.id} " in why(job)
     assert "pgjobs_redrive" not in why(job)
-    assert "then redrive" not in health(worker)
+    assert "then retry" not in health(worker)
 
     worker.connection.execute("UPDATE job_keys SET expires_at = taken_at")
     assert "pgjobs_redrive" in why(job)
-    assert "then redrive" in health(worker)
+    assert "then retry" in health(worker)
 
 
 def test_an_erased_job_can_be_neither_redriven_nor_cloned(worker):
     job = factories.dead_job(meta={"tags": ["jane"]})
     operations.erase(operations.Person(tag="jane"))
 
-    assert "then redrive" not in health(worker)
+    assert "then retry" not in health(worker)
     with pytest.raises(OperationError, match="were erased"):
         operations.clone(job.id)
 

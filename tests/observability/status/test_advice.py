@@ -266,7 +266,7 @@ def a_failing_job(site, request):
     rows.failing(attempts=3)
 
 
-@case(Kind.DEAD_JOBS, "then redrive the job", nearest="a_failing_job")
+@case(Kind.DEAD_JOBS, "then retry the job", nearest="a_failing_job")
 def a_dead_job(site, request):
     factories.dead_job(fingerprint="f")
 
