@@ -355,7 +355,7 @@ def test_a_page_needs_no_script(operator):
     text = page_of(operator, "completedjob", job.pk)
 
     assert "onclick" not in text
-    assert '<button class="button">Redrive</button>' in text
+    assert '<button class="button">Retry</button>' in text
 
 
 @pytest.mark.slow
