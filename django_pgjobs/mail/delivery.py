@@ -21,6 +21,7 @@ from django.views.decorators.debug import sensitive_variables
 
 from .. import Backoff, Breaker, Cancel, JobContext, Retry, job
 from ..conf import get_settings
+from ..definitions.attempts.errors import group_under
 from ..definitions.attempts.faults import blame
 from ..definitions.integrations import brings_stages
 from ..models import ActiveJob, JobAttempt
@@ -30,7 +31,7 @@ from ..store.execute import JobId
 from ..store.history import read_lifetimes
 from .backlog import has_bulk_mail, shares_concurrency
 from .options import read_limits
-from .rejections import Scope, scope_of_error, scope_of_statuses
+from .rejections import FINGERPRINTS, Scope, scope_of_error, scope_of_statuses
 from .serialization import StoredMessage
 from .smtp import Session
 
@@ -54,14 +55,6 @@ _BREAKER: Final = Breaker(
 
 class MessageRejected(Exception):
     """The mail server or the backend has permanently refused an email, so it isn't retried."""
-
-
-class RecipientRefused(MessageRejected):
-    """The provider takes no mail for a recipient, whose mailbox may be full or blocked."""
-
-
-class UnknownAddress(RecipientRefused):
-    """A recipient's address doesn't exist, so sending the email again can't help."""
 
 
 class Unanswered(Retry):
@@ -234,9 +227,10 @@ def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoRetu
 
 
 def _reject(text: str, scope: Scope, cause: Exception | None) -> NoReturn:
-    """Raise a class for each scope. Errors are muted by class, so a typo can't hide an outage."""
-    classes = {Scope.UNKNOWN_ADDRESS: UnknownAddress, Scope.RECIPIENT: RecipientRefused}
-    raise classes.get(scope, MessageRejected)(text) from cause
+    """Give each scope its own fingerprint, so that a muted typo can't hide an outage."""
+    error = MessageRejected(text)
+    group_under(error, FINGERPRINTS[scope])
+    raise error from cause
 
 
 def _count_unanswered(context: JobContext) -> int:

@@ -8,6 +8,8 @@ from collections.abc import Iterable
 from enum import IntEnum, auto
 from typing import Final
 
+from ..schema.mail_names import REFUSED_MAIL, REFUSED_RECIPIENT, UNKNOWN_ADDRESS
+
 #: An enhanced status code (RFC 3463), and those for a bad mailbox, domain or address syntax.
 _STATUS: Final = re.compile(r"(?<![\d.])5\.\d\.\d+(?!\.?\d)")
 _BAD_ADDRESS: Final = frozenset({"5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10"})
@@ -29,6 +31,13 @@ class Scope(IntEnum):
     UNKNOWN_ADDRESS = auto()
     RECIPIENT = auto()
     ANY_MAIL = auto()
+
+
+FINGERPRINTS: Final = {
+    Scope.UNKNOWN_ADDRESS: UNKNOWN_ADDRESS,
+    Scope.RECIPIENT: REFUSED_RECIPIENT,
+    Scope.ANY_MAIL: REFUSED_MAIL,
+}
 
 
 def scope_of_error(error: Exception) -> Scope:

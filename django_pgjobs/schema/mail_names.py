@@ -10,5 +10,12 @@ EMAIL_JOBS: Final = (EMAIL_JOB, BULK_EMAIL_JOB)
 
 EMAIL_BREAKER: Final = "django_pgjobs.mail"
 
-#: The error class of an email to an address that doesn't exist.
-UNKNOWN_ADDRESS: Final = "django_pgjobs.mail.delivery.UnknownAddress"
+#: How the fingerprints of refused emails start. They differ, so that each is muted separately.
+UNKNOWN_ADDRESS: Final = "c637f52853319799"
+REFUSED_RECIPIENT: Final = "d6121e2b2a009467"
+REFUSED_MAIL: Final = "229915b3b461a350"
+
+
+def is_unknown_address(fingerprint: str | None) -> bool:
+    """Return whether an email was refused because its recipient's address doesn't exist."""
+    return (fingerprint or "").startswith(UNKNOWN_ADDRESS)

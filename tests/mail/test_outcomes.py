@@ -27,6 +27,7 @@ from django.utils.translation import gettext_lazy
 from django_pgjobs import operations
 from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
+from django_pgjobs.schema.mail_names import REFUSED_MAIL, REFUSED_RECIPIENT, UNKNOWN_ADDRESS
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.mail.sending import ANN, BOB, CAT, attempt, recipients, send
@@ -511,17 +512,17 @@ def test_an_oversized_message_is_refused_unrendered_unless_it_compresses(setting
 
 
 @pytest.mark.parametrize(
-    ("to", "statuses", "error"),
+    ("to", "statuses", "stem"),
     [
-        (["ann"], {}, "UnknownAddress"),
-        ([ANN], {ANN: "invalid"}, "UnknownAddress"),
-        ([ANN], {ANN: "rejected"}, "RecipientRefused"),
-        ([ANN, BOB], {ANN: "invalid", BOB: "failed"}, "MessageRejected"),
+        (["ann"], {}, UNKNOWN_ADDRESS),
+        ([ANN], {ANN: "invalid"}, UNKNOWN_ADDRESS),
+        ([ANN], {ANN: "rejected"}, REFUSED_RECIPIENT),
+        ([ANN, BOB], {ANN: "invalid", BOB: "failed"}, REFUSED_MAIL),
     ],
 )
-def test_an_api_tells_a_bad_address_from_a_failure(api, to, statuses, error):
+def test_an_api_tells_a_bad_address_from_a_failure(api, to, statuses, stem):
     provider.statuses = statuses
     send(*to)
 
     assert attempt() == "dead"
-    assert CompletedJob.objects.get().error_class.endswith(f".{error}")
+    assert CompletedJob.objects.get().fingerprint.startswith(stem)

@@ -7,6 +7,7 @@ import pytest
 from django_pgjobs import operations
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.observability.jobs.redrives import advise_redrive
+from django_pgjobs.schema.mail_names import REFUSED_MAIL, REFUSED_RECIPIENT, UNKNOWN_ADDRESS
 from django_pgjobs.testing import run_jobs
 from tests.alerts.watching import alerts_within
 from tests.mail.sending import ANN, BOB, send
@@ -24,37 +25,44 @@ def refuse(server, replies, *to):
 
 
 @pytest.mark.parametrize(
-    ("reply", "error"),
+    ("reply", "stem"),
     [
         (
             "550 5.1.1 <sender@example.com>: User unknown in relay recipient table",
-            "UnknownAddress",
+            UNKNOWN_ADDRESS,
         ),
-        ("550 5.1.10 RESOLVER.ADR.RecipientNotFound", "UnknownAddress"),
-        ("550 Unrouteable address", "UnknownAddress"),
-        ("550 5.2.2 Mailbox full", "RecipientRefused"),
-        ("550 Not from 5.1.1.9", "RecipientRefused"),
-        ("554 5.7.1 Access denied", "MessageRejected"),
-        ("550 5.1.1 Sender address rejected: User unknown", "MessageRejected"),
-        ("550 No such user here. Sender verify failed", "MessageRejected"),
-        ("550 Relay not permitted", "MessageRejected"),
+        ("550 5.1.10 RESOLVER.ADR.RecipientNotFound", UNKNOWN_ADDRESS),
+        ("550 Unrouteable address", UNKNOWN_ADDRESS),
+        ("550 5.2.2 Mailbox full", REFUSED_RECIPIENT),
+        ("550 Not from 5.1.1.9", REFUSED_RECIPIENT),
+        ("554 5.7.1 Access denied", REFUSED_MAIL),
+        ("550 5.1.1 Sender address rejected: User unknown", REFUSED_MAIL),
+        ("550 No such user here. Sender verify failed", REFUSED_MAIL),
+        ("550 Relay not permitted", REFUSED_MAIL),
     ],
 )
-def test_the_reply_to_a_recipient_decides_the_error(server, reply, error):
+def test_the_reply_to_a_recipient_decides_the_fingerprint(server, reply, stem):
     job = refuse(server, {ANN: reply})
 
-    assert (job.status, job.error_class.rpartition(".")[2]) == ("dead", error)
+    assert job.fingerprint.startswith(stem)
+
+
+@pytest.mark.parametrize("replies", [TYPO, {ANN: "550 5.2.2 Mailbox full"}, SUSPENDED])
+def test_a_program_finds_every_refusal_by_one_error_class(server, replies):
+    job = refuse(server, replies)
+
+    assert (job.status, job.error_class) == ("dead", "django_pgjobs.mail.delivery.MessageRejected")
 
 
 def test_a_typo_hides_no_other_refusal_of_the_same_message(server):
     job = refuse(server, TYPO | {BOB: "554 5.7.1 Access denied"}, ANN, BOB)
 
-    assert job.error_class.endswith(".MessageRejected")
+    assert job.fingerprint.startswith(REFUSED_MAIL)
 
 
 @pytest.mark.parametrize(
     ("muted", "other", "error"),
-    [(TYPO, SUSPENDED, "MessageRejected"), (SUSPENDED, TYPO, "UnknownAddress")],
+    [(TYPO, SUSPENDED, "MessageRejected."), (SUSPENDED, TYPO, "(unknown address)")],
 )
 def test_muting_one_never_hides_the_other(server, connection, muted, other, error):
     set_up_site(connection)

@@ -42,6 +42,8 @@ BETWEEN: Final = tuple(
 _DIGITS: Final = 16
 _VARIANT_DIGITS: Final = 6
 
+_STEM: Final = "_pgjobs_fingerprint_stem"
+
 #: A fingerprint that ends in an HTTP status code.
 _WITH_STATUS: Final = re.compile(r"[0-9a-f]{16}(?:[0-9a-f]{6}){0,2}([345][0-9]{2})")
 
@@ -117,7 +119,13 @@ def fingerprint_of(error: BaseException, job_name: str = "") -> str:
     text = _VARYING.sub("N", _LINE_NUMBER.sub("line N", text))
     of_class = _hash(kind)[:_VARIANT_DIGITS] if _VARYING.search(kind) else ""
     of_job = _hash(kind + job_name)[:_VARIANT_DIGITS] if job_name else ""
-    return _hash(text)[:_DIGITS] + of_class + of_job + _http_status_of(error)
+    stem: str = vars(error).get(_STEM) or _hash(text)[:_DIGITS]
+    return stem + of_class + of_job + _http_status_of(error)
+
+
+def group_under(error: BaseException, stem: str) -> None:
+    """Choose the first 16 digits of an error's fingerprint, if its class has several causes."""
+    vars(error)[_STEM] = stem
 
 
 def fingerprint_of_refusal(error_class: str, job_name: str) -> str:

@@ -14,7 +14,7 @@ from ...models import ActiveJob, CompletedJob
 from ...models.jobs import BaseJob
 from ...producer.keys.former_names import all_aliases
 from ...schema.job_meta import TASK_ID
-from ...schema.mail_names import UNKNOWN_ADDRESS
+from ...schema.mail_names import is_unknown_address
 from ...states import JobStatus
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_busy_fallbacks, find_unmet
@@ -39,7 +39,7 @@ def advise_redrive(job: CompletedJob) -> str:
     """Say how to run a dead or cancelled job again, or why a redrive wouldn't."""
     if refusal := explain_refusal(job):
         return refusal
-    if job.error_class == UNKNOWN_ADDRESS:
+    if is_unknown_address(job.fingerprint):
         return advise_on_address()
     if _is_interrupted_task(job):
         return _(

@@ -15,7 +15,7 @@ from ...conf import get_settings
 from ...definitions.attempts.errors import http_status_in
 from ...definitions.registry import registry
 from ...parsing.suggestions import nearest
-from ...schema.mail_names import UNKNOWN_ADDRESS
+from ...schema.mail_names import is_unknown_address
 from ...states import EXPIRED
 from ...store.administer import NO_ERROR
 from ...store.monitoring.errors import DEAD_EXAMINED, DeadJobs, RefusedJobs
@@ -231,8 +231,10 @@ def _late_mail(queue: QueueState, emails: int) -> Problem:
 
 
 def error_name(error_class: str | None, fingerprint: str | None = None) -> str:
-    """Return the name of an exception class without its module, and any HTTP status code."""
+    """Return the name of an exception class without its module, and what its fingerprint adds."""
     name = (error_class or _("unknown error")).rpartition(".")[2]
+    if is_unknown_address(fingerprint):
+        return _("%(error)s (unknown address)") % {"error": name}
     return f"{name} {http_status_in(fingerprint or '')}".rstrip()
 
 
@@ -267,7 +269,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
     error = error_name(jobs.error_class, jobs.fingerprint)
     key = key_of("error", jobs.job_name, jobs.fingerprint or "")
     advice = _advice_on_dead_jobs(jobs)
-    is_typo = jobs.error_class == UNKNOWN_ADDRESS
+    is_typo = is_unknown_address(jobs.fingerprint)
     retry = _("To retry the rest: `manage.py pgjobs_reschedule --job %(name)s --status retrying`")
     return describe(
         text % {"jobs": count, "name": jobs.job_name, "error": error},
@@ -328,7 +330,7 @@ def unchecked_dead_jobs_problem() -> Problem:
 
 
 def _advice_on_dead_jobs(jobs: DeadJobs) -> Remedy:
-    if jobs.error_class == UNKNOWN_ADDRESS:
+    if is_unknown_address(jobs.fingerprint):
         mute = _("To hear less of mistyped addresses, mute this error in the admin.")
         return remedy(f"{advise_on_address()} {mute}")
     if not jobs.is_redrivable:
