@@ -11,4 +11,5 @@ RECOMMENDED: Final[Mapping[str, Any]] = {
     "WAIT_FOR_RATE_LIMITS": True,
     "PROTECT_SHARES": True,
     "ISOLATE_FAILURES": True,
+    "REFUSE_ENCRYPTED_FILTERS": True,
 }

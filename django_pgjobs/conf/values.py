@@ -122,6 +122,9 @@ class PgJobsSettings:
     #: Whether a filter refuses an explicit None for its tenant or batch, instead of warning and
     #: selecting them all.
     refuse_none_filters: bool = False
+    #: Whether a query that filters ``payload`` by an encrypted argument raises ``OperationError``,
+    #: instead of warning and leaving those jobs out.
+    refuse_encrypted_filters: bool = False
     #: Whether ``pgjobs_erase`` stops at any line in a list of addresses or ids that is neither, if
     #: that line alone selects jobs and has not been confirmed.
     strict_erasure_lists: bool = False

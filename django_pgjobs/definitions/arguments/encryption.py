@@ -13,6 +13,7 @@ import json
 import os
 from base64 import urlsafe_b64encode
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from functools import cache
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final
@@ -35,10 +36,10 @@ if TYPE_CHECKING:
 
     PayloadRow = BaseJob | CronSchedule
 
-_ENCRYPTED: Final = "$encrypted"
+ENCRYPTED: Final = "$encrypted"
 
 #: Occurs in every payload with an encrypted argument, and rarely in any other.
-MARK: Final = f'"{_ENCRYPTED}"'
+MARK: Final = f'"{ENCRYPTED}"'
 
 #: Matches a key id and a token as PostgreSQL prints them.
 CIPHERTEXT: Final = '"[0-9a-f]{8}", "gAAAA[^"]*"'
@@ -57,7 +58,7 @@ def encrypt_arguments(
     key_id, fernet = next(iter(keys.items()))
     encrypted = {
         name: {
-            _ENCRYPTED: [
+            ENCRYPTED: [
                 key_id,
                 fernet.encrypt(
                     encode([tenant_id, job_name, name, arguments[name]]).encode()
@@ -86,6 +87,23 @@ def decrypt_arguments(
         name: _decrypt(value, name, job_name, tenant_id) if _is_encrypted(value) else value
         for name, value in unguard_payload(arguments).items()
     }
+
+
+def decrypt_for_keys(payload: str, names: Iterable[str], *, job_name: str, tenant_id: int) -> str:
+    """Return a JSON payload to build keys and costs from, with the arguments ``names`` decrypted.
+
+    They are encrypted in a row that is older than the option that names them, and in an
+    ``on_failure`` job. If they can't be read, the payload is returned as it is.
+    """
+    if not has_encrypted(payload):
+        return payload
+    with suppress(EncryptionKeyMissing, UndecodablePayload, ValueError, RecursionError):
+        stored = json.loads(payload)
+        if isinstance(stored, dict) and (needed := encrypted_names(stored).intersection(names)):
+            tokens = {name: stored[name] for name in needed}
+            plain = decrypt_arguments(tokens, job_name=job_name, tenant_id=tenant_id)
+            return encode(stored | plain)
+    return payload
 
 
 def read_arguments(
@@ -152,7 +170,7 @@ def upcast_arguments(row: PayloadRow, *, with_files: bool = True) -> dict[str, A
 def needs_new_key(arguments: Mapping[str, Any]) -> bool:
     """Return whether any argument is encrypted with a key other than the first."""
     first = next(iter(_fernets(get_settings().encryption_keys)), None)
-    stored = [arguments[name][_ENCRYPTED] for name in encrypted_names(arguments)]
+    stored = [arguments[name][ENCRYPTED] for name in encrypted_names(arguments)]
     return any(_parts(one)[0] != first for one in stored)
 
 
@@ -198,11 +216,11 @@ def _fernets(keys: tuple[str, ...]) -> dict[str, Fernet]:
 
 
 def _is_encrypted(value: Any) -> bool:
-    return isinstance(value, dict) and value.keys() == {_ENCRYPTED}
+    return isinstance(value, dict) and value.keys() == {ENCRYPTED}
 
 
 def _decrypt(value: Any, name: str, job_name: str, tenant_id: int) -> Any:
-    key_id, token = _parts(value[_ENCRYPTED])
+    key_id, token = _parts(value[ENCRYPTED])
     fernet = _fernets(get_settings().encryption_keys).get(key_id)
     # No argument has a name such as "$result".
     what = f"The {name[1:]}" if name.startswith("$") else f"The argument {name!r}"

@@ -32,8 +32,10 @@ from django.utils import timezone
 from ...exceptions import InvalidPayload
 from .attributes import COLLECTIONS, to_data
 from .codec import ARRAY_TAGS, INT_KEYS, NOTED, TUPLE, TYPED, Typed, split_tag, to_json
+from .encrypted_filters import reads_arguments
 from .old_workers import GUARD_NAME
 from .order_lookups import ORDER_LOOKUPS
+from .text_lookups import TEXT_LOOKUPS
 
 #: A piece of SQL with its parameters.
 Sql: TypeAlias = tuple[str, tuple[Any, ...]]
@@ -67,7 +69,7 @@ class ArgumentTransform(KeyTransform):
     """An argument, or a part of one."""
 
 
-for _lookup in ORDER_LOOKUPS:
+for _lookup in (*ORDER_LOOKUPS, *TEXT_LOOKUPS):
     ArgumentTransform.register_lookup(_lookup)
 
 
@@ -75,6 +77,7 @@ for _lookup in ORDER_LOOKUPS:
 class ArgumentExact(KeyTransformExact):
     """``payload__order_id=value``."""
 
+    @reads_arguments
     def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
         column, keys = _split(self.lhs, compiler)
         if not keys or _is_expression(self.rhs):
@@ -86,6 +89,7 @@ class ArgumentExact(KeyTransformExact):
 class ArgumentIn(KeyTransformIn):
     """``payload__order_id__in=values``. As in any ``in``, None matches nothing."""
 
+    @reads_arguments
     def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
         is_plain = not _is_expression(self.rhs) and not any(map(_is_expression, self.rhs))
         values = [value for value in self.rhs if value is not None] if is_plain else []
@@ -98,6 +102,7 @@ class ArgumentIn(KeyTransformIn):
 class PayloadExact(JSONExact):
     """``payload={…}``: these arguments, and no others."""
 
+    @reads_arguments
     def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
         column, keys = _split(self.lhs, compiler)
         if keys or not _is_arguments(self.rhs):
@@ -112,6 +117,7 @@ class PayloadExact(JSONExact):
 class PayloadContains(DataContains):
     """``payload__contains={…}``, and ``payload__order_ids__contains=[…]``."""
 
+    @reads_arguments
     def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
         column, keys = _split(self.lhs, compiler)
         if keys and not _is_expression(self.rhs) and self.rhs is not None:

@@ -19,10 +19,13 @@ from django.db.models.fields.json import (
 from django.db.models.lookups import Range
 from django.db.models.sql.compiler import SQLCompiler
 
+from .encrypted_filters import reads_arguments
+
 
 class _WithinType:
     """Compares a number only with numbers, and a string only with strings."""
 
+    @reads_arguments
     def as_postgresql(self: Any, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
         _check_comparable(self.rhs)
         comparison, params = self.as_sql(compiler, connection)
@@ -57,6 +60,7 @@ class ArgumentLte(_WithinType, KeyTransformLte):
 class ArgumentRange(Range):
     """``payload__amount__range=(low, high)``. No other type sorts between two of one type."""
 
+    @reads_arguments
     def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
         for bound in self.rhs if isinstance(self.rhs, list | tuple) else ():
             _check_comparable(bound)

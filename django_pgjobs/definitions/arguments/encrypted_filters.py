@@ -1,0 +1,155 @@
+"""Keep ORM filters on ``payload`` from taking ciphertext for an argument's value.
+
+An encrypted argument is unknown, like a missing one, so neither ``filter()`` nor ``exclude()``
+selects its job. Because that is not what the caller meant, the query also warns or is refused.
+"""
+
+from __future__ import annotations
+
+import inspect
+import json
+import warnings
+from collections.abc import Callable, Mapping
+from functools import wraps
+from traceback import walk_stack
+from typing import Any, TypeAlias
+
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.models import Lookup, Q
+from django.db.models.expressions import Col
+from django.db.models.fields.json import KeyTransform
+from django.db.models.sql.compiler import SQLCompiler
+from django.db.models.sql.where import AND, WhereNode
+
+from ...conf import get_settings
+from ...exceptions import OperationError
+from ..definition import JobDefinition
+from ..registry import registry
+from .encryption import ENCRYPTED
+from .protection import names_to_encrypt
+
+_Compile: TypeAlias = Callable[[Any, SQLCompiler, BaseDatabaseWrapper], Any]
+
+
+def reads_arguments(as_postgresql: _Compile) -> _Compile:
+    """Decorate the method that compiles a lookup which compares the values of arguments."""
+
+    @wraps(as_postgresql)
+    def guarded(lookup: Any, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
+        sql, params = as_postgresql(lookup, compiler, connection)
+        if not get_settings().encryption_keys:
+            return sql, params
+        column, names = _compared_arguments(lookup)
+        if not names:
+            return sql, params
+        for name in names if isinstance(column, Col) else ():
+            _check_argument(name, lookup, column, compiler)
+        payload, payload_params = compiler.compile(column)
+        is_encrypted = f"{payload} @> ANY (%s::jsonb[])"
+        marks = (*payload_params, [json.dumps({name: {ENCRYPTED: []}}) for name in names])
+        # Not a CASE: in a filter(), PostgreSQL drops the second half and can still use an index.
+        sql = f"((({sql}) AND NOT {is_encrypted}) OR ({is_encrypted} AND NULL))"
+        return sql, (*params, *marks, *marks)
+
+    return guarded
+
+
+def _compared_arguments(lookup: Any) -> tuple[Any, list[str]]:
+    """Return a lookup's column, and the arguments whose values it needs."""
+    column = lookup.lhs
+    keys: list[str] = []
+    while isinstance(column, KeyTransform):
+        keys.insert(0, column.key_name)
+        column = column.lhs
+    if ENCRYPTED in keys or ENCRYPTED in repr(lookup.rhs):
+        # The caller has spelled out the stored form.
+        return column, []
+    if not keys and isinstance(lookup.rhs, Mapping):
+        return column, list(lookup.rhs)
+    return column, keys[:1]
+
+
+def _check_argument(name: str, lookup: Any, column: Any, compiler: SQLCompiler) -> None:
+    conditions = [
+        condition
+        for condition in _conditions_beside(lookup, compiler.query.where) or ()
+        if _compares_other_column(condition, column)
+    ]
+    job_names = _job_names_in(conditions)
+    if job := _find_encrypting_job(name, job_names):
+        _report(
+            f"{job.name} encrypts the argument {name!r}, so a filter can't read it. List only the "
+            "secret arguments in encrypt=[…], or declare unique_by and use find()."
+        )
+    elif job_names and _has_encrypted_rows(name, column.target.model, conditions, compiler):
+        _report(
+            f"The argument {name!r} of some {min(job_names)} jobs was stored encrypted, so a "
+            "filter can't read it. Until they are gone, select them by id or by tag."
+        )
+
+
+def _conditions_beside(lookup: Any, node: Any) -> list[Any] | None:
+    """Return the conditions that AND joins to a lookup, or None if it isn't in ``node``."""
+    if node is lookup:
+        return []
+    for child in node.children if isinstance(node, WhereNode) else ():
+        if (found := _conditions_beside(lookup, child)) is not None:
+            return found + node.children if node.connector == AND else found
+    return None
+
+
+def _compares_other_column(condition: Any, payload: Any) -> bool:
+    """Return whether a condition compares another column of the same row with plain values."""
+    if not (isinstance(condition, Lookup) and isinstance(condition.lhs, Col)):
+        return False
+    values = condition.rhs if isinstance(condition.rhs, list | tuple) else [condition.rhs]
+    is_plain = not any(hasattr(value, "resolve_expression") for value in values)
+    column = condition.lhs
+    return is_plain and column.alias == payload.alias and column.target != payload.target
+
+
+def _job_names_in(conditions: list[Any]) -> set[str]:
+    choices = [
+        set(condition.rhs) if condition.lookup_name == "in" else {condition.rhs}
+        for condition in conditions
+        if condition.lhs.target.name == "job_name" and condition.lookup_name in {"exact", "in"}
+    ]
+    return set.intersection(*choices) - {None} if choices else set()
+
+
+def _find_encrypting_job(name: str, job_names: set[str]) -> JobDefinition | None:
+    """Return a job that the filter is meant for, and that declares the argument as encrypted."""
+    if job_names:
+        named = filter(None, map(registry.find, sorted(job_names)))
+        jobs = [job for job in named if job.parameters is None or name in job.parameters]
+    else:
+        jobs = [job for job in registry if name in job.signature.parameters]
+    by_default = get_settings().encrypt
+    encrypting = [job for job in jobs if names_to_encrypt(job, [name], by_default=by_default)]
+    # A filter that names no job may be meant for those that store the argument in plain text.
+    return encrypting[0] if encrypting and (job_names or encrypting == jobs) else None
+
+
+def _has_encrypted_rows(
+    name: str, model: Any, conditions: list[Any], compiler: SQLCompiler
+) -> bool:
+    """Look for a backlog from an earlier declaration. The history is too large to search."""
+    if model._meta.db_table == "jobs_completed":
+        return False
+    filters = [Q((f"{one.lhs.target.name}__{one.lookup_name}", one.rhs)) for one in conditions]
+    rows = model.objects.using(compiler.connection.alias).filter(*filters)
+    rows = rows.alias(argument=KeyTransform(name, "payload"))
+    # Written as a range, which an index on the argument can serve. Arrays sort before objects.
+    return bool(rows.filter(argument__gt={ENCRYPTED: []}, argument__lt={ENCRYPTED: {}}).exists())
+
+
+def _report(problem: str) -> None:
+    if get_settings().refuse_encrypted_filters:
+        raise OperationError(problem)
+    level = 1
+    for frame, _line in walk_stack(inspect.currentframe()):
+        package = frame.f_globals.get("__name__", "").partition(".")[0]
+        if package not in {"django", "django_pgjobs"}:
+            break
+        level += 1
+    warnings.warn(f"{problem} Those jobs are left out.", RuntimeWarning, stacklevel=level)
