@@ -13,6 +13,7 @@ from django.db.models import Manager
 from django.utils import timezone
 
 from django_pgjobs import JobContext, Limit, Snooze, enqueue_batch
+from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.steps import JobMessage, JobStep
@@ -64,6 +65,30 @@ def run_recipe(job):
     blocks = blocks_of(DOCS / "reference/tenants.md")
     (recipe,) = [block.code for block in blocks if "job_keys" in block.code]
     exec(recipe, {"remind": job})  # noqa: S102
+
+
+@pytest.mark.parametrize("secret", ["argument", "step", "message"])
+def test_the_recipe_refuses_a_job_with_an_encrypted_value(deploy, settings, secret):
+    def bill(context: JobContext, merchant_id, note=""):
+        if secret == "step":
+            context.step("total", lambda: 12)
+            context.sleep("pause", "1h")
+        return merchant_id
+
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+    options = {"handler": bill, "encrypt": ["note"]}
+    arguments = {"note": "Overdue"} if secret == "argument" else {}
+    old = deploy(**options).enqueue(7, **arguments)
+    if secret == "step":
+        run_jobs()
+    elif secret == "message":
+        old.send("approval", "yes")
+
+    with pytest.raises(RuntimeError, match=str(old.id)):
+        run_recipe(deploy(**options, tenant_by="merchant_id"))
+
+    advance("1h")
+    assert [run.result for run in run_jobs()] == [7]
 
 
 class TestANewTenantBy:
