@@ -15,6 +15,7 @@ from ..schema.job_meta import PROVISIONAL_ATTEMPTS, read_entry
 from ..store.claim import ClaimedJob
 from ..store.enqueue import Declaration
 from ..store.schedules import Firing
+from .arguments.encryption import decrypt_for_keys
 from .definition import JobDefinition
 from .gates.keys import encoded_arguments, named_key
 
@@ -49,11 +50,15 @@ def _attempts_of(definition: JobDefinition) -> int:
     return definition.max_attempts or get_settings().default_max_attempts
 
 
-def apply_declaration(firing: Firing, declared: Declaration | None, payload: str) -> Firing:
+def apply_declaration(
+    firing: Firing, declared: Declaration | None, payload: str, tenant_id: int
+) -> Firing:
     """Return a schedule's job with the stored options, as ``pgjobs_enqueue()`` applies them."""
     if declared is None:
         return firing
-    arguments = encoded_arguments(payload, json.loads(declared.key_defaults))
+    defaults = json.loads(declared.key_defaults)
+    payload = decrypt_for_keys(payload, defaults, job_name=declared.job_name, tenant_id=tenant_id)
+    arguments = encoded_arguments(payload, defaults)
     key = None
     if declared.unique_by is not None:
         key = named_key(arguments, declared.unique_by) if declared.unique_by else "*"

@@ -214,6 +214,11 @@ class JobDefinition:
             return None
         return tuple(one.name for one in parameters)
 
+    @property
+    def key_arguments(self) -> tuple[str, ...]:
+        """The names of the arguments that keys and costs are built from."""
+        return tuple(self._defaults)
+
     def encoded_arguments(self, payload: str) -> dict[str, Any]:
         """Return a payload's encoded arguments for building keys. Empty if the job has none."""
         return encoded_arguments(payload, self._defaults) if self._defaults else {}

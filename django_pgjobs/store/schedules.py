@@ -38,6 +38,7 @@ class DueSchedule:
     queued_slot_at: datetime | None
     last_job_id: JobId | None
     now: datetime
+    tenant_id: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,8 @@ SELECT cron_schedules.id,
     greatest(cron_schedules.active_since, cron_schedules.last_slot_at) AS handled_until,
     cron_schedules.queued_slot_at,
     cron_schedules.last_job_id,
-    coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
+    coalesce(%(now)s::timestamptz, clock_timestamp()) AS now,
+    cron_schedules.tenant_id
 FROM cron_schedules
 WHERE @is_schedule_due(cron_schedules, coalesce(%(now)s::timestamptz, statement_timestamp()))
 ORDER BY cron_schedules.next_run_at

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import psycopg
 
-from ..definitions.arguments.encryption import read_arguments
+from ..definitions.arguments.encryption import decrypt_for_keys, read_arguments
 from ..definitions.arguments.payloads import encode_value
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import Registry
@@ -121,16 +121,17 @@ def gates_held_by(jobs: Iterable[ClaimedJob]) -> dict[str, int]:
 
 def gate_arguments(definition: JobDefinition, job: ClaimedJob | Head) -> dict[str, Any]:
     """Return the encoded arguments for a job's limits and breaker, which use the current names."""
-    arguments = definition.encoded_arguments(job.payload)
+    payload = decrypt_for_keys(
+        job.payload, definition.key_arguments, job_name=job.job_name, tenant_id=job.tenant_id
+    )
+    arguments = definition.encoded_arguments(payload)
     if arguments and definition.upcast and job.payload_version < definition.payload_version:
         # The attempt runs into the same error, and reports it.
         with suppress(Exception):
             stored = read_arguments(job.payload, job_name=job.job_name, tenant_id=job.tenant_id)
             current = definition.upcasted(stored, job.payload_version)
             # The others need not be encodable: an upcast may return any object.
-            named = {
-                name: current[name] for name in current.keys() & definition.encoded_arguments("{}")
-            }
+            named = {name: current[name] for name in current.keys() & definition.key_arguments}
             return definition.encoded_arguments(encode_value(named, "arguments"))
     return arguments
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import contextmanager
+from functools import partial
 
 import django
 import pytest
@@ -10,6 +11,7 @@ from django.db import connection, connections
 from django.db.models.signals import post_save
 
 from django_pgjobs.conf import get_shards
+from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.testing.worker import InlineWorker
 from tests.security.roles import create_role
 from tests.shards.conftest import addresses, layout, shards
@@ -22,11 +24,28 @@ __all__ = ["addresses", "shards"]
 QUEUE = "django_pgjobs.mail.EmailBackend"
 LOCMEM = "django.core.mail.backends.locmem.EmailBackend"
 
+ENCRYPTING = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": True}
+SETTINGS = {
+    "retry": {"MIDDLEWARE": ["tests.recipes.site.failing_first"]},
+    "encrypted": ENCRYPTING,
+    "redeclared": ENCRYPTING,
+}
+
+
+def redeclare(declare, function=None, **options):
+    """Like ``@job``, but enqueue as an earlier deploy did, which encrypted more arguments."""
+    if function is None:
+        return partial(redeclare, declare, **options)
+    earlier = {name: options[name] for name in options.keys() - {"limits", "breaker", "encrypt"}}
+    job = declare(**earlier)(function)
+    declare(**options)(function)
+    return job
+
 
 @pytest.fixture
 def site(condition, tables, declare, settings, request):
     """Return a site with the recommended settings, which the guides assume."""
-    site = Site(declare)
+    site = Site(partial(redeclare, declare) if condition == "redeclared" else declare)
     pgjobs = {**RECOMMENDED, "CURRENT_TENANT": "tests.recipes.site.current_tenant"}
     if django.VERSION >= (6, 1):
         queue = {"BACKEND": QUEUE, "OPTIONS": {"using": "real"}}
@@ -35,9 +54,8 @@ def site(condition, tables, declare, settings, request):
         settings.EMAIL_BACKEND = QUEUE
         pgjobs["EMAIL_BACKEND"] = LOCMEM
 
-    if condition == "retry":
-        pgjobs["MIDDLEWARE"] = ["tests.recipes.site.failing_first"]
-    elif condition == "roles":
+    pgjobs |= SETTINGS.get(condition, {})
+    if condition == "roles":
         site.as_role = request.getfixturevalue("as_role")
     elif condition == "shards":
         request.getfixturevalue("shards")

@@ -1,4 +1,4 @@
-"""The guides' recipes have the same effects undisturbed, after a retry, under roles and on shards.
+"""The guides' recipes have the same effects under each of ``CONDITIONS``, or fail loudly.
 
 To add a recipe, write one test with ``@recipe``.
 """
@@ -15,16 +15,17 @@ from django.core.mail import send_mail
 from django.utils import timezone
 
 from django_pgjobs import JobContext, Limit
+from django_pgjobs.exceptions import OperationError
 from django_pgjobs.mail import email_options
 from django_pgjobs.models import ActiveJob, TenantConfig
-from django_pgjobs.operations import change_limit, reschedule
+from django_pgjobs.operations import cancel, change_limit, reschedule
 from django_pgjobs.shards import on_shard, shard_for
 from tests.docs.blocks import DOCS, blocks_of
 from tests.tiers import sample
 
 from .site import TEA, VINYL, Meeting
 
-CONDITIONS = ["undisturbed", "retry", "roles", "shards"]
+CONDITIONS = ["undisturbed", "retry", "roles", "shards", "encrypted", "redeclared"]
 
 
 def recipe(*, sampled):
@@ -224,3 +225,40 @@ def test_a_cap_holds_only_its_tenant(site):
 
     set_cap(5)
     assert site.work() == [["Capped"]]
+
+
+@recipe(sampled="redeclared")
+def test_each_key_of_a_limit_has_one_budget(site):
+    @site.job(limits=[Limit("venue", per_minute=1, by="title")])
+    def announce(title):
+        site.effects.append(title)
+
+    with site.request():
+        for title in ("Tasting", "Concert") * 2:
+            announce.enqueue(title)
+
+    assert site.work() == [["Concert", "Tasting"]] * 2
+
+
+@recipe(sampled="encrypted")
+@pytest.mark.parametrize("spares_id", [True, False])
+def test_a_job_is_cancelled_by_an_argument_or_that_is_refused(site, condition, spares_id):
+    encrypts = condition in {"encrypted", "redeclared"}
+
+    @site.job(encrypt=["title"] if encrypts and spares_id else None)
+    def remind(pk, title):
+        site.effects.append(title)
+
+    with site.request():
+        remind.enqueue(1, "Paid")
+        remind.enqueue(2, "Unpaid")
+    paid = ActiveJob.objects.using(shard_for(tenant=TEA)).of_job(remind).filter(payload__pk=1)
+
+    if condition == "redeclared" or (encrypts and not spares_id):
+        with pytest.raises(OperationError, match="'pk'"):
+            cancel(paid)
+        assert site.work() == [["Paid", "Unpaid"]]
+    else:
+        with site.as_role("admin"):
+            cancel(paid)
+        assert site.work() == [["Unpaid"]]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import Limit
+from django_pgjobs.definitions.arguments.encryption import encrypt_arguments, new_key
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import TenantMove, change_limit
@@ -34,8 +35,8 @@ def export(shards, declare):
 
 @pytest.fixture
 def move(settings):
-    def move():
-        settings.PGJOBS = layout()
+    def move(**more):
+        settings.PGJOBS = layout(**more)
         return TenantMove(None, ABROAD, source="eu", target="home").run().unfinished
 
     return move
@@ -72,6 +73,20 @@ def test_a_blocked_job_counts_without_its_code(move, scope):
 
     with pytest.raises(OperationError, match="'exports"):
         move()
+
+
+def test_an_encrypted_key_counts_unless_it_is_known_to_differ(move, settings):
+    keys = [new_key()]
+    settings.PGJOBS = settings.PGJOBS | {"ENCRYPTION_KEYS": keys}
+    jobs = ActiveJob.objects.using("eu").of_job("export")
+    job = jobs.get()
+    binding = {"job_name": job.job_name, "tenant_id": job.tenant_id}
+    jobs.update(payload=encrypt_arguments(job.payload, job.payload, **binding))
+    change_on_source("exports", key=4, concurrency=0)
+
+    with pytest.raises(OperationError, match="'exports/4'"):
+        move()
+    assert move(ENCRYPTION_KEYS=keys) == 1
 
 
 def test_a_job_whose_key_needs_an_upcast_counts(move, declare):

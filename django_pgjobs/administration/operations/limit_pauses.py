@@ -6,6 +6,7 @@ from django.db import connections
 from django.db.models import Q, QuerySet, TextField
 from django.db.models.functions import Cast
 
+from ...definitions.arguments.encryption import decrypt_for_keys, encrypted_names
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.keys import split_key
 from ...definitions.gates.limits import Limit
@@ -67,7 +68,13 @@ def _has_gate(
         # Their keys are known only after the upcast, so any of them may be the paused one.
         return True
     rows = jobs.values_list("tenant_id", Cast("payload", TextField()))
-    return any(
-        limit.gate_of(tenant_id, definition.encoded_arguments(payload)) == gate
-        for tenant_id, payload in rows.iterator()
-    )
+    for tenant_id, stored in rows.iterator():
+        payload = decrypt_for_keys(
+            stored, limit.arguments, job_name=definition.name, tenant_id=tenant_id
+        )
+        arguments = definition.encoded_arguments(payload)
+        # A key that this process can't decrypt may be the paused one.
+        is_unknown = encrypted_names(arguments).intersection(limit.arguments)
+        if is_unknown or limit.gate_of(tenant_id, arguments) == gate:
+            return True
+    return False

@@ -133,12 +133,15 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
             definition,
             defaults,
             payload=encode(schedule.payload),
+            tenant_id=schedule.tenant_id,
             timezone=schedule.timezone,
             declared=registry.schedules,
         )
         if definition is None:
             stored = find_declaration(connection, schedule.job_name)
-            firing = apply_declaration(firing, stored, encode(schedule.payload))
+            firing = apply_declaration(
+                firing, stored, encode(schedule.payload), schedule.tenant_id
+            )
         held = (
             find_held_slots(connection, [firing], all_aliases()) if firing.idempotency_key else []
         )

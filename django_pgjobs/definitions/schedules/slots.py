@@ -19,7 +19,7 @@ from ...schema.job_meta import KEY_ORDER, MISSED, SCHEDULE, SLOT, TIMEZONE, read
 from ...store.connections.blocking import read_blocking
 from ...store.schedules import Firing, find_timezone
 from ..arguments.dict_order import order_of
-from ..arguments.encryption import encrypted_names
+from ..arguments.encryption import decrypt_for_keys, encrypted_names
 from ..arguments.old_workers import guard_payload
 from ..arguments.payloads import encode
 from ..definition import JobDefinition
@@ -125,6 +125,7 @@ def firing_of(
     defaults: Defaults,
     *,
     payload: str = "{}",
+    tenant_id: int = 0,
     timezone: str | None = None,
     jitter: timedelta = timedelta(0),
     missed: MissedSlots | None = None,
@@ -152,6 +153,10 @@ def firing_of(
     for name in fields_of(DECLARED) if definition else ():
         if (value := getattr(definition, name)) is not None:
             options[name] = value
+    if definition:
+        payload = decrypt_for_keys(
+            payload, definition.key_arguments, job_name=definition.name, tenant_id=tenant_id
+        )
     return Firing(
         schedule_id=schedule_id,
         slot_at=slot,

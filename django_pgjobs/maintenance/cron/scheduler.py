@@ -152,6 +152,7 @@ class Scheduler:
                 definition,
                 self.defaults,
                 payload=schedule.payload,
+                tenant_id=schedule.tenant_id,
                 timezone=schedule.timezone,
                 # A run that has already waited for the previous job gets no further delay.
                 jitter=timedelta(0)
@@ -165,7 +166,9 @@ class Scheduler:
         if definition or not firings:
             return firings
         stored = find_declaration(connection, schedule.job_name)
-        return [apply_declaration(one, stored, schedule.payload) for one in firings]
+        return [
+            apply_declaration(one, stored, schedule.payload, schedule.tenant_id) for one in firings
+        ]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
