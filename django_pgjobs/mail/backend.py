@@ -10,7 +10,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from contextvars import copy_context
 from copy import copy
-from functools import partial
 from traceback import walk_stack
 from typing import Any, Final, TypeVar
 
@@ -27,8 +26,8 @@ from django.views.decorators.debug import sensitive_variables
 from .. import JobRequest, PreparedJob, enqueue_many
 from ..conf import get_settings
 from ..exceptions import EnqueueError, PayloadTooLarge
-from ..producer.transactions import after_commits, list_transactions
-from ..shards import shard_for
+from ..producer.enqueueing import enqueue_with_caller
+from ..producer.transactions import list_transactions
 from .attributes import OF_SENDGRID
 from .backlog import has_bulk_mail
 from .delivery import create_backend, send_bulk_email, send_email
@@ -105,27 +104,11 @@ class EmailBackend(BaseEmailBackend):
         return len(jobs)
 
     def _insert(self, jobs: list[PreparedJob]) -> None:
-        busy = list_transactions() if self.fail_silently and get_settings().shards else []
-        if not busy:
+        if self.fail_silently and get_settings().shards:
+            # A silent caller wouldn't see that mail for another shard is refused.
+            enqueue_with_caller([job.row for job in jobs])
+        else:
             enqueue_many(jobs)
-            return
-        by_shard: dict[str, list[PreparedJob]] = {}
-        for job in jobs:
-            alias = shard_for(tenant=job.row.tenant_id, queue=job.row.queue)
-            by_shard.setdefault(alias, []).append(job)
-        if joining := [job for alias in busy for job in by_shard.pop(alias, ())]:
-            enqueue_many(joining)
-        # The other shards can't join the transaction, and a silent caller wouldn't see a refusal.
-        for alias, others in by_shard.items():
-            after_commits(busy, partial(self._insert_separately, alias, others))
-
-    def _insert_separately(self, alias: str, jobs: list[PreparedJob]) -> None:
-        try:
-            with transaction.atomic(alias):
-                enqueue_many(jobs)
-        except Exception:
-            # Any error would make Django skip the project's commit hooks.
-            logger.exception("Could not enqueue %d email(s)", len(jobs))
 
     def _query(self, function: Callable[[], _T]) -> _T:
         """Call a function that uses the database, also from an event loop."""

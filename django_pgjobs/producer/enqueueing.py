@@ -37,7 +37,7 @@ from .keys.unique import make_unique
 from .meta import encode_meta, meta_with_order, repeats_running_job
 from .options import EnqueueOptions, aware
 from .pipeline import report_results, run_pipeline
-from .routing import on_common_shard, split_by_shard
+from .routing import follow_caller, on_common_shard, split_by_shard
 from .tenants import choose_tenant
 
 _NOTHING: Final[Mapping[str, Any]] = {}
@@ -163,15 +163,24 @@ def enqueue_all(jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
         return copy_and_wake(jobs)
     requests = [EnqueueRequest(job) for job in jobs]
     if get_settings().shards:
-        # No shard commits until the jobs of all shards are inserted.
-        with ExitStack() as transactions:
-            for alias, on_this_shard in split_by_shard(requests).items():
-                transactions.enter_context(transaction.atomic(using=alias))
-                with on_shard(alias):
-                    run_pipeline(on_this_shard)
+        _write_to_shards(split_by_shard(requests))
     else:
         run_pipeline(requests)
     return [request.handle for request in requests]
+
+
+def enqueue_with_caller(jobs: Sequence[NewJob]) -> None:
+    """Insert jobs that any shard can run, on the shards where the caller has a transaction."""
+    _write_to_shards(follow_caller([EnqueueRequest(job) for job in jobs]))
+
+
+def _write_to_shards(by_shard: dict[str, list[EnqueueRequest]]) -> None:
+    # No shard commits until the jobs of all shards are inserted.
+    with ExitStack() as transactions:
+        for alias, requests in by_shard.items():
+            transactions.enter_context(transaction.atomic(using=alias))
+            with on_shard(alias):
+                run_pipeline(requests)
 
 
 def _savepoint_if_grouped(job: NewJob) -> AbstractContextManager[None]:

@@ -44,6 +44,16 @@ def split_by_shard(requests: Sequence[EnqueueRequest]) -> dict[str, list[Enqueue
     return by_shard
 
 
+def follow_caller(requests: Sequence[EnqueueRequest]) -> dict[str, list[EnqueueRequest]]:
+    """Like ``split_by_shard``, but move what that would refuse to the caller's shard, if any."""
+    by_shard = _route(requests)
+    if any(map(has_transaction, get_shards())):
+        for alias in list(by_shard):
+            if not has_transaction(alias):
+                by_shard.setdefault(_shard_of_caller(), []).extend(by_shard.pop(alias))
+    return dict(sorted(by_shard.items()))
+
+
 def _route(requests: Sequence[EnqueueRequest]) -> dict[str, list[EnqueueRequest]]:
     # Cached: the project's function may run a query, and its answer may change during this call.
     find = cache(shard_for)
@@ -56,7 +66,7 @@ def _route(requests: Sequence[EnqueueRequest]) -> dict[str, list[EnqueueRequest]
 
 
 def _shard_of_caller() -> str:
-    """Return the shard for an empty batch: the one on which the caller can add jobs to it."""
+    """Return the shard of the caller's transaction, or else that of the current tenant."""
     home = shard_for(tenant=default_tenant())
     # The first shard last: ATOMIC_REQUESTS keeps a transaction open there for every tenant.
     first, *others = get_shards()

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable
 
 from django.db import DEFAULT_DB_ALIAS, connections
 
@@ -32,40 +31,6 @@ def list_transactions() -> list[str]:
     """Return the databases, among the shards and ``default``, that have an open transaction."""
     aliases = dict.fromkeys([*get_shards(), DEFAULT_DB_ALIAS])
     return [alias for alias in aliases if has_transaction(alias)]
-
-
-def after_commits(aliases: Iterable[str], function: Callable[[], object]) -> None:
-    """Call a function once the transactions on all of these databases have committed.
-
-    It doesn't wait for a database with ``AUTOCOMMIT = False``, where Django runs no commit hooks.
-    """
-    waiting = {alias for alias in aliases if connections.settings[alias]["AUTOCOMMIT"]}
-    if not waiting:
-        function()
-    for alias in list(waiting):
-        _CommitHook(alias, waiting, function).register()
-
-
-@dataclass(frozen=True, eq=False)
-class _CommitHook:
-    """Calls the function if its database is the last of ``waiting`` to commit."""
-
-    alias: str
-    waiting: set[str]
-    function: Callable[[], object]
-
-    def register(self) -> None:
-        connection = connections[self.alias]
-        connection.on_commit(self)
-        # captureOnCommitCallbacks() finds the hooks of its block by their position.
-        if not _is_from_testcase(connection.atomic_blocks[0]):
-            # Go ahead of the project's hooks, because one that raises skips those after it.
-            connection.run_on_commit.sort(key=lambda hook: not isinstance(hook[1], _CommitHook))
-
-    def __call__(self) -> None:
-        self.waiting.discard(self.alias)
-        if not self.waiting:
-            self.function()
 
 
 def has_transaction(alias: str) -> bool:

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import json
+from io import StringIO
+
 import pytest
 from django.core.checks import run_checks
 from django.core.mail import EmailMessage
+from django.core.management import call_command
 from django.db import connections, transaction
 
 from django_pgjobs.exceptions import EnqueueError
 from django_pgjobs.mail import EmailBackend
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.shards import ask_each
+from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
 from tests.mail.sending import LOCMEM, QUEUE, use_backend
+from tests.producer.notifications import add_worker
 
 from .conftest import ABROAD, AT_HOME, down, layout
 
@@ -61,26 +67,40 @@ def test_silent_mail_is_enqueued_exactly_if_the_caller_commits(tenant, alias, co
     assert sum(counts()) == commits
 
 
-def test_only_mail_for_another_shard_waits_for_the_commit():
-    with transaction.atomic(using="eu"):
+def test_mail_for_another_shard_joins_the_transaction():
+    with down("home"), transaction.atomic(using="eu"):
         assert send(AT_HOME, ABROAD) == 2
-        assert counts() == (0, 1)
+
+    assert counts() == (0, 2)
+
+
+def test_mail_stays_on_its_own_shard_if_that_has_a_transaction_too():
+    with transaction.atomic(using="home"), transaction.atomic(using="eu"):
+        send(AT_HOME, ABROAD)
 
     assert counts() == (1, 1)
 
 
-@pytest.mark.parametrize("failing", [None, "default", "home"])
-def test_silent_mail_waits_for_every_open_transaction(failing, django_capture_on_commit_callbacks):
-    with (
-        django_capture_on_commit_callbacks(execute=True),
-        transaction.atomic(),
-        transaction.atomic(using="home"),
-    ):
-        send(ABROAD)
-        if failing:
-            transaction.set_rollback(True, using=failing)
+def test_a_transaction_on_no_shard_does_not_hold_silent_mail():
+    with transaction.atomic():
+        assert send(ABROAD) == 1
+        assert counts() == (0, 1)
 
-    assert counts() == (0, failing is None)
+
+def test_mail_of_a_pinned_queue_is_a_problem_until_a_worker_sends_it(settings, mailoutbox):
+    settings.PGJOBS = settings.PGJOBS | {"EMAIL_QUEUE": "events", "EMAIL_BACKEND": LOCMEM}
+    with transaction.atomic(using="home"):
+        send(0)
+    advance("1h")
+    add_worker(connections["home"].connection, "of another queue")
+
+    output = StringIO()
+    with pytest.raises(SystemExit):
+        call_command("pgjobs_health", "--shard=home", "--json", stdout=output)
+    assert "events" in str(json.loads(output.getvalue())["problems"])
+
+    run_jobs()
+    assert len(mailoutbox) == 1
 
 
 def test_silent_mail_outlasts_a_commit_hook_that_raises():
@@ -93,39 +113,16 @@ def test_silent_mail_outlasts_a_commit_hook_that_raises():
     with pytest.raises(ZeroDivisionError):
         place_order()
 
-    jobs = ActiveJob.objects.using("home").order_by("id")
+    jobs = ActiveJob.objects.using("eu").order_by("id")
     assert [job.tenant_id for job in jobs] == [AT_HOME, 0]
 
 
-def test_commit_hooks_keep_their_order_and_a_savepoint_undoes_its_mail():
-    calls = []
+def test_a_savepoint_undoes_its_mail():
     with transaction.atomic(using="eu"):
-        transaction.on_commit(lambda: calls.append(1), using="eu")
         send(AT_HOME)
-        transaction.on_commit(lambda: calls.append(2), using="eu")
         with transaction.atomic(using="eu"):
             send(AT_HOME)
             transaction.set_rollback(True, using="eu")
-
-    assert calls == [1, 2]
-    assert counts() == (1, 0)
-
-
-def test_a_routing_error_after_the_commit_skips_no_commit_hook(settings):
-    calls = []
-    with transaction.atomic(using="eu"):
-        transaction.on_commit(lambda: calls.append(1), using="eu")
-        send(AT_HOME)
-        settings.PGJOBS = layout(SHARD_OF_TENANT="builtins.len")
-
-    assert calls == [1]
-
-
-def test_a_test_captures_the_mail_and_no_earlier_hook(django_capture_on_commit_callbacks):
-    transaction.on_commit(lambda: 1 / 0)
-
-    with django_capture_on_commit_callbacks(execute=True), transaction.atomic():
-        send(ABROAD)
 
     assert counts() == (0, 1)
 
@@ -139,20 +136,7 @@ def test_silent_mail_follows_a_manual_transaction(end, count):
         end(using="eu")
         transaction.set_autocommit(True, using="eu")
 
-    assert counts() == (count, 0)
-
-
-def test_silent_mail_does_not_wait_where_autocommit_is_always_off(monkeypatch):
-    monkeypatch.setitem(connections.settings["eu"], "AUTOCOMMIT", False)
-    transaction.set_autocommit(False, using="eu")
-    try:
-        assert send(AT_HOME) == 1
-        transaction.commit(using="eu")
-
-        assert counts() == (1, 0)
-    finally:
-        transaction.rollback(using="eu")
-        transaction.set_autocommit(True, using="eu")
+    assert counts() == (0, count)
 
 
 def test_a_silenced_error_leaves_the_transaction_usable(caplog):
@@ -162,13 +146,6 @@ def test_a_silenced_error_leaves_the_transaction_usable(caplog):
         assert send(ABROAD) == 0
         assert counts() == (0, 0)
     assert "read-only" in caplog.text
-
-
-def test_an_error_after_the_commit_is_silenced_too(caplog):
-    with down("eu"), transaction.atomic(using="home"):
-        send(ABROAD)
-
-    assert "Could not enqueue" in caplog.text
 
 
 def test_other_enqueues_on_the_wrong_shard_still_raise():
