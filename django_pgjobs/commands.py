@@ -60,7 +60,9 @@ def schedule_command(command: str, /, *arguments: object, **options: Any) -> Job
     options.setdefault("overlap", "allow" if options.get("catch_up") == "catch_up" else "skip")
     handler = _make_handler(words)
     # For the system check, and for JobDefinition.needs_fresh_process.
-    vars(handler).update(pgjobs_command=words[0], pgjobs_command_line=command)
+    vars(handler).update(
+        pgjobs_command=words[0], pgjobs_command_line=command, pgjobs_command_arguments=words[1:]
+    )
     try:
         return job(**options)(handler)
     except DuplicateJobName as error:

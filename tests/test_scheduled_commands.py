@@ -278,3 +278,24 @@ def test_run_jobs_runs_an_isolated_command_in_the_tests_transaction(nightly, set
     job = run(nightly(lambda _: print(os.getpid(), ActiveJob.objects.count())))
 
     assert job.read_output().text == f"{os.getpid()} 1\n"
+
+
+@pytest.mark.parametrize(
+    ("words", "ids"),
+    [
+        (["check --settings=site_b"], ["pgjobs.W033"]),
+        (["check", "--settings", "site_b"], ["pgjobs.W033"]),
+        (["check --settings site_a"], []),
+        (["check --deplyo"], ["pgjobs.W034"]),
+        (["check -x"], ["pgjobs.W034"]),
+        (["check --depl -v2 -t models --database=-x -- --settings=site_b"], []),
+        (["nightyl --all"], ["pgjobs.E030"]),
+    ],
+)
+def test_the_checks_warn_of_an_option_that_cannot_work(settings, words, ids):
+    settings.SETTINGS_MODULE = "site_a"
+    job = schedule_command(*words, cron="@daily")
+
+    messages = run_checks(include_deployment_checks=True)
+
+    assert [one.id for one in messages if one.obj == f"Job {job.name!r}"] == ids

@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import re
+from argparse import PARSER, REMAINDER
+from collections.abc import Iterator
+from itertools import pairwise, takewhile
 from typing import Any, Final
 
+from django.conf import settings
 from django.core.checks import CheckMessage, Error, Warning, register
-from django.core.management import get_commands
+from django.core.management import get_commands, load_command_class
 
+from ..definitions.definition import JobDefinition
 from ..definitions.discovery import has_cron_in_tasks_modules
 from ..definitions.registry import registry
 from ..parsing.suggestions import nearest
@@ -15,6 +20,7 @@ from ..parsing.suggestions import nearest
 #: What a shell would leave as it is. Between double quotes, it still expands variables.
 _QUOTED: Final = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\$`]|\$(?![\w({]))*\"""")
 _SHELL_SYNTAX: Final = re.compile(r"[|&;<>`]+|\$(?:[({]|\w+)")
+_OPTION: Final = re.compile(r"(--[A-Za-z][\w-]*|-[A-Za-z])(?:=(.*))?")
 
 
 @register()
@@ -45,4 +51,63 @@ def check_commands(**kwargs: Any) -> list[CheckMessage]:
                     id="pgjobs.W032",
                 )
             )
+        errors += _problems_of_settings(definition)
     return errors
+
+
+@register(deploy=True)
+def check_command_options(**kwargs: Any) -> list[CheckMessage]:
+    """Warn of options that a command lacks. Not in every process, because this imports it."""
+    return [
+        Warning(
+            f"The command has no option {option}, so each run will fail.",
+            hint="Run the command with --help to see its options.",
+            obj=f"Job {definition.name!r}",
+            id="pgjobs.W034",
+        )
+        for definition in registry
+        for option in _find_unknown_options(definition)
+    ]
+
+
+def _problems_of_settings(definition: JobDefinition) -> list[CheckMessage]:
+    return [
+        Warning(
+            f"--settings={value} has no effect: the command runs with its worker's settings.",
+            hint="Remove it, and give the job a queue whose worker has those settings.",
+            obj=f"Job {definition.name!r}",
+            id="pgjobs.W033",
+        )
+        for option, value in _options_of(definition)
+        if option == "--settings" and value != settings.SETTINGS_MODULE
+    ]
+
+
+def _options_of(definition: JobDefinition) -> Iterator[tuple[str, str]]:
+    """Yield each option of a scheduled command, with what may be its value."""
+    arguments = getattr(definition.function, "pgjobs_command_arguments", None)
+    if not isinstance(arguments, tuple):
+        return
+    words = takewhile(lambda word: word != "--", arguments)
+    for word, following in pairwise([*words, ""]):
+        if found := _OPTION.fullmatch(word):
+            yield found[1], found[2] or following
+
+
+def _find_unknown_options(definition: JobDefinition) -> list[str]:
+    """Compare only names: parsing the line would run converters, which may open files."""
+    given = [option for option, _value in _options_of(definition)]
+    if not given:
+        return []
+    name = vars(definition.function)["pgjobs_command"]
+    try:
+        parser = load_command_class(get_commands()[name], name).create_parser("", name)
+        actions = parser._actions
+    except Exception:
+        # It may not use argparse, or may need a library that only workers have.
+        return []
+    if any(action.nargs in {PARSER, REMAINDER} for action in actions):
+        return []
+    known = [option for action in actions for option in action.option_strings]
+    # An option may be abbreviated.
+    return [option for option in given if not any(full.startswith(option) for full in known)]
