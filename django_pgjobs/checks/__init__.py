@@ -207,6 +207,27 @@ def check_encrypted_jobs(**kwargs: Any) -> list[CheckMessage]:
     return [_warn_of_keys(f"The option encrypt is set on {', '.join(names)}", "pgjobs.W004")]
 
 
+@register(deploy=True)
+def check_implied_keys(**kwargs: Any) -> list[CheckMessage]:
+    """Warn of jobs that ``ENCRYPT`` doesn't protect, because their key has all their arguments."""
+    try:
+        jobs = list(registry) if get_settings().encrypt else []
+    except ImproperlyConfigured:
+        # check_settings reports this.
+        return []
+    return [
+        Warning(
+            f"PGJOBS['ENCRYPT'] doesn't cover {', '.join(job.unique_by)}: without unique_by, "
+            "debounce and unique_for build their key from all arguments.",
+            hint="Declare unique_by, with only the arguments that may stay readable.",
+            obj=f"Job {job.name!r}",
+            id="pgjobs.W018",
+        )
+        for job in jobs
+        if job.has_implied_key and job.unique_by and job.encrypt is None
+    ]
+
+
 def _lacks_keys() -> bool:
     try:
         return not get_settings().encryption_keys

@@ -128,6 +128,8 @@ class JobDefinition:
     _keywords: tuple[str, ...] | None = dataclasses.field(init=False, repr=False)
     _positionals: tuple[str, ...] | None = dataclasses.field(init=False, repr=False)
     _defaults: dict[str, Any] = dataclasses.field(init=False, repr=False)
+    #: Whether ``unique_by`` was left out, so that the key is built from all arguments.
+    has_implied_key: bool = dataclasses.field(init=False, repr=False)
 
     #: Whether it stands for a task of another framework. Its arguments may then be as large as
     #: MAX_STORED_PAYLOAD_BYTES even without a storage.
@@ -157,7 +159,9 @@ class JobDefinition:
         object.__setattr__(self, "encrypt", encrypt_option(self.encrypt))
         object.__setattr__(self, "redact", names_of(self.redact))
         object.__setattr__(self, "key_policy", policy_of(self))
-        if self.unique_by is not None or self.key_policy:
+        is_implied = self.unique_by is None and self.key_policy is not None
+        object.__setattr__(self, "has_implied_key", is_implied)
+        if self.unique_by is not None or is_implied:
             object.__setattr__(self, "unique_by", unique_names(self.unique_by, signature))
         _reject(self, option_problems(self))
         object.__setattr__(self, "signature", signature)

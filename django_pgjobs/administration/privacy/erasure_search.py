@@ -16,7 +16,7 @@ from django.db.models.functions import Cast
 
 from ...conf import get_connection, get_shards
 from ...definitions.arguments.codec import TYPED, split_tag
-from ...definitions.arguments.encryption import MARK, decrypt_arguments
+from ...definitions.arguments.encryption import MARK, decrypt_for_search
 from ...definitions.arguments.files import FILE_MARK, read_remaining_files
 from ...definitions.steps.values import Owner
 from ...exceptions import (
@@ -343,7 +343,7 @@ def read_payload(row: Any) -> tuple[Any, Iterable[object]]:
         raise OperationError(
             f"Job {row.pk} can't be searched. {error} Run the erasure again later."
         ) from error
-    return decrypt_arguments(remaining, job_name=row.job_name, tenant_id=row.tenant_id), lost
+    return decrypt_for_search(remaining, job_name=row.job_name, tenant_id=row.tenant_id), lost
 
 
 def _read_fields(objects: list[Any], name: str) -> Iterator[Any]:

@@ -2,54 +2,54 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cache, partial
 from typing import Any, Final
 
-from django.db import models, transaction
+from django.db import models
 
-from ...conf import get_connection, get_settings
 from ...definitions.arguments.dict_order import order_in, order_of, with_order
 from ...definitions.arguments.encryption import (
-    decrypt_arguments,
-    encrypt_arguments,
+    decrypt_for_search,
     encrypted_names,
+    key_ids_in,
+    list_key_ids,
     needs_new_key,
     ordered_payload,
+    reencrypt_arguments,
 )
 from ...definitions.arguments.files import files_of, read_remaining_files, write_files
 from ...definitions.arguments.old_workers import unguard_payload, unguard_value
 from ...definitions.arguments.payloads import encode, is_erased, unkept_reason
-from ...definitions.arguments.protection import names_to_encrypt
 from ...definitions.attempts.sealing import (
+    RESULT,
     UNREADABLE,
+    dump_bytes,
     has_first_key,
     is_sealed,
     is_sealing,
     parse_bytes,
     seal_bytes,
-    seals,
-    unseal_bytes,
 )
-from ...definitions.registry import registry
 from ...definitions.steps.values import FAILED, Owner, is_encrypted
 from ...exceptions import (
-    EncryptionKeyMissing,
     OperationError,
     StorageUnavailable,
-    UndecodablePayload,
 )
 from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...models.celery import CeleryChordPart, CeleryResult
 from ...models.steps import VALUE_COLUMNS, JobMessage
 from ...schema.job_data import PLACES
-from ...store.connections.hidden_values import bound_on_server
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
+from .coverage import KEY_COLUMNS, Coverage, ReadableArgument, mark_hooks
 from .paging import page_keys
+from .rewriting import Change, in_batches, write_changes
 from .sealed_values import HOLDERS, Holder, Value, Visit
 
-#: Rows per transaction. They are locked for a few milliseconds, which delays heartbeats.
+#: The number of jobs that are read at once.
 _BATCH: Final = 200
 
 #: The maximum number of passes. One may not be enough: rows can be locked or change tables.
@@ -66,12 +66,36 @@ class Reencryption:
         busy: still outdated in the last pass, because they were locked or new.
         lost_files: a message for each argument file that was deleted or changed. No key can read
             those, so they don't hold up a rotation.
+        readable: the arguments that stay in plain text.
+        missing_keys: the ids of the keys that stored values need, but the settings lack.
     """
 
     changed: int = 0
     unreadable: int = 0
     busy: int = 0
     lost_files: list[str] = field(default_factory=list)
+    readable: list[ReadableArgument] = field(default_factory=list, compare=False)
+    missing_keys: list[str] = field(default_factory=list, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class EncryptionSurvey:
+    """What a re-encryption would find. See also ``Reencryption``.
+
+    Attributes:
+        outdated: the number of rows that it would change.
+        plain: by job name, the jobs and schedules with plaintext arguments that it would encrypt.
+        keys: the ids of the keys in the settings, in their order.
+    """
+
+    outdated: int
+    plain: dict[str, int]
+    readable: list[ReadableArgument]
+    keys: list[str]
+    keys_in_use: list[str]
+    missing_keys: list[str]
+    unreadable: int
+    lost_files: list[str]
 
 
 @on_all_shards
@@ -90,25 +114,41 @@ def reencrypt() -> Reencryption:
     done = _Pass()
     for _ in range(_PASSES):
         done = _Pass()
-        # Follow the path of a payload: a schedule fires, its job finishes, and it is redriven.
-        for model in (CronSchedule, ActiveJob, CompletedJob, ActiveJob):
-            step = f"Checking {model._meta.verbose_name_plural}"
-            for ids in page_keys(model.objects.all(), _BATCH, step=step):
-                _reencrypt(model, ids, done)
-                if model is not CronSchedule:
-                    _reencrypt_steps(model, ids, done)
-        for model in (place.model for place in PLACES if place.sealed):
-            if model not in _ONLY_ARGUMENTS:
-                _reseal_table(_HOLDER_OF[model], done)
+        _visit_tables(done)
         changed += done.changed
         if not done.outdated:
             break
-    return Reencryption(changed, len(done.unreadable), done.outdated, sorted(done.lost_files))
+    return Reencryption(
+        changed,
+        len(done.unreadable),
+        done.outdated,
+        sorted(done.lost_files),
+        done.list_readable(),
+        done.list_missing_keys(),
+    )
+
+
+def survey_encryption() -> EncryptionSurvey:
+    """Read what ``reencrypt`` would on the current shard, and change nothing. Raises likewise."""
+    require_all_rows()
+    done = _Pass(is_dry_run=True)
+    _visit_tables(done)
+    return EncryptionSurvey(
+        outdated=done.outdated,
+        plain=dict(sorted(done.plain.items())),
+        readable=done.list_readable(),
+        keys=list_key_ids(),
+        keys_in_use=sorted(done.key_ids),
+        missing_keys=done.list_missing_keys(),
+        unreadable=len(done.unreadable),
+        lost_files=sorted(done.lost_files),
+    )
 
 
 def encrypt_steps(ids: list[int]) -> None:
     """Encrypt the step results and messages of unfinished jobs, if their job names require it."""
-    _reencrypt_steps(ActiveJob, ids, _Pass())
+    jobs = ActiveJob.objects.filter(pk__in=ids).values_list("pk", "job_name")
+    _reencrypt_steps(ids, _Pass(private={pk for pk, name in jobs if is_encrypted(name)}))
 
 
 @dataclass(slots=True)
@@ -117,115 +157,139 @@ class _Pass:
 
     Attributes:
         unreadable: whether each is a schedule, and its id.
-        sealing: the jobs whose plaintext results, cursors, output and logs have to be encrypted.
+        private: the jobs whose other values are to be encrypted like their arguments.
+        readable: numbers of rows, by job name, argument and reason.
     """
 
     changed: int = 0
     unreadable: set[tuple[bool, Any]] = field(default_factory=set)
-    sealing: set[int] = field(default_factory=set)
+    private: set[int] = field(default_factory=set)
     outdated: int = 0
     lost_files: set[str] = field(default_factory=set)
+    is_dry_run: bool = False
+    plain: Counter[str] = field(default_factory=Counter)
+    readable: Counter[tuple[str, str, str]] = field(default_factory=Counter)
+    key_ids: set[str] = field(default_factory=set)
+    coverage_of: Callable[[str], Coverage] = field(default_factory=lambda: cache(Coverage))
+
+    def write(self, changes: Iterable[Change], key: str) -> None:
+        """Store the changes of one table. Each is prepared before any row is locked."""
+        for batch in in_batches(changes):
+            self.outdated += len(batch)
+            if not self.is_dry_run:
+                self.changed += write_changes(batch, key)
+
+    def list_readable(self) -> list[ReadableArgument]:
+        """Return the arguments that stay in plain text, by job name."""
+        return [ReadableArgument(*what, rows) for what, rows in sorted(self.readable.items())]
+
+    def list_missing_keys(self) -> list[str]:
+        """Return the ids of the keys that were needed, but aren't in the settings."""
+        return sorted(self.key_ids.difference(list_key_ids()))
 
 
-def _reencrypt(model: type[Any], ids: list[int], done: _Pass) -> None:
-    connection = get_connection()
-    columns = (
-        "pk",
-        "payload",
-        "job_name",
-        "tenant_id",
-        *(() if model is CronSchedule else ["meta"]),
-    )
+def _visit_tables(done: _Pass) -> None:
+    # Follow the path of a payload: a schedule fires, its job finishes, and it is redriven.
+    for model in (CronSchedule, ActiveJob, CompletedJob):
+        _visit_jobs(model, done)
+    if not done.is_dry_run:
+        counted_once = done.readable.copy()
+        _visit_jobs(ActiveJob, done)
+        done.readable = counted_once
+    for model in (place.model for place in PLACES if place.sealed):
+        if model not in _ONLY_ARGUMENTS:
+            holder = _HOLDER_OF[model]
+            done.write(_change_sealed(holder, done), holder.key)
+
+
+def _visit_jobs(model: type[Any], done: _Pass) -> None:
+    step = f"Checking {model._meta.verbose_name_plural}"
+    for ids in page_keys(model.objects.all(), _BATCH, step=step):
+        done.write(_change_payloads(model, ids, done), "id")
+        if model is not CronSchedule:
+            _reencrypt_steps(ids, done)
+
+
+def _change_payloads(model: type[Any], ids: list[int], done: _Pass) -> Iterator[Change]:
+    is_schedule = model is CronSchedule
+    columns = ["payload", "job_name", "tenant_id", *(() if is_schedule else KEY_COLUMNS)]
     rows = model.objects.filter(pk__in=ids).only(*columns)
-    # Prepare the payloads before locking any row, because reading and writing files is slow.
-    wanted = {}
-    for row in rows:
+    for row in rows if is_schedule else mark_hooks(rows):
+        if not is_schedule and is_encrypted(row.job_name):
+            done.private.add(row.pk)
         try:
             payload = _encrypted(row, done)
         except StorageUnavailable as error:
             raise OperationError(f"{error} Keep the old keys, and run this again.") from error
-        except (EncryptionKeyMissing, UndecodablePayload):
-            done.unreadable.add((model is CronSchedule, row.pk))
+        except UNREADABLE:
+            done.unreadable.add((is_schedule, row.pk))
             continue
-        has_encrypted = isinstance(row.payload, dict) and bool(encrypted_names(row.payload))
-        if model is not CronSchedule and seals(row.job_name, has_encrypted=has_encrypted):
-            done.sealing.add(row.pk)
         if payload is not None:
-            wanted[row.pk] = (row.payload, payload)
-    if not wanted:
-        return
-    with transaction.atomic(using=connection.alias), bound_on_server(connection):
-        locked = rows.filter(pk__in=wanted).select_for_update(skip_locked=True)
-        changed = _write(model, locked, wanted)
-    done.changed += changed
-    done.outdated += len(wanted)
+            yield Change(row, _columns(row, payload))
 
 
-def _reencrypt_steps(model: type[Any], ids: list[int], done: _Pass) -> None:
-    """Encrypt the step results and messages of some jobs, each in a statement of its own."""
-    job_name = model.objects.filter(pk=models.OuterRef("job_id")).values("job_name")[:1]
+def _reencrypt_steps(ids: list[int], done: _Pass) -> None:
+    """Encrypt the step results and messages of some jobs."""
     for part, column in VALUE_COLUMNS:
         rows = part.objects.filter(job_id__in=ids).exclude(**{column: None})
-        for row in rows.annotate(job_name=models.Subquery(job_name)).exclude(job_name=None):
-            before = getattr(row, column)
-            try:
-                after = _encrypted_value(row, before)
-            except (EncryptionKeyMissing, UndecodablePayload):
-                done.unreadable.add((False, row.job_id))
-                continue
-            if after is not None:
-                unchanged = part.objects.filter(pk=row.pk, **{column: before})
-                with bound_on_server(get_connection()):
-                    done.changed += unchanged.update(**{column: after})
-                done.outdated += 1
+        done.write(_change_values(rows, column, done), "job_id")
 
 
-def _encrypted_value(row: Any, stored: str) -> str | None:
+def _change_values(rows: Iterable[Any], column: str, done: _Pass) -> Iterator[Change]:
+    for row in rows:
+        try:
+            value = _encrypted_value(row, getattr(row, column), done)
+        except UNREADABLE:
+            done.unreadable.add((False, row.job_id))
+            continue
+        if value is not None:
+            yield Change(row, {column: value})
+
+
+def _encrypted_value(row: Any, stored: str, done: _Pass) -> str | None:
     """Return a step's result or a message as it should be stored, or None if it is already."""
     if stored == FAILED:
         return None
     value = {row.name: unguard_value(stored)}
-    if not (needs_new_key(value) if encrypted_names(value) else is_encrypted(row.job_name)):
+    done.key_ids |= key_ids_in(value)
+    if not (needs_new_key(value) if encrypted_names(value) else row.job_id in done.private):
         return None
     owner = Owner(row.job_id, row.tenant_id)
     return owner.seal(row.name, encode(owner.unseal(row.name, stored)))
 
 
-def _reseal_table(holder: Holder, done: _Pass) -> None:
-    """Encrypt a table's results, cursors, output or logs, each row in its own transaction."""
-    connection, visit = get_connection(), partial(_resealed, done.sealing)
+def _change_sealed(holder: Holder, done: _Pass) -> Iterator[Change]:
+    """Yield the changes to a table's results, cursors, output or logs."""
+    visit = partial(_resealed, done)
     for row in holder.read():
         try:
             columns = holder.rewrite(row, visit)
         except UNREADABLE:
             done.unreadable.add((False, getattr(row, holder.key)))
             continue
-        if not (
-            after := {name: new for name, new in columns.items() if new != getattr(row, name)}
-        ):
-            continue
-        done.outdated += 1
-        before, rows = {name: getattr(row, name) for name in after}, holder.find(row)
-        with transaction.atomic(using=connection.alias), bound_on_server(connection):
-            # A handler's transaction may lock its cursor for hours.
-            if before in rows.select_for_update(skip_locked=True).values(*after):
-                done.changed += rows.update(**after)
+        if changed := {name: new for name, new in columns.items() if new != getattr(row, name)}:
+            yield Change(row, changed)
 
 
-def _resealed(sealing: set[int], value: Value) -> Any:
+def _resealed(done: _Pass, value: Value) -> Any:
     """Return a value as it should be stored."""
     seal, job_id, stored, job_name = value
+    done.key_ids |= key_ids_in({seal.name: stored})
     if stored is None or unkept_reason(stored) is not None or has_first_key(stored):
         return stored
-    if is_sealed(stored) or job_id in sealing or (job_name and seals(job_name)):
+    is_private = job_id in done.private or (job_name and is_encrypted(job_name))
+    if is_sealed(stored) or (is_private and is_sealing()):
         return seal.seal(job_id, seal.unseal(job_id, stored))
     return stored
 
 
-def _reseal_for_celery(row: Any, _: Visit) -> dict[str, Any]:
-    sealed = parse_bytes(stored := bytes(row.result))
-    is_outdated = is_sealing() if sealed is None else not has_first_key(sealed)
-    return {"result": seal_bytes(unseal_bytes(stored))} if is_outdated else {}
+def _reseal_for_celery(row: Any, visit: Visit) -> dict[str, Any]:
+    stored = bytes(row.result)
+    sealed = parse_bytes(stored)
+    if sealed is None:
+        return {"result": seal_bytes(stored)} if is_sealing() else {}
+    resealed = visit(Value(RESULT, None, sealed))
+    return {} if resealed == sealed else {"result": dump_bytes(resealed)}
 
 
 _CELERY_HOLDERS: Final = (
@@ -236,18 +300,6 @@ _HOLDER_OF: Final = {holder.model: holder for holder in (*HOLDERS, *_CELERY_HOLD
 
 #: The places that have no sealed values besides arguments and messages.
 _ONLY_ARGUMENTS: Final = (CronSchedule, ActiveJob, JobMessage)
-
-
-def _write(
-    model: type[Any], rows: models.QuerySet[Any], wanted: dict[int, tuple[Any, Any]]
-) -> int:
-    """Replace the payloads that haven't changed since they were read, and return how many."""
-    count = 0
-    for row in rows:
-        before, after = wanted[row.pk]
-        if row.payload == before:
-            count += model.objects.filter(pk=row.pk).update(**_columns(row, after))
-    return count
 
 
 def _columns(row: ActiveJob | CompletedJob | CronSchedule, payload: Any) -> dict[str, Any]:
@@ -265,14 +317,20 @@ def _encrypted(row: ActiveJob | CompletedJob | CronSchedule, done: _Pass) -> dic
     stored = ordered_payload(row)
     payload, lost = read_remaining_files(unguard_payload(stored))
     done.lost_files.update(f"Job {row.pk}: {problem}" for problem in lost)
-    names = encrypted_names(payload)
-    definition = registry.load(row.job_name)
-    if definition is not None:
-        by_default = get_settings().encrypt
-        names |= set(names_to_encrypt(definition, payload, by_default=by_default))
-    if names == encrypted_names(payload) and not needs_new_key(payload):
+    coverage = done.coverage_of(row.job_name)
+    names = encrypted_names(payload) | coverage.select(row, payload)
+    done.readable.update((row.job_name, *why) for why in coverage.explain(row, payload, names))
+    done.key_ids |= key_ids_in(payload)
+    if names and list_key_ids() and not isinstance(row, CronSchedule):
+        done.private.add(row.pk)
+    if names != encrypted_names(payload):
+        done.plain[row.job_name] += 1
+    elif not needs_new_key(payload):
         return None
-    context: dict[str, Any] = {"job_name": row.job_name, "tenant_id": row.tenant_id}
-    encrypted = encrypt_arguments(decrypt_arguments(payload, **context), names, **context)
+    if done.is_dry_run:
+        # Check that it can be read, but write no files.
+        decrypt_for_search(payload, job_name=row.job_name, tenant_id=row.tenant_id)
+        return dict(stored)
+    encrypted = reencrypt_arguments(payload, names, job_name=row.job_name, tenant_id=row.tenant_id)
     # The reference to a lost file stays, so that the file can be restored.
     return {**stored, **write_files(encrypted, files_of(stored).keys() & payload.keys())}

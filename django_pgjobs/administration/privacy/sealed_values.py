@@ -37,7 +37,8 @@ class Value(NamedTuple):
     """A stored value as parsed JSON, sealed or not. A copy may know the name of its job."""
 
     seal: Seal
-    job_id: int
+    #: None for a result of Celery's backend.
+    job_id: int | None
     stored: Any
     job_name: str | None = None
 
@@ -180,7 +181,7 @@ def read_typed_results(rows: QuerySet[Any]) -> Iterator[tuple[int, dict[int, Any
 
 
 def _read_typed(holder: Holder, row: Any) -> dict[int, Any] | None:
-    results = {}
+    results: dict[Any, Any] = {}
 
     def collect(value: Value) -> Any:
         if value.seal is RESULT and is_typed(result := RESULT.unseal(value.job_id, value.stored)):

@@ -89,6 +89,36 @@ def decrypt_arguments(
     }
 
 
+def decrypt_for_search(arguments: Any, *, job_name: str, tenant_id: int) -> Any:
+    """Like ``decrypt_arguments``, but accept any job's tokens. Never show or run the result.
+
+    A hook's tokens name the job that failed, which may since have been renamed or removed.
+    """
+    if not isinstance(arguments, Mapping):
+        return arguments
+    return {
+        name: _open(value, name, job_name, tenant_id)[1] if _is_encrypted(value) else value
+        for name, value in unguard_payload(arguments).items()
+    }
+
+
+def reencrypt_arguments(
+    arguments: Mapping[str, Any], names: Iterable[str], *, job_name: str, tenant_id: int
+) -> dict[str, Any]:
+    """Like ``encrypt_arguments``, for arguments that may be encrypted already.
+
+    A token that this job may not read gets the first key too, but still names its own job.
+    """
+    encrypted = dict(arguments)
+    for name in names:
+        owner, value = job_name, arguments[name]
+        if _is_encrypted(value):
+            owner, value = _open(value, name, job_name, tenant_id)
+        reader = job_name if _is_for(owner, job_name) else owner
+        encrypted |= encrypt_arguments({name: value}, [name], job_name=reader, tenant_id=tenant_id)
+    return encrypted
+
+
 def decrypt_for_keys(payload: str, names: Iterable[str], *, job_name: str, tenant_id: int) -> str:
     """Return a JSON payload to build keys and costs from, with the arguments ``names`` decrypted.
 
@@ -169,9 +199,17 @@ def upcast_arguments(row: PayloadRow, *, with_files: bool = True) -> dict[str, A
 
 def needs_new_key(arguments: Mapping[str, Any]) -> bool:
     """Return whether any argument is encrypted with a key other than the first."""
-    first = next(iter(_fernets(get_settings().encryption_keys)), None)
-    stored = [arguments[name][ENCRYPTED] for name in encrypted_names(arguments)]
-    return any(_parts(one)[0] != first for one in stored)
+    return bool(key_ids_in(arguments).difference(list_key_ids()[:1]))
+
+
+def key_ids_in(arguments: Mapping[str, Any]) -> set[str]:
+    """Return the ids of the keys that the arguments are encrypted with."""
+    return {_parts(arguments[name][ENCRYPTED])[0] for name in encrypted_names(arguments)}
+
+
+def list_key_ids() -> list[str]:
+    """Return the ids of the keys in the settings, in their order."""
+    return list(_fernets(get_settings().encryption_keys))
 
 
 def encrypted_names(arguments: Mapping[str, Any]) -> set[str]:
@@ -220,13 +258,20 @@ def _is_encrypted(value: Any) -> bool:
 
 
 def _decrypt(value: Any, name: str, job_name: str, tenant_id: int) -> Any:
+    owner, plain = _open(value, name, job_name, tenant_id)
+    if not _is_for(owner, job_name):
+        raise _misplaced(_describe(name, job_name), name, owner, tenant_id)
+    return plain
+
+
+def _open(value: Any, name: str, job_name: str, tenant_id: int) -> tuple[str, Any]:
+    """Check a token's tenant and argument, and return its job's name and its value."""
     key_id, token = _parts(value[ENCRYPTED])
     fernet = _fernets(get_settings().encryption_keys).get(key_id)
-    # No argument has a name such as "$result".
-    what = f"The {name[1:]}" if name.startswith("$") else f"The argument {name!r}"
+    what = _describe(name, job_name)
     if fernet is None:
         raise EncryptionKeyMissing(
-            f"{what} of {job_name} is encrypted with key id {key_id!r}, which is "
+            f"{what} is encrypted with key id {key_id!r}, which is "
             "not in this process's PGJOBS['ENCRYPTION_KEYS']."
         )
     from cryptography.fernet import InvalidToken  # noqa: PLC0415
@@ -234,15 +279,23 @@ def _decrypt(value: Any, name: str, job_name: str, tenant_id: int) -> Any:
     try:
         tenant, owner, argument, plain = json.loads(fernet.decrypt(token))
     except InvalidToken:
-        raise UndecodablePayload(
-            f"{what} of {job_name} cannot be decrypted because it was changed."
-        ) from None
-    if (tenant, argument) != (tenant_id, name) or not _is_for(owner, job_name):
-        raise UndecodablePayload(
-            f"{what} of {job_name} cannot be used: it was encrypted for the "
-            f"argument {argument!r} of {owner} and tenant {tenant}."
-        )
-    return plain
+        raise UndecodablePayload(f"{what} cannot be decrypted because it was changed.") from None
+    if (tenant, argument) != (tenant_id, name):
+        raise _misplaced(what, argument, owner, tenant)
+    return owner, plain
+
+
+def _describe(name: str, job_name: str) -> str:
+    # No argument has a name such as "$result".
+    what = name[1:] if name.startswith("$") else f"argument {name!r}"
+    return f"The {what} of {job_name}"
+
+
+def _misplaced(what: str, argument: str, owner: str, tenant: int) -> UndecodablePayload:
+    return UndecodablePayload(
+        f"{what} cannot be used: it was encrypted for the argument {argument!r} of {owner} and "
+        f"tenant {tenant}."
+    )
 
 
 def _parts(stored: Any) -> tuple[str, str]:

@@ -33,6 +33,19 @@ def names_to_encrypt(job: JobDefinition, names: Iterable[str], *, by_default: bo
     return [name for name in names if name not in readable and (choice is True or name in choice)]
 
 
+def explain_readable(job: JobDefinition, name: str, *, by_default: bool) -> str:
+    """Return why ``names_to_encrypt`` leaves an argument out."""
+    if job.encrypt is None and not by_default:
+        return "neither encrypt nor ENCRYPT is set"
+    if job.encrypt is False:
+        return "the job declares encrypt=False"
+    if job.has_implied_key:
+        return "debounce or unique_for has no unique_by, so all arguments are in the key"
+    if name in _names_in_keys(job):
+        return "unique_by, group_by, tenant_by, a limit or the breaker uses it"
+    return "encrypt doesn't list it"
+
+
 def encrypt_problems(job: JobDefinition, signature: inspect.Signature) -> list[str]:
     """Validate the ``encrypt`` option."""
     choice = job.encrypt

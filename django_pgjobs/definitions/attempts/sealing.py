@@ -103,7 +103,12 @@ def show_log(job_id: int, stored: str | None) -> str | None:
 
 def seal_bytes(data: bytes) -> bytes:
     """Encrypt a result that Celery has serialized."""
-    return _SEALED_BYTES + RESULT.dumps(None, b64encode(data).decode()).encode()
+    return dump_bytes(RESULT.seal(None, b64encode(data).decode()))
+
+
+def dump_bytes(sealed: Any) -> bytes:
+    """Reverse ``parse_bytes``."""
+    return _SEALED_BYTES + json.dumps(sealed).encode()
 
 
 def parse_bytes(stored: bytes) -> Any:

@@ -216,7 +216,9 @@ class Records:
         self._is_current = True
 
     def _seal(self, step: Step, text: str) -> str:
-        return self._owner.seal(step.name, text, encrypts=is_encrypted(self.context.name))
+        # An on_failure job may have inherited encrypted arguments.
+        encrypts = self.context._has_encrypted or is_encrypted(self.context.name)  # noqa: SLF001
+        return self._owner.seal(step.name, text, encrypts=encrypts)
 
     def _save(self, step: Step, started: float | None) -> None:
         connection = self.connection

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser
+from collections.abc import Iterator
 from typing import Any
 
 from django.core.management.base import CommandError
 
-from ...administration.privacy.reencryption import reencrypt
+from ...administration.privacy.reencryption import EncryptionSurvey, reencrypt, survey_encryption
 from ...conf import get_settings
 from ...definitions.arguments.encryption import new_key
 from ...observability.database.schema import require_schema
@@ -23,6 +24,11 @@ class Command(ShardCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("--new-key", action="store_true", help="Print a new key and exit.")
+        parser.add_argument(
+            "--dry-run",
+            action="store_true",
+            help="List the readable arguments and the keys in use, and change nothing.",
+        )
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
         return {} if options["new_key"] else super().divide(options)
@@ -31,6 +37,21 @@ class Command(ShardCommand):
         if options["new_key"]:
             self.stdout.write(new_key())
             return
+        if options["dry_run"]:
+            self._survey(options)
+        else:
+            self._encrypt(options)
+
+    def _survey(self, options: dict[str, Any]) -> None:
+        require_schema(get_settings().database)
+        with showing_progress(self.stderr, "Nothing was changed."):
+            survey = survey_encryption()
+        self.write(survey, _describe(survey), options)
+        for problem in survey.lost_files:
+            self.warn(problem)
+        _check_readable(survey.unreadable, survey.missing_keys)
+
+    def _encrypt(self, options: dict[str, Any]) -> None:
         settings = get_settings()
         if not settings.encryption_keys:
             raise CommandError(
@@ -39,17 +60,46 @@ class Command(ShardCommand):
         require_schema(settings.database)
         with showing_progress(self.stderr, "Keep the old keys, and run the command again."):
             done = reencrypt()
-        self.write(done, [f"re-encrypted: {done.changed}"], options)
+        counts = {
+            name: getattr(done, name) for name in ("changed", "unreadable", "busy", "lost_files")
+        }
+        self.write(counts, [f"re-encrypted: {done.changed}"], options)
         for problem in done.lost_files:
             self.warn(f"{problem} If you restore it, run this command again with the old key.")
-        if done.unreadable:
-            raise CommandError(
-                f"Other keys are still needed: {done.unreadable} jobs and schedules can't be "
-                "decrypted with the configured keys. Add the old key after the new one in "
-                "PGJOBS['ENCRYPTION_KEYS'], and run this command again."
-            )
+        if done.readable:
+            jobs = {argument.job for argument in done.readable}
+            self.warn(f"{len(jobs)} job name(s) have readable arguments. --dry-run lists them.")
+        _check_readable(done.unreadable, done.missing_keys)
         if done.busy:
             raise CommandError(
                 f"Other keys are still needed: {done.busy} jobs and schedules were locked or new. "
                 "Run this command again."
             )
+
+
+def _check_readable(unreadable: int, missing_keys: list[str]) -> None:
+    if not unreadable:
+        return
+    problem = f"{unreadable} jobs and schedules can't be decrypted with the configured keys."
+    if not missing_keys:
+        raise CommandError(f"{problem} No key is missing: their values or tenants were changed.")
+    raise CommandError(
+        f"Other keys are still needed: {problem} Add the old key (id {', '.join(missing_keys)}) "
+        "after the new one in PGJOBS['ENCRYPTION_KEYS'], and run this command again."
+    )
+
+
+def _describe(survey: EncryptionSurvey) -> Iterator[str]:
+    yield f"would re-encrypt: {survey.outdated}"
+    for position, key_id in enumerate(survey.keys, 1):
+        state = "in use" if key_id in survey.keys_in_use else "unused"
+        yield f"key {key_id} (number {position}): {state}"
+    for key_id in survey.missing_keys:
+        yield f"key {key_id}: missing"
+    for job, rows in survey.plain.items():
+        yield f"{job}: {rows} plain row(s) to encrypt"
+    for item in survey.readable:
+        yield f"{item.job}: {item.argument} stays readable in {item.rows} row(s): {item.reason}"
+    yield "Errors, progress, meta, tags and keys are never encrypted."
+    if not get_settings().encrypt_results:
+        yield "Results, output, cursors and logs stay readable, because ENCRYPT_RESULTS is off."

@@ -30,7 +30,7 @@ EXAMPLES = {
     "pgjobs_why": ["{job}"],
     "pgjobs_schedules": ["", "--cron @daily", "--diff"],
     "pgjobs_drain": ["host", "host --undo"],
-    "pgjobs_encrypt": [""],
+    "pgjobs_encrypt": ["", "--dry-run"],
     "pgjobs_sweep": [""],
     "pgjobs_environment": [""],
     "pgjobs_pause": ["default"],
