@@ -1,4 +1,4 @@
--- administer/purge_jobs: delete jobs that are not running, with their attempts, cursors, steps, messages and output.
+-- administer/purge_jobs: delete jobs that are not running, with their attempts, keys, cursors, steps, messages and output.
 --
 -- ids     bigint[]
 -- since   timestamptz  these three are from read_lifetimes
@@ -9,7 +9,7 @@
 -- The maintenance process prunes the permits and group positions.
 --
 -- Returns `id` and `tenant_id` of each.
--- Locks   jobs_active and jobs_completed rows, SKIP LOCKED, and job_batches rows, ascending, until commit.
+-- Locks   jobs_active, jobs_completed and job_keys rows, SKIP LOCKED, and job_batches rows, ascending, until commit.
 -- Index   jobs_active_pkey; jobs_completed_pkey and job_attempts_pkey
 WITH unfinished AS MATERIALIZED (
     SELECT job.id,
@@ -17,7 +17,8 @@ WITH unfinished AS MATERIALIZED (
         job.batch_id,
         job.job_name,
         job.group_key,
-        job.key_gate
+        job.key_gate,
+        job.key
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
     CROSS JOIN LATERAL (
         SELECT jobs_active.id,
@@ -25,7 +26,8 @@ WITH unfinished AS MATERIALIZED (
             jobs_active.batch_id,
             jobs_active.job_name,
             jobs_active.group_key,
-            jobs_active.meta ->> 'key_gate' AS key_gate
+            jobs_active.meta ->> 'key_gate' AS key_gate,
+            @key_of(jobs_active) AS key
         FROM jobs_active
         WHERE jobs_active.id = wanted.id
             AND jobs_active.status <> 'running'
@@ -35,10 +37,10 @@ WITH unfinished AS MATERIALIZED (
     ) AS job
 ),
 finished AS MATERIALIZED (
-    SELECT @outcome_columns(job), job.key_gate
+    SELECT @outcome_columns(job), job.key_gate, job.key
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
     CROSS JOIN LATERAL (
-        SELECT @outcome_columns(jobs_completed), jobs_completed.meta ->> 'key_gate' AS key_gate
+        SELECT @outcome_columns(jobs_completed), jobs_completed.meta ->> 'key_gate' AS key_gate, @key_of(jobs_completed) AS key
         FROM jobs_completed
         WHERE jobs_completed.id = wanted.id
             AND @is_in_lifetimes(jobs_completed.completed_at)
@@ -48,11 +50,11 @@ finished AS MATERIALIZED (
 ),
 purged AS MATERIALIZED (
     SELECT unfinished.id, unfinished.tenant_id, unfinished.batch_id, unfinished.job_name,
-        'cancelled' AS status, NULL AS fingerprint, NULL AS result
+        'cancelled' AS status, NULL AS fingerprint, NULL AS result, unfinished.key
     FROM unfinished
     UNION ALL
     SELECT finished.id, finished.tenant_id, finished.batch_id, finished.job_name,
-        finished.status, finished.fingerprint, finished.result
+        finished.status, finished.fingerprint, finished.result, finished.key
     FROM finished
 ),
 gone_unfinished AS (
@@ -71,6 +73,7 @@ gone_finished AS (
 ),
 gone_attempts AS (@delete_for_jobs(job_attempts, ARRAY(SELECT purged.id FROM purged)) AND @is_in_lifetimes(job_attempts.finished_at)),
 gone_@PART AS (@delete_for_jobs(@PART, ARRAY(SELECT purged.id FROM purged))),
+gone_keys AS MATERIALIZED (@delete_key_periods(purged)),
 gone_dependencies AS (@delete_for_jobs(job_dependencies, ARRAY(SELECT purged.id FROM purged))),
 batches AS MATERIALIZED (
     SELECT job_batches.id

@@ -250,5 +250,5 @@ def rewind_steps(connection: Executor, job_id: int, name: str) -> list[str]:
 def delete_steps(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> None:
-    """Delete the steps, messages and output of old history."""
+    """Delete the steps, messages, output and keys of old history."""
     execute(connection, "steps/delete_steps", {"starts_at": starts_at, "ends_at": ends_at})

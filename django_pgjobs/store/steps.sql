@@ -641,13 +641,19 @@ SELECT steps.name
 FROM steps
 
 
--- steps/delete_steps: delete the steps, cursors, messages and output of jobs whose partition is about to be dropped.
+-- steps/delete_steps: delete the steps, cursors, messages, output and keys of jobs whose partition is about to be dropped.
 --
 -- starts_at  timestamptz  the partition's lower bound; null if unbounded
 -- ends_at    timestamptz
 --
 -- Returns nothing.
 -- Locks   their rows, until commit.
-WITH
+WITH dropped AS (
+    SELECT job.id, job.tenant_id, job.job_name, @key_of(job) AS key
+    FROM job_keys
+    JOIN jobs_completed AS job ON job.id = job_keys.job_id
+    WHERE @is_in_partition(job)
+),
+gone_keys AS MATERIALIZED (@delete_key_periods(dropped)),
 gone_@PART AS (DELETE FROM @PART USING jobs_completed AS job WHERE job.id = @PART.job_id AND @is_in_partition(job))
 SELECT

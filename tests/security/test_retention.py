@@ -6,13 +6,16 @@ from datetime import timedelta
 
 import pytest
 from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
 
-from django_pgjobs import enqueue_batch
+from django_pgjobs import enqueue_batch, operations
 from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.maintenance.partitions import HistoryPruner
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
+from django_pgjobs.models.internal import JobKey
+from django_pgjobs.store.steps import delete_steps
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import echo, noop
@@ -53,3 +56,39 @@ def test_a_job_is_kept_while_it_has_dependents_or_is_locked(connection, connect)
 def test_an_impossible_retention_is_rejected(given):
     with pytest.raises(ImproperlyConfigured, match="JOB_RETENTION"):
         PgJobsSettings(job_retention=given)
+
+
+@pytest.fixture
+def recall(db, declare):
+    @declare(unique_for="30 days")
+    def recall(email): ...
+
+    return recall
+
+
+@pytest.mark.parametrize("how", ["unfinished", "finished", "partition"])
+def test_a_deleted_job_takes_only_its_own_key_along(recall, how):
+    gone = recall.enqueue("ann@example.com")
+    if how != "unfinished":
+        run_jobs()
+    between = factories.server_now()
+    kept = recall.enqueue("bob@example.com")
+
+    if how == "partition":
+        run_jobs()
+        delete_steps(connections["default"], starts_at=None, ends_at=between)
+    else:
+        operations.purge([gone.id])
+
+    assert [key.job_id for key in JobKey.objects.filter(job_name=recall.name)] == [kept.id]
+
+
+def test_a_key_that_has_passed_to_another_job_stays(recall):
+    gone = recall.enqueue("ann@example.com")
+    operations.cancel([gone.id])
+    recall.enqueue("ann@example.com")
+    run_jobs()
+
+    operations.purge([gone.id])
+
+    assert not recall.enqueue("ann@example.com").created

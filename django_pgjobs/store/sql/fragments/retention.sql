@@ -17,6 +17,24 @@ WHERE @table.ctid = ANY (ARRAY(SELECT gone.ctid FROM gone))
 -- delete_for_jobs(table, ids): delete the rows that belong to the jobs in an array.
 DELETE FROM @table WHERE @table.job_id = ANY (@ids)
 
+-- delete_key_periods(jobs): delete the unique_for keys, which may contain arguments, that some jobs still hold.
+-- `jobs` has `id`, `tenant_id`, `job_name` and `key`. A locked key is being taken by another job.
+DELETE FROM job_keys
+WHERE job_keys.ctid = ANY (ARRAY(
+    SELECT period.ctid
+    FROM @jobs
+    CROSS JOIN LATERAL (
+        SELECT kept.ctid
+        FROM job_keys AS kept
+        WHERE kept.tenant_id = @jobs.tenant_id
+            AND kept.job_name = @jobs.job_name
+            AND kept.idempotency_key = @jobs.key
+            AND kept.job_id = @jobs.id
+        FOR UPDATE SKIP LOCKED
+    ) AS period
+    WHERE @jobs.key IS NOT NULL
+))
+
 -- is_in_partition(job): whether a row of jobs_completed is in the partition from `starts_at` to `ends_at`.
 @job.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity') AND @job.completed_at < %(ends_at)s::timestamptz
 
