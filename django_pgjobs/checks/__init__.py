@@ -168,7 +168,17 @@ def check_celery_tasks(**kwargs: Any) -> list[CheckMessage]:
 
 
 def _problems_of_retention(retention: timedelta | None) -> list[CheckMessage]:
-    # Zero is no mistaken unit.
+    if retention == timedelta(0) and _is_bare_zero(
+        django_settings.PGJOBS.get("HISTORY_RETENTION")
+    ):
+        return [
+            Warning(
+                "PGJOBS['HISTORY_RETENTION'] is 0, so the job history, including dead jobs, is "
+                "deleted within a day.",
+                hint='To keep it forever, write None. If you mean zero, write "0 days".',
+                id="pgjobs.W005",
+            )
+        ]
     if not retention or retention >= timedelta(hours=1):
         return []
     return [
@@ -179,6 +189,11 @@ def _problems_of_retention(retention: timedelta | None) -> list[CheckMessage]:
             id="pgjobs.W005",
         )
     ]
+
+
+def _is_bare_zero(given: object) -> bool:
+    """Return whether a duration is a zero without a unit, which means "forever" in other tools."""
+    return str(given).strip() in {"0", "0.0"}
 
 
 def _problems_of_shards() -> list[CheckMessage]:

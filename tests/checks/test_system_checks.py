@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 import pytest
 from django.core.checks import run_checks
 from django.core.management import CommandError, call_command
@@ -90,7 +92,17 @@ def test_a_database_that_is_not_postgresql_is_an_error(settings, add_alias):
 
 
 @pytest.mark.parametrize(
-    ("retention", "ids"), [("30", ["pgjobs.W005"]), ("3M", ["pgjobs.W005"]), ("1h", []), (0, [])]
+    ("retention", "ids"),
+    [
+        ("30", ["pgjobs.W005"]),
+        ("3M", ["pgjobs.W005"]),
+        ("1h", []),
+        (0, ["pgjobs.W005"]),
+        ("0", ["pgjobs.W005"]),
+        ("0 days", []),
+        (timedelta(0), []),
+        (None, []),
+    ],
 )
 def test_a_retention_with_a_mistaken_unit_is_a_warning(settings, retention, ids):
     settings.PGJOBS = {"HISTORY_RETENTION": retention}
