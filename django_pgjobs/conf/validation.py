@@ -105,6 +105,7 @@ def check_values(values: PgJobsSettings) -> None:
         raise _invalid("EMAIL_OPTIONS", "a dict of job options", values.email_options)
     _check_retentions("queue_retention", values.queue_retention, values.history_retention)
     _check_retentions("job_retention", values.job_retention, values.history_retention)
+    _check_retentions("success_retention", values.success_retention, values.history_retention)
     _check_strings(values)
     _check_environment(values)
     _check_combinations(values)

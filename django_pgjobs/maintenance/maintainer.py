@@ -181,7 +181,9 @@ class Maintainer:
             ),
             SlotPruner(retention=settings.history_retention),
             HistoryPruner(
-                of_queues=settings.queue_retention or {}, of_jobs=settings.job_retention or {}
+                of_queues=settings.queue_retention or {},
+                of_jobs=settings.job_retention or {},
+                of_successes=settings.success_retention or {},
             ),
             BulkActor(),
             Expirer(),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta
 from itertools import product
 from typing import Any, Final
@@ -37,6 +37,7 @@ from ..store.maintenance.upkeep import (
     lock_expired_history,
     lock_old_history_of_job,
     lock_old_history_of_queue,
+    lock_old_successes,
     read_clock,
 )
 from ..store.steps import delete_steps
@@ -160,10 +161,12 @@ class HistoryPruner:
     Args:
         of_queues: retention periods by queue name.
         of_jobs: retention periods by job name.
+        of_successes: the same, for completed jobs only.
     """
 
     of_queues: Mapping[str, timedelta]
     of_jobs: Mapping[str, timedelta]
+    of_successes: Mapping[str, timedelta] = field(default_factory=dict)
     interval: timedelta = timedelta(minutes=1)
     name: str = "history pruner"
 
@@ -173,6 +176,7 @@ class HistoryPruner:
         for lock, retentions in (
             (lock_old_history_of_queue, self.of_queues),
             (lock_old_history_of_job, self.of_jobs),
+            (lock_old_successes, self.of_successes),
         ):
             for name, retention in retentions.items():
                 with connection.transaction():

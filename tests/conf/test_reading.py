@@ -273,6 +273,7 @@ def test_listen_database_requires_listen():
         ("KEEP_LOGS", "failed", ["some"]),
         ("CELERY_QUEUES", [], [["mail"]]),
         ("QUEUE_RETENTION", {"a": "90 days"}, [{"a": "91 days"}, {"a": 3599}, {1: 3600}]),
+        ("SUCCESS_RETENTION", {"a": "90 days"}, [{"a": 0}, {"a": "91 days"}]),
         ("JOB_RETENTION", {"a": "90 days"}, [{"a": 3600, "b": "91 days"}]),
         ("ALERT_INTERVAL", 3600, [3601, 0.09]),
         ("ALERT_EMAILS", "a@x.org", ["a@x.org, b", ["A\tB <a@x.org>"]]),

@@ -34,6 +34,7 @@ def services_of(**settings):
         ("reaper_interval", timedelta(seconds=7), "reaper", "interval"),
         ("queue_retention", {"mail": DAY}, "history pruner", "of_queues"),
         ("job_retention", {"pay": DAY}, "history pruner", "of_jobs"),
+        ("success_retention", {"pay": DAY}, "history pruner", "of_successes"),
     ],
 )
 def test_a_setting_reaches_its_service(setting, value, service, option):

@@ -92,3 +92,15 @@ def test_a_key_that_has_passed_to_another_job_stays(recall):
     operations.purge([gone.id])
 
     assert not recall.enqueue("ann@example.com").created
+
+
+def test_successes_can_expire_before_failures(connection):
+    old = {"completed_at": factories.server_now() - 2 * DAY}
+    factories.dead_job(job_name="poll", **old)
+    factories.cancelled_job(job_name="poll", **old)
+    factories.completed_job(job_name="poll")
+    factories.completed_job(job_name="pay", **old)
+    gone = factories.completed_job(job_name="poll", **old)
+    pruner = HistoryPruner(of_queues={}, of_jobs={}, of_successes={"poll": DAY})
+
+    assert pruner.run_once(connection, batch_size=10).touched == [gone.id]

@@ -176,6 +176,14 @@ def lock_old_history_of_job(
     return fetch_values(connection, "maintain/lock_old_history_of_job", params)
 
 
+def lock_old_successes(
+    connection: Executor, job_name: str, *, retention: timedelta, limit: int
+) -> list[JobId]:
+    """Lock completed jobs that are past their retention."""
+    params = {"job_name": job_name, "retention": retention, "limit": limit}
+    return fetch_values(connection, "maintain/lock_old_successes", params)
+
+
 def lock_expired_history(connection: Executor, *, retention: timedelta, limit: int) -> list[JobId]:
     """Lock jobs that are past their retention."""
     params = {"retention": retention, "limit": limit}

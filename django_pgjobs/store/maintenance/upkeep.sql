@@ -478,7 +478,7 @@ RETURNING job_workers.worker_id
 --
 -- Returns `id` of each.
 -- Locks   jobs_completed rows, SKIP LOCKED, until commit.
-@lock_old_history(queue_name, %(queue)s::text)
+@lock_old_history(queue_name, %(queue)s::text, true)
 
 
 -- maintain/lock_old_history_of_job: lock finished jobs of one name that are past its retention period.
@@ -492,7 +492,20 @@ RETURNING job_workers.worker_id
 --
 -- Returns `id` of each.
 -- Locks   jobs_completed rows, SKIP LOCKED, until commit.
-@lock_old_history(job_name, %(job_name)s::text)
+@lock_old_history(job_name, %(job_name)s::text, true)
+
+
+-- maintain/lock_old_successes: like lock_old_history_of_job, but only the jobs that completed.
+--
+-- job_name   text
+-- retention  interval
+-- limit      int       at least 1
+--
+-- Returns `id` of each.
+-- Locks   jobs_completed rows, SKIP LOCKED, until commit.
+
+-- Not an equality, which looks selective without statistics. The other final statuses sort after it.
+@lock_old_history(job_name, %(job_name)s::text, job.status <= 'completed')
 
 
 -- maintain/lock_expired_history: lock finished jobs that are past the global retention period.

@@ -38,12 +38,13 @@ WHERE job_keys.ctid = ANY (ARRAY(
 -- is_in_partition(job): whether a row of jobs_completed is in the partition from `starts_at` to `ends_at`.
 @job.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity') AND @job.completed_at < %(ends_at)s::timestamptz
 
--- lock_old_history(column, value): lock a batch of the jobs that are past `retention` and have no unfinished dependent.
+-- lock_old_history(column, value, condition): lock a batch of the jobs that are past `retention` and have no unfinished dependent.
 SELECT job.id
 FROM jobs_completed AS job
 -- Written as an index range: without statistics an equality looks selective, and the planner would sort.
 WHERE (job.@column, job.id) >= (@value, 0)
     AND job.@column <= @value
+    AND @condition
     -- A subquery for the same reason. Newer partitions are pruned at execution time.
     AND job.completed_at < (SELECT statement_timestamp() - %(retention)s::interval)
     AND NOT EXISTS (
