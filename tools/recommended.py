@@ -6,10 +6,4 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 #: A ``DEFAULTS`` entry can't change once it is released, so new values collect here first.
-RECOMMENDED: Final[Mapping[str, Any]] = {
-    "DEFAULTS": "0.12",
-    "WAIT_FOR_RATE_LIMITS": True,
-    "PROTECT_SHARES": True,
-    "ISOLATE_FAILURES": True,
-    "REFUSE_ENCRYPTED_FILTERS": True,
-}
+RECOMMENDED: Final[Mapping[str, Any]] = {"DEFAULTS": "0.13"}

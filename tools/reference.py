@@ -216,9 +216,12 @@ def _comment_above(attribute: Any) -> str:
 def _recommended() -> dict[str, str]:
     """Return the source of each value of the newest ``DEFAULTS``, by field name."""
     constants = _package()["conf.defaults"].attributes
-    versions = constants["_VERSIONS"].value
-    found = {"defaults": str(versions.keys[-1])}
-    for name in re.findall(r"_SINCE\w+", str(versions.values[-1])):
+    changes = constants["_CHANGES"].value
+    found = {}
+    for version, name in zip(changes.keys, map(str, changes.values), strict=True):
+        if name not in constants:
+            continue
+        found["defaults"] = str(version)
         values = constants[name].value
         for key, value in zip(values.keys, values.values, strict=True):
             found[str(key).strip("'")] = str(value)

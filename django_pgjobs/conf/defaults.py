@@ -57,25 +57,45 @@ _SINCE_0_12: Final[Mapping[str, Any]] = {
     "holds_fail_health": False,
 }
 
-#: A released entry never changes: better values go into a new one.
-_VERSIONS: Final[Mapping[str, Mapping[str, Any]]] = {
-    "0.4": _SINCE_0_4,
-    "0.7": {**_SINCE_0_4, **_SINCE_0_7},
-    "0.8": {**_SINCE_0_4, **_SINCE_0_7, **_SINCE_0_8},
-    "0.10": {**_SINCE_0_4, **_SINCE_0_7, **_SINCE_0_8, **_SINCE_0_10},
-    "0.12": {**_SINCE_0_4, **_SINCE_0_7, **_SINCE_0_8, **_SINCE_0_10, **_SINCE_0_12},
+_SINCE_0_13: Final[Mapping[str, Any]] = {
+    "wait_for_rate_limits": True,
+    "protect_shares": True,
+    "isolate_failures": True,
+    "refuse_encrypted_filters": True,
 }
 
-NEWEST: Final = list(_VERSIONS)[-1]
+#: What each minor release adds. A released entry never changes: better values go into a new one.
+_CHANGES: Final[Mapping[str, Mapping[str, Any]]] = {
+    "0.1": {},
+    "0.2": {},
+    "0.3": {},
+    "0.4": _SINCE_0_4,
+    "0.5": {},
+    "0.6": {},
+    "0.7": _SINCE_0_7,
+    "0.8": _SINCE_0_8,
+    "0.9": {},
+    "0.10": _SINCE_0_10,
+    "0.11": {},
+    "0.12": _SINCE_0_12,
+    "0.13": _SINCE_0_13,
+}
+
+_WITH_CHANGES: Final = [version for version, changes in _CHANGES.items() if changes]
+
+NEWEST: Final = _WITH_CHANGES[-1]
 
 
 def defaults_of(version: object) -> Mapping[str, Any]:
     """Return a version's values by field name, or raise ``ImproperlyConfigured``."""
     if version is None:
         return {}
-    if not (isinstance(version, str) and version in _VERSIONS):
-        raise ImproperlyConfigured(
-            f"PGJOBS['DEFAULTS'] must be the string {' or '.join(map(repr, _VERSIONS))}, "
-            f"not {short_repr(version)}."
-        )
-    return _VERSIONS[version]
+    values: dict[str, Any] = {}
+    for release, changes in _CHANGES.items():
+        values |= changes
+        if release == version:
+            return values
+    raise ImproperlyConfigured(
+        "PGJOBS['DEFAULTS'] must be a string with a released minor version, such as "
+        f"{' or '.join(map(repr, _WITH_CHANGES))}, not {short_repr(version)}."
+    )

@@ -12,7 +12,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connection
 from django.utils import translation
 
-from django_pgjobs import enqueue_batch, enqueue_many
+from django_pgjobs import __version__, enqueue_batch, enqueue_many
 from django_pgjobs.conf import PgJobsSettings, get_settings
 from django_pgjobs.conf.defaults import NEWEST
 from django_pgjobs.definitions.arguments.encryption import new_key
@@ -138,15 +138,32 @@ def test_0_12_adds_four_changes():
     }
 
 
+def test_0_13_adds_four_changes():
+    assert changes({"DEFAULTS": "0.12"}, {"DEFAULTS": "0.13"}) == {
+        "WAIT_FOR_RATE_LIMITS": True,
+        "PROTECT_SHARES": True,
+        "ISOLATE_FAILURES": True,
+        "REFUSE_ENCRYPTED_FILTERS": True,
+    }
+
+
+@pytest.mark.parametrize(
+    ("version", "meaning"),
+    [("0.3", None), ("0.6", "0.4"), ("0.11", "0.10"), (__version__.rpartition(".")[0], NEWEST)],
+)
+def test_a_release_without_changes_means_the_one_before_it(version, meaning):
+    assert changes({"DEFAULTS": meaning}, {"DEFAULTS": version}) == {}
+
+
 def test_the_reference_lists_exactly_what_the_newest_version_changes():
-    page = (DOCS / "reference/settings.md").read_text()
+    page = (DOCS / "reference/defaults.md").read_text()
     table = page.split(f'| `"{NEWEST}"` sets |')[1].split("\n\n")[0]
     keys = " ".join(row.split("|")[1] for row in table.splitlines()[2:])
 
     assert set(re.findall("`(.+?)`", keys)) == set(changes({}, {"DEFAULTS": NEWEST}))
 
 
-@pytest.mark.parametrize("version", ["0.5", "latest", 0.4, True, {"MAX_ATTEMPTS": 3}])
+@pytest.mark.parametrize("version", ["0.99", "latest", 0.4, True, {"MAX_ATTEMPTS": 3}])
 def test_an_unknown_version_names_the_known_ones(version):
     with pytest.raises(ImproperlyConfigured, match=r"DEFAULTS.*'0\.4'"):
         PgJobsSettings.from_mapping({"DEFAULTS": version})
