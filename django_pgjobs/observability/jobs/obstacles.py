@@ -17,6 +17,7 @@ from ...conf import get_connection, get_settings
 from ...definitions.attempts.errors import was_refused
 from ...definitions.registry import registry
 from ...models import ActiveJob, Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
+from ...schema.job_meta import TASK_ID
 from ...states import JobStatus
 from ...store.execute import Executor
 from ...store.history import CLOCK_SKEW
@@ -194,7 +195,8 @@ def find_pause(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 
 def find_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if no worker serves the queue of a job."""
-    if not snapshot.vitals.workers:
+    is_task = TASK_ID in (job.meta or ())
+    if not (snapshot.vitals.workers or is_task):
         yield _("No workers are running. Start one with manage.py pgjobs_worker.")
     elif snapshot.workers_of(job.queue_name):
         return
@@ -202,6 +204,9 @@ def find_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         text = _("All workers for queue '%(queue)s' are draining.") % {"queue": job.queue_name}
         then = _("Stop draining one of them, or start another worker.")
         yield f"{text} {then}"
+    elif is_task:
+        text = _("Queue '%(queue)s' has no workers. Start one: celery worker -Q %(queue)s")
+        yield text % {"queue": job.queue_name}
     else:
         text = _(
             "Queue '%(queue)s' has no workers. Start one: manage.py pgjobs_worker --queues "

@@ -61,7 +61,7 @@ def problems_of_queues(
         # One problem covers all queues, because the fix is the same.
         yield describe(
             _("Jobs are pending, but no workers are running."),
-            remedy(_("Start one with `manage.py pgjobs_worker`.")),
+            remedy(advice_to_start()),
             kind=Kind.NO_WORKERS,
             is_error=True,
             tenants=[tenant for queue, _age in unpaused for tenant in queue.tenants],
@@ -154,8 +154,19 @@ def _unserved_queue(queue: QueueState, age: timedelta, close: str | None) -> Pro
     )
 
 
+def _has_celery_tasks() -> bool:
+    return any(one.is_foreign for one in registry)
+
+
+def advice_to_start() -> str:
+    """Return the text of the remedy that follows a sentence about missing workers."""
+    if _has_celery_tasks():
+        return _("Start `celery worker` for Celery tasks, and `manage.py pgjobs_worker` for jobs.")
+    return _("Start one with `manage.py pgjobs_worker`.")
+
+
 def _advice_to_serve() -> str:
-    if get_settings().serve_celery_queues or not any(one.is_foreign for one in registry):
+    if get_settings().serve_celery_queues or not _has_celery_tasks():
         return _(
             "Start a worker with `--queues %(queue)s`, or without `--queues` to serve all queues."
         )

@@ -31,7 +31,7 @@ from ..database.server_checks import STALE_AFTER, check_locks, check_server
 from ..database.table_checks import advice_on_partitions, check_tables
 from ..durations import duration
 from ..jobs.holds import reason_of
-from .job_problems import error_name, in_release
+from .job_problems import advice_to_start, error_name, in_release
 from .lateness import Backlog
 from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, key_of
 from .remedies import Remedy, remedy
@@ -100,7 +100,7 @@ def unresponsive_worker_problem(
     advice: str | Remedy = ""
     sequels: tuple[str, ...] = ()
     if unserved:
-        start = _("No other worker serves %(queues)s. Start one with `manage.py pgjobs_worker`.")
+        start = _("No other worker serves %(queues)s.") + " " + advice_to_start()
         advice = remedy(start, queues=", ".join(f"'{name}'" for name in unserved))
         sequels = (Kind.NO_WORKERS, *(key_of("queue", name) for name in unserved))
     return describe(
