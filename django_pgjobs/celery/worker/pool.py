@@ -5,8 +5,9 @@ A job becomes a message only when a slot is free. Until then it waits here, and 
 
 from __future__ import annotations
 
+import logging
 import threading
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -23,9 +24,10 @@ from ...definitions.arguments.encryption import MARK
 from ...exceptions import UndecodablePayload
 from ...sentry import protect_process
 from ...store.celery_tasks import TaskState
+from ...store.claim import ClaimedJob
 from ...store.finish import AttemptOutcome, Success
 from ...worker.attempts import Attempt, Phase
-from ...worker.capacity import MAX_IN_FLIGHT, MAX_PREFETCH_WAIT, Load
+from ...worker.capacity import MAX_IN_FLIGHT, Load
 from ...worker.pools.factory import PoolDependencies
 from ...worker.run.execution import decode
 from ...worker.run.outcomes.end_attempt import end
@@ -38,12 +40,12 @@ from ..running.delivery import open_message
 from ..runs import TaskRun, revocation
 from .execution import Assignment
 from .handover import Handover
+from .rate_limits import RateLine
+
+logger: Final = logging.getLogger("django_pgjobs.worker")
 
 #: Starts the delivery tag of a job's message. A Broadcast task has no job.
 _TAG: Final = "job:"
-
-#: The most seconds for which a rate limit postpones a task, because the limit may be raised.
-_LONGEST_POSTPONEMENT: Final = 600.0
 
 
 class CeleryPool:
@@ -71,7 +73,7 @@ class CeleryPool:
         #: The tags of the messages that a custom strategy has collected. They take no slot.
         self._collected: set[str] = set()
         self._moved_at = 0.0
-        self._postponed_until: dict[str, float] = {}
+        self._rate_lines = defaultdict[str, RateLine](RateLine)
         # One connection for the whole process, which may have a thousand greenlets.
         self._starter = ThreadPoolExecutor(1, "pgjobs-starter", keep_connections)
         self._apply, consumer.pool.apply_async = consumer.pool.apply_async, self._apply_async
@@ -148,7 +150,7 @@ class CeleryPool:
                 return False
             attempt, self._moved_at = self._waiting.popleft(), monotonic()
         receive = self.receivers.get(attempt.job.queue_name)
-        delay = self._postponement(attempt.job.job_name)
+        delay = self._postponement(attempt.job)
         if receive is None or delay or attempt.is_lost:
             self._end(attempt, released(attempt, delay=timedelta(seconds=delay)))
             return True
@@ -162,15 +164,8 @@ class CeleryPool:
         except Exception as error:
             self._end(attempt, classify(attempt, error))
             return True
-        envelope["properties"]["delivery_tag"] = tag = _tag_of(attempt)
         handover = Handover(attempt, definition, task, envelope, partial(self._end, attempt))
-        self._delivered[tag] = handover
-        receive({**envelope, "body": body})
-        if handover.has_custom_strategy:
-            self._note_collected(tag)
-        elif handover.request is None:
-            refusal = UndecodablePayload("Celery has refused the message. Its log says why.")
-            handover.fail(refusal, is_reported=False)
+        self._hand_over(handover, receive, body)
         return True
 
     def acknowledge(self, tag: str, rejection: Exception | None = None) -> bool:
@@ -191,6 +186,9 @@ class CeleryPool:
         context, now = attempt.context, datetime.now(UTC)
         envelope, body = open_message(task.app, context, context.queue, **context.arguments)
         headers = envelope["headers"]
+        # Celery unpacks these only after it has taken a slot, where an error stops its worker.
+        hard_limit, soft_limit = headers.get("timelimit") or (None, None)
+        headers["timelimit"] = [hard_limit, soft_limit]
         if (time_in(headers, "eta") or now) > now:
             # The job is due, but Celery would hold it back.
             headers["eta"] = None
@@ -203,21 +201,37 @@ class CeleryPool:
             internals.forget_revocation(headers["id"])
         return envelope, body
 
-    def _postponement(self, name: str) -> float:
-        """Return the seconds for which a task should wait in its queue for its rate limit.
+    def _hand_over(
+        self, handover: Handover, receive: Callable[[dict[str, Any]], None], body: Any
+    ) -> None:
+        """Give Celery a job's message. One that it can't read fails the job."""
+        tag = _tag_of(handover.attempt)
+        handover.envelope["properties"]["delivery_tag"] = tag
+        self._delivered[tag] = handover
+        try:
+            receive({**handover.envelope, "body": body})
+        except Exception as error:
+            if handover.request is not None:
+                # Celery has read the message, so the fault is its worker's.
+                raise
+            logger.exception("Celery could not read a message: id=%s", handover.attempt.job.id)
+            handover.fail(error, is_reported=False)
+            return
+        if handover.has_custom_strategy:
+            self._note_collected(tag)
+        elif handover.request is None:
+            refusal = UndecodablePayload("Celery has refused the message. Its log says why.")
+            handover.fail(refusal, is_reported=False)
 
-        Celery would keep it in memory, where it would take a slot and seem to be running.
-        """
-        if self._consumer.disable_rate_limits or not (bucket := self._consumer.task_buckets[name]):
+    def _postponement(self, job: ClaimedJob) -> float:
+        """Return the seconds for which a task should wait in its queue for its rate limit."""
+        bucket = self._consumer.task_buckets[job.job_name]
+        if self._consumer.disable_rate_limits or not bucket:
             return 0.0
-        now, spacing = monotonic(), 1 / bucket.fill_rate
+        spacing = 1 / bucket.fill_rate
         wait = bucket.expected_time() + len(bucket.contents) * spacing
-        if wait <= MAX_PREFETCH_WAIT:
-            return 0.0
-        # Each gets a turn of its own, or the whole backlog would be claimed for every start.
-        turn = max(wait, self._postponed_until.get(name, now - spacing) + spacing - now)
-        self._postponed_until[name] = now + (delay := min(turn, _LONGEST_POSTPONEMENT))
-        return float(delay)
+        line = self._rate_lines[job.job_name]
+        return line.postponement(job, now=monotonic(), wait=wait, spacing=spacing)
 
     def _note_collected(self, tag: str) -> None:
         """Let a strategy such as celery-batches collect messages, up to the prefetch count."""

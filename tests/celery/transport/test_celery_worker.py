@@ -15,7 +15,7 @@ from kombu import Queue
 from kombu.exceptions import ContentDisallowed
 
 from django_pgjobs import operations
-from django_pgjobs.models import CompletedJob, JobAttempt, JobWorker
+from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt, JobWorker
 from tests.app.jobs import noop
 from tests.celery.transport.workers import configure, ended, error_of, events, hang, job_of, start
 from tests.fixtures.workers import state_of, wait_until
@@ -253,3 +253,25 @@ def test_encrypted_messages_run_and_refused_ones_fail(settings, processes, start
     assert error_of(secret).endswith("secret!")
     assert isinstance(error_of(refused), ContentDisallowed)
     assert ended(refused).status == "dead"
+
+
+def test_a_message_that_cannot_be_read_fails_only_its_job(start):
+    damage = [
+        lambda envelope: envelope.pop("properties"),
+        lambda envelope: envelope["headers"].update(compression="application/x-gzip"),
+        lambda envelope: envelope["headers"].update(timelimit=5),
+        lambda envelope: envelope["headers"].pop("id"),
+        lambda envelope: envelope["properties"].update(delivery_info=[]),
+    ]
+    unreadable = [tasks.add.delay(1, 1) for _ in damage]
+    for job, spoil in zip(map(job_of, unreadable), damage, strict=True):
+        spoil(envelope := json.loads(job.payload["envelope"]))
+        payload = job.payload | {"envelope": json.dumps(envelope)}
+        ActiveJob.objects.filter(id=job.id).update(payload=payload)
+    compressed = tasks.add.apply_async((1, 2), compression="gzip")
+
+    start()
+
+    assert error_of(compressed) == 3
+    assert [ended(result).status for result in unreadable] == ["dead"] * len(damage)
+    assert all(isinstance(error_of(result), Exception) for result in unreadable)

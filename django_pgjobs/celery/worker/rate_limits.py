@@ -1,0 +1,86 @@
+"""Let tasks wait for their ``rate_limit`` in their queue, without losing their order.
+
+Celery would keep them in memory, where each would take a slot and seem to be running. So the
+worker postpones a task until its turn, and remembers only its position. Any worker may claim it
+then, so a position is dropped once a task that was due later has arrived first.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Final
+
+from ...store.claim import ClaimedJob
+from ...worker.capacity import MAX_PREFETCH_WAIT
+
+#: The most seconds for which a task is postponed, because the limit may be raised.
+_LONGEST_DELAY: Final = 600.0
+
+#: Seconds in which a postponed task becomes pending once it is due. New tasks may arrive first.
+_PENDING_WITHIN: Final = 5.0
+
+
+@dataclass(slots=True, order=True)
+class _Position:
+    number: int
+    job_id: int = field(compare=False)
+    due_at: float = field(compare=False)
+
+
+class RateLine:
+    """The tasks of one name that this worker has postponed, in the order of their arrival."""
+
+    def __init__(self) -> None:
+        self._positions: list[_Position] = []
+        self._by_job: dict[int, _Position] = {}
+        self._numbers = count()
+        self._newest_id = 0
+
+    def postponement(self, job: ClaimedJob, *, now: float, wait: float, spacing: float) -> float:
+        """Return the seconds until a claimed task's turn, or 0 if Celery may have it now.
+
+        Args:
+            wait: Seconds until the limit allows another start.
+            spacing: Seconds between two starts.
+        """
+        may_overtake = self._may_overtake(job, now)
+        position = self._by_job.get(job.id) or self._join(job, now)
+        ahead = self._find_ahead(position, now)
+        if wait <= MAX_PREFETCH_WAIT and (ahead is None or may_overtake):
+            self._remove(position)
+            return 0.0
+        # Each gets a turn of its own, or the whole backlog would be claimed for every start.
+        turn = wait if ahead is None else max(wait, ahead.due_at - now) + spacing
+        delay = min(turn, _LONGEST_DELAY)
+        position.due_at = now + delay
+        return delay
+
+    def _may_overtake(self, job: ClaimedJob, now: float) -> bool:
+        if position := self._by_job.get(job.id):
+            # Only an operator makes a task come back early.
+            return now < position.due_at - MAX_PREFETCH_WAIT
+        # It has had to wait at another worker, which may be running one of this line's tasks.
+        return job.claims > 1 and job.id < self._newest_id
+
+    def _join(self, job: ClaimedJob, now: float) -> _Position:
+        due_at = now - job.waited_ms / 1000 - _PENDING_WITHIN
+        position = _Position(next(self._numbers), job.id, due_at)
+        self._positions.append(position)
+        self._by_job[job.id] = position
+        self._newest_id = max(self._newest_id, job.id)
+        return position
+
+    def _find_ahead(self, position: _Position, now: float) -> _Position | None:
+        """Return the previous position, after dropping those whose tasks haven't come back."""
+        while index := bisect_left(self._positions, position):
+            ahead = self._positions[index - 1]
+            if ahead.due_at > min(position.due_at, now):
+                return ahead
+            self._remove(ahead)
+        return None
+
+    def _remove(self, position: _Position) -> None:
+        del self._positions[bisect_left(self._positions, position)]
+        del self._by_job[position.job_id]

@@ -1,0 +1,83 @@
+"""The order in which tasks with a ``rate_limit`` start in Celery's worker."""
+
+from __future__ import annotations
+
+from heapq import heappop, heappush
+from random import Random
+from types import SimpleNamespace
+
+import pytest
+
+from django_pgjobs.celery.worker.rate_limits import RateLine
+
+SPACING = 2
+
+
+def claimed(number, claims=1, waited=0):
+    return SimpleNamespace(id=number, claims=claims, waited_ms=1000 * waited)
+
+
+def play(sent_at, *, workers=1):
+    """Return when each task starts, in that order, and the number of claims."""
+    random = Random(1)
+    lines = [RateLine() for _ in range(workers)]
+    token_at = [0] * workers
+    queue = [(at, at, number, 1) for number, at in enumerate(sent_at)]
+    starts, all_claims = {}, 0
+    while queue:
+        now, due_at, number, claims = heappop(queue)
+        worker = random.randrange(workers)
+        wait = max(token_at[worker] - now, 0)
+        job = claimed(number, claims, now - due_at)
+        if delay := lines[worker].postponement(job, now=now, wait=wait, spacing=SPACING):
+            # Delayed jobs become pending once a second.
+            heappush(queue, (int(now + delay) + 1, now + delay, number, claims + 1))
+        else:
+            starts[number] = now + wait
+            token_at[worker] = now + wait + SPACING
+            all_claims += claims
+    return starts, all_claims
+
+
+LOADS = {
+    "a burst and a trickle": [0] * 6 + [2.3 * number for number in range(1, 200)],
+    "overload": [0.3 * number for number in range(200)],
+    "beyond the longest delay": [0.001 * number for number in range(1000)],
+}
+
+
+@pytest.mark.parametrize("sent_at", LOADS.values(), ids=LOADS)
+def test_one_worker_keeps_the_order_and_the_rate_with_few_claims(sent_at):
+    starts, claims = play(sent_at)
+
+    assert list(starts) == list(range(len(sent_at)))
+    assert max(starts.values()) <= 1.05 * max(sent_at[-1], SPACING * len(sent_at))
+    assert claims <= 4 * len(sent_at)
+
+
+@pytest.mark.parametrize("sent_at", LOADS.values(), ids=LOADS)
+def test_more_workers_start_more_tasks(sent_at):
+    starts, _ = play(sent_at, workers=3)
+
+    assert max(starts.values()) <= 1.05 * max(sent_at[-1], SPACING * len(sent_at) / 2)
+
+
+def test_tasks_within_the_limit_are_never_postponed():
+    assert play([0, 2, 4, 60]) == ({0: 0, 1: 2, 2: 4, 3: 60}, 4)
+
+
+@pytest.fixture
+def line():
+    """Return a line whose two tasks are due at 60 and 120."""
+    line = RateLine()
+    for number in (1, 2):
+        line.postponement(claimed(number), now=0, wait=60, spacing=60)
+    return line
+
+
+def test_tasks_that_never_come_back_hold_up_no_others(line):
+    assert line.postponement(claimed(3), now=130, wait=0, spacing=60) == 0
+
+
+def test_an_operator_can_run_a_task_early(line):
+    assert line.postponement(claimed(2, claims=2), now=5, wait=0, spacing=1) == 0
