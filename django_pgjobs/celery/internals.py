@@ -5,9 +5,10 @@ from __future__ import annotations
 import logging
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from copy import copy
 from functools import cache, partial
-from inspect import isfunction, unwrap
+from inspect import isfunction, signature, unwrap
 from pkgutil import resolve_name
 from typing import Any, Final
 from weakref import ref
@@ -39,9 +40,14 @@ WORKER_NAMES: Final = CLIENT_NAMES | {
         "build_tracer setup_worker_optimizations reset_worker_optimizations LOG_RECEIVED"
     ),
     "celery.concurrency.asynpool:AsynPool": "on_partial_read process_flush_queues",
+    "celery.concurrency.asynpool:ResultHandler": "_flush_outqueue",
+    "celery.fixups.django:DjangoWorkerFixup": "_close_database",
     "celery.worker.request:Request": "_payload _context _announce_revoked _already_cancelled",
     "celery.worker:state": "revoked revoked_stamps active_requests should_stop should_terminate",
 }
+
+#: Seconds in which a stopping prefork pool looks at the results of all its children.
+_READ_WITHIN: Final = 0.02
 
 
 def _probe(names: dict[str, str]) -> bool:
@@ -92,6 +98,24 @@ def disable_connection_fixup(app: Any) -> None:
         signals.task_prerun.disconnect(fixup.worker_fixup.on_task_prerun)
         signals.task_postrun.disconnect(fixup.worker_fixup.on_task_postrun)
         signals.worker_process_init.disconnect(fixup.worker_fixup.on_worker_process_init)
+
+
+def call_before_closing(app: Any, callback: Callable[[bool], None]) -> None:
+    """Call back whenever Celery is about to close Django's connections around a task.
+
+    The argument is whether it closes all of them. Celery 5.5 respects ``CONN_MAX_AGE``.
+    """
+
+    def announce(close: Callable[..., None], closes_all: bool, **options: Any) -> None:
+        try:
+            callback(closes_all)
+        finally:
+            close(**options)
+
+    for fixup in _django_fixups(app):
+        close = fixup.worker_fixup._close_database
+        closes_all = "force" not in signature(close).parameters
+        fixup.worker_fixup._close_database = partial(announce, close, closes_all)
 
 
 def _django_fixups(app: Any) -> list[Any]:
@@ -343,6 +367,27 @@ def keep_sent_tasks(pool: Any) -> None:
         results.update({key: one for key, one in sent.items() if not one.ready()})
 
     pool.flush = flush_unsent
+
+
+def read_results_promptly(pool: Any) -> None:
+    """Keep a started prefork pool from leaving results unread while it stops.
+
+    It visits its children in turn, and sleeps half a second at each busy one. If the worker were
+    killed meanwhile, tasks that had finished seconds before would be reported as lost.
+    """
+    if not _is_async_prefork(pool):
+        return
+    handler = pool._pool._result_handler
+    read_or_sleep = handler._flush_outqueue
+
+    def read_if_ready(fd: int, remove: Any, children: Any, on_message: Any) -> Any:
+        # Celery deals with a child that is gone.
+        with suppress(KeyError, OSError):
+            if not children[fd].outq._reader.poll(_READ_WITHIN / len(children)):
+                return None
+        return read_or_sleep(fd, remove, children, on_message)
+
+    handler._flush_outqueue = read_if_ready
 
 
 def prevent_resending(pool: Any) -> None:

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from functools import cache, wraps
 from typing import Any, Final, NoReturn
 
@@ -18,16 +18,16 @@ from celery import Task, signals, states
 from celery.exceptions import Ignore, MaxRetriesExceededError, Reject, Retry
 from django.db import Error, connections
 
-from ..conf import LONGEST_DURATION
 from ..definitions.attempts.context import JobContext, mark_final_error
 from ..definitions.attempts.persistence import is_in_transaction, retry_write
 from ..outcomes import Cancel, Expired, Postponed
 from ..sentry.marks import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
-from .broker.sending import MAX_ATTEMPTS, Outgoing
+from .broker.sending import Outgoing
 from .connections import kept_connection
 from .messages import stamps_of
-from .outcomes import IS_IN_THROWS, Continuation
+from .outcomes import IS_IN_THROWS
+from .retries import HeldRetry
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
 
@@ -51,7 +51,7 @@ class TaskRun:
         self.task = task
         self.context = context
         self.envelope = envelope
-        self.retry: tuple[Outgoing, str] | None = None
+        self.retry: HeldRetry | None = None
         self.replacement: Any = None
         self.error: BaseException | None = None
         self.is_encrypted = context._has_encrypted  # noqa: SLF001
@@ -85,22 +85,38 @@ class TaskRun:
         finally:
             current_run.reset(token)
 
+    @contextmanager
+    def protecting_retry(self) -> Iterator[None]:
+        """Let a retry stand although a handler or the result backend raises in the block."""
+        try:
+            yield
+        except Exception as error:
+            if self.retry is None:
+                raise
+            if isinstance(error, Retry):
+                # From a handler such as on_failure().
+                self.error = error
+            else:
+                logger.exception("Celery could not report a task's retry: id=%s", self.context.id)
+                self.error = Retry(exc=error)
+
+    def save_retry(self) -> None:
+        """Make the retry that is held back, if any, survive a crash."""
+        if self.retry is not None:
+            self.retry.save()
+
     def finish(self) -> None:
         """Send what was held back, and raise the job's outcome unless it is a success."""
         error = self.error
         if self.replacement is not None:
             self.replacement.delay()
-        if self.retry is not None:
-            outgoing, payload = self.retry
+        if (retry := self.retry) is not None:
             priority = self.envelope["properties"].get("priority") or 0
-            is_here = outgoing.queue in {self.envelope["queue"], self.context.queue}
-            if isinstance(error, Retry) and is_here and outgoing.priority == priority:
-                now = datetime.now(UTC)
-                delay = min(max((outgoing.eta or now) - now, timedelta(0)), LONGEST_DURATION)
-                cause = error.exc if isinstance(error.exc, BaseException) else error
-                raise Continuation(delay, error=cause, payload=payload, max_attempts=MAX_ATTEMPTS)
+            is_here = retry.outgoing.queue in {self.envelope["queue"], self.context.queue}
+            if isinstance(error, Retry) and is_here and retry.outgoing.priority == priority:
+                retry.continue_job(error)
             # It goes elsewhere, or the task has gone on, as after retry(throw=False).
-            outgoing.send()
+            retry.send()
         if self.is_requeued:
             raise Postponed(0) from error
         if self.strands_chord:
@@ -160,7 +176,7 @@ def hold_retry(outgoing: Outgoing) -> bool:
     headers["task"] = running["task"]
     # Encode it now, so that the task learns of an error.
     job = outgoing.to_job(tenant=run.context.tenant_id, claims=run.context.claims)
-    run.retry = outgoing, job.payload
+    run.retry = HeldRetry(run.context, outgoing, job.payload)
     return True
 
 
@@ -168,24 +184,32 @@ def hold_retry(outgoing: Outgoing) -> bool:
 def patch_tasks() -> None:
     """Wrap two methods of Celery's ``Task``. Outside a job, they behave as before."""
     _hold_replacements()
-    _hide_retry_arguments()
+    _wrap_retry()
 
 
-def _hide_retry_arguments() -> None:
-    """Keep encrypted arguments out of the error of the last retry, which is stored and logged."""
+def _wrap_retry() -> None:
+    """Save each retry, and keep encrypted arguments out of the error that follows the last."""
     retry = Task.retry
 
     @wraps(retry)
-    def hide(task: Any, /, *args: Any, **kwargs: Any) -> Any:
-        try:
+    def retry_in_job(task: Any, /, *args: Any, **kwargs: Any) -> Any:
+        if (run := current_run.get()) is None:
             return retry(task, *args, **kwargs)
+        try:
+            unraised = retry(task, *args, **kwargs)
+        except Retry:
+            run.save_retry()
+            raise
         except MaxRetriesExceededError as error:
-            run = current_run.get()
-            if run is not None and run.is_encrypted:
+            if run.is_encrypted:
                 error.args = (f"Can't retry {task.name}[{task.request.id}]",)
             raise
+        # The task goes on. With acks_late, a crash has to repeat this run, which then asks again.
+        if not run.task.acks_late:
+            run.save_retry()
+        return unraised
 
-    Task.retry = hide
+    Task.retry = retry_in_job
 
 
 def _hold_replacements() -> None:

@@ -85,6 +85,8 @@ URL_DIGEST: Final = "url_digest"
 TASK_ID: Final = "celery"
 #: The hashes of that task's stamps.
 STAMPS: Final = "celery_stamps"
+#: The attempt in which that task last asked for a retry, and when the retry is due.
+SAVED_RETRY: Final = "celery_retry"
 #: What an erased Celery task keeps, to tell its chain or chord that it has ended.
 OUTLINE: Final = "celery_outline"
 

@@ -46,6 +46,21 @@ def _params_of(task: ClaimedTask) -> dict[str, Any]:
     return {**task._asdict(), "lifetime": REVOCATION_LIFETIME}
 
 
+def save_retry(
+    connection: Executor, job_id: int, fence_token: int, payload: str, delay: timedelta
+) -> str | None:
+    """Store a running task's retry. Return the payload that it replaces, or None if it can't."""
+    params = {"id": job_id, "fence_token": fence_token, "payload": payload, "delay": delay}
+    replaced: list[str] = fetch_values(connection, "celery_tasks/save_retry", params)
+    return replaced[0] if replaced else None
+
+
+def withdraw_retry(connection: Executor, job_id: int, fence_token: int, payload: str) -> bool:
+    """Undo ``save_retry``. Return False if the lease is lost."""
+    params = {"id": job_id, "fence_token": fence_token, "payload": payload}
+    return bool(run(connection, "celery_tasks/withdraw_retry", params))
+
+
 def revoke_tasks(connection: Executor, keys: Iterable[str]) -> None:
     """Record revocations of task ids or stamps."""
     execute(connection, "celery_tasks/revoke_tasks", {"keys": list(keys)})

@@ -37,6 +37,53 @@ WHERE job.id = %(id)s::bigint
 RETURNING @task_state(job, array_append(%(stamps)s::text[], %(task_id)s::text), %(lifetime)s::interval)
 
 
+-- celery_tasks/save_retry: store the retry that a running task has asked for, in case its attempt is cut short.
+--
+-- id           bigint
+-- fence_token  bigint    of the attempt
+-- payload      jsonb     the retry's message
+-- delay        interval  until the retry is due
+--
+-- See saved_retry_at. It doesn't wait for the row, which the task's own transaction may have locked.
+--
+-- Returns the `payload` that the job had, or no row if the lease is lost or the row is locked.
+-- Locks   the job's row, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+WITH held AS MATERIALIZED (
+    SELECT job.id, job.payload
+    FROM jobs_active AS job
+    WHERE job.id = %(id)s::bigint
+        AND job.fence_token = %(fence_token)s::bigint
+    FOR NO KEY UPDATE SKIP LOCKED
+)
+UPDATE jobs_active AS job
+SET payload = %(payload)s::jsonb,
+    meta = job.meta || jsonb_build_object(
+        'celery_retry',
+        jsonb_build_object('fence_token', job.fence_token, 'at', statement_timestamp() + %(delay)s::interval)
+    )
+FROM held
+WHERE @has_id(job, held.id)
+RETURNING held.payload::text AS payload
+
+
+-- celery_tasks/withdraw_retry: undo save_retry, for a retry that gets a job of its own.
+--
+-- id           bigint
+-- fence_token  bigint  of the attempt
+-- payload      jsonb   what save_retry has returned
+--
+-- Returns the job's `id`, or no row if the lease is lost.
+-- Locks   the job's row, waiting, until commit.
+-- Index   jobs_active_pkey
+UPDATE jobs_active AS job
+SET payload = %(payload)s::jsonb,
+    meta = job.meta - 'celery_retry'
+WHERE job.id = %(id)s::bigint
+    AND job.fence_token = %(fence_token)s::bigint
+RETURNING job.id
+
+
 -- celery_tasks/revoke_tasks: record that Celery tasks are revoked, whether or not they have a job yet.
 --
 -- keys  text[]  task ids, or the keys of stamps

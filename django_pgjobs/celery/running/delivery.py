@@ -76,6 +76,8 @@ def open_message(
     ``queue`` is the job's, which is not the message's after an operator has moved the job.
     """
     raw = json.loads(envelope)
+    # After ``celery migrate``, it names the old broker's encoding, which the body no longer has.
+    raw["properties"].pop("body_encoding", None)
     route = raw["properties"]["delivery_info"]
     if queue != raw["queue"] and internals.accepts_queue(app, queue):
         # Celery sends retries there.
@@ -173,7 +175,8 @@ def run_task(task: Any, context: JobContext, envelope: str, body: str) -> None:
     try:
         if not request.revoked():
             signals.task_received.send(sender=process.consumer, request=request)
-        request.execute_using_pool(delivery)
+        with delivery.protecting_retry():
+            request.execute_using_pool(delivery)
     except TaskRevokedError:
         raise_reported(context, revocation(has_expired=not state.is_revoked))
     delivery.finish()

@@ -70,6 +70,7 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         if self._running is None:
             internals.keep_sent_tasks(parent.pool)
             internals.prevent_resending(parent.pool)
+            internals.read_results_promptly(parent.pool)
             self._running = ExitStack()
             self._start_threads(parent.app, reached, self._running)
 

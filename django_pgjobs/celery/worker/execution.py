@@ -21,7 +21,7 @@ from ...store.celery_tasks import TaskState
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, Success
-from ...worker.attempts import Attempt, context_of
+from ...worker.attempts import Attempt, Phase, context_of
 from ...worker.process_hooks import prepare_process
 from ...worker.run.outcomes.failures import classify, released
 from .. import internals
@@ -82,13 +82,19 @@ class Assignment(NamedTuple):
             if start(run).is_revoked:
                 return Report(None, None)
             internals.call_after_body(internals.tracer_of(run.task), note_return)
-            with run.as_current():
+            # From here on, no error may requeue the task as one that hasn't started.
+            attempt.advance(Phase.RUNNING)
+            with run.as_current(), run.protecting_retry():
                 result = self._call_tracer(args)
-            run.error = cause = internals.error_in(result[1]) if result[0] else None
-            run.is_requeued = isinstance(cause, Reject) and cause.requeue and run.task.acks_late
+                run.error = internals.error_in(result[1]) if result[0] else None
+            if isinstance(run.error, Reject):
+                run.is_requeued = run.error.requeue and run.task.acks_late
             run.finish()
         except Exception as error:
             attempt.definition = _definition_of(run.task)
+            # Without its job's arguments, a task's TypeError would look like a call that never
+            # reached the handler. Their values have stayed in the main process.
+            attempt.context.arguments = {"envelope": None, "body": None}
             ending = classify(attempt, error)
             if result and error is run.error:
                 traceback = with_stderr(result[1].traceback, error, attempt.context)

@@ -2,15 +2,23 @@
 
 -- next_status(job, is_superseded, is_cancelled, is_fatal, is_uncounted, uncounted_status): the status after an unsuccessful attempt.
 -- A fatal attempt is the job's last, however many are left. An uncounted one uses none of them up.
--- A superseded job stays blocked until cancel_superseded has handed over its dependents.
+-- A superseded job stays blocked until cancel_superseded has handed over its dependents. `job.retry_at` is its saved_retry_at.
 CASE
     WHEN @is_superseded THEN 'blocked'
     WHEN @is_cancelled THEN 'cancelled'
+    WHEN @job.retry_at IS NOT NULL THEN 'retryable'
     WHEN @is_fatal THEN 'dead'
     WHEN @is_uncounted THEN @uncounted_status
     WHEN @job.attempt >= @job.max_attempts THEN 'dead'
     ELSE 'failed'
 END::job_status
+
+-- saved_retry_at(job): when the retry is due that a Celery task has asked for in its running attempt, or null.
+-- The job's payload is that retry by now, so running it again repeats nothing.
+CASE
+    WHEN @job.meta -> 'celery_retry' -> 'fence_token' = to_jsonb(@job.fence_token)
+    THEN (@job.meta -> 'celery_retry' ->> 'at')::timestamptz
+END
 
 -- backoff(base, cap, failures, discount): a random delay, up to `base` doubled for each failure after the first.
 -- `discount` times `base` is taken off before `cap` applies, so with 1, the first failure has no delay.
