@@ -29,6 +29,7 @@ from ..bookkeeping import note_return
 from ..connections import keep_connections
 from ..running.definitions import definition_of
 from ..runs import TaskRun, patch_tasks
+from .sessions import reuse_sessions
 
 #: The delay of a task whose process has a startup hook that failed.
 _UNPREPARED_DELAY: Final = timedelta(seconds=10)
@@ -60,6 +61,7 @@ class Assignment(NamedTuple):
     def run_in_child(self, *args: Any) -> Report:
         """Run the task in a process of its own, which keeps a connection for our statements."""
         keep_connections()
+        reuse_sessions(current_app)
         patch_tasks()
         if self.is_encrypted:
             protect_process()

@@ -18,6 +18,7 @@ INSTALLED_APPS = [
     __package__,
 ]
 DATABASES = {"default": environ.Env().db_url("DATABASE_URL")}
+DATABASES["default"] |= json.loads(os.environ.get("CELERY_TEST_DATABASE", "{}"))
 for _alias, _url in json.loads(os.environ.get("PGJOBS_TEST_SHARD_URLS", "{}")).items():
     DATABASES[_alias] = environ.Env.db_url_config(_url)
     DATABASE_ROUTERS = ["django_pgjobs.routers.PgJobsRouter"]

@@ -196,9 +196,10 @@ class _Driver:
         session: The session in use, if it may serve another job.
     """
 
-    def __init__(self, alias: str) -> None:
+    def __init__(self, alias: str, *, is_watched: bool) -> None:
         self.session: _Session | None = None
         self._alias = alias
+        self._is_watched = is_watched
         self._can_reset = True
 
     def __getattr__(self, name: str) -> Any:
@@ -211,7 +212,8 @@ class _Driver:
             return self._open(*args, **params)
         if session := _idle.take(self._alias, params):
             self.session = session
-            watch_connection(session.connection, self._alias)
+            if self._is_watched:
+                watch_connection(session.connection, self._alias)
             return session.connection
         connection = self._open(**params)
         try:
@@ -225,6 +227,8 @@ class _Driver:
         return connection
 
     def _open(self, *args: Any, **params: Any) -> psycopg.Connection[Any]:
+        if not self._is_watched:
+            return psycopg.connect(*args, **params)
         if self._alias in get_shards():
             params.setdefault("connect_timeout", CONNECT_TIMEOUT)
         connection = psycopg.connect(*args, **params)
@@ -233,10 +237,13 @@ class _Driver:
         return connection
 
 
-def install_driver(wrapper: BaseDatabaseWrapper) -> None:
-    """Have a handler's Django connection open its sessions through this module."""
+def install_driver(wrapper: BaseDatabaseWrapper, *, is_watched: bool = True) -> None:
+    """Have a handler's Django connection open its sessions through this module.
+
+    With ``is_watched``, it also gives up on a server that doesn't answer. See watch.py.
+    """
     if getattr(wrapper, "Database", None) is psycopg and wrapper.vendor == "postgresql":
-        wrapper.Database = _Driver(wrapper.alias)  # type: ignore[attr-defined]
+        wrapper.Database = _Driver(wrapper.alias, is_watched=is_watched)  # type: ignore[attr-defined]
 
 
 def _can_reset(connection: psycopg.Connection[Any]) -> bool:
@@ -270,10 +277,15 @@ def keep_session(wrapper: BaseDatabaseWrapper) -> bool:
     """Close a connection after a job, but keep its session. Return False if it can't be reused."""
     if _idle.watch is None or wrapper.settings_dict["CONN_MAX_AGE"] != 0:
         return False
+    install_driver(wrapper)
+    return recycle_session(wrapper)
+
+
+def recycle_session(wrapper: BaseDatabaseWrapper) -> bool:
+    """Like ``keep_session``, for a connection that is closed whatever its ``CONN_MAX_AGE``."""
     driver = getattr(wrapper, "Database", None)
     if not isinstance(driver, _Driver):
         # Only a session that the driver has opened is kept: a connection pool owns the others.
-        install_driver(wrapper)
         return False
     session = driver.session
     driver.session = None
