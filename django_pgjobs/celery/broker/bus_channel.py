@@ -42,7 +42,9 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
     def __init__(self, connection: Any, **kwargs: Any) -> None:
         CLIENT.require()
         super().__init__(connection, **kwargs)
-        self._options = TransportOptions.parse(connection.client.transport_options)
+        # ``celery migrate`` connects without the app's options, which could reverse priorities.
+        options = connection.client.transport_options or current_app.conf.broker_transport_options
+        self._options = TransportOptions.parse(options or {})
         self._subscriptions: dict[str, bus.Subscription] = {}
         self._knows_queues = False
 

@@ -14,6 +14,7 @@ from celery import Celery, chord
 
 app = Celery("switch", broker=os.environ["SWITCH_REDIS"], backend=os.environ["SWITCH_REDIS"])
 app.conf.broker_write_url = os.environ["SWITCH_WRITE_URL"] or None
+app.conf.broker_transport_options = {"priorities": "lowest_first"}
 app.conf.worker_concurrency = 1
 
 

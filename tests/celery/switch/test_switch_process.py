@@ -5,11 +5,16 @@ from __future__ import annotations
 import json
 import signal
 from collections import Counter
+from datetime import timedelta
 from functools import partial
 
 import pytest
 import redis
+from celery import Celery
+from django.db.models.functions import Now
 
+from django_pgjobs import operations
+from django_pgjobs.models import ActiveJob
 from tests.fixtures import workers
 from tests.outbox.conftest import broker  # noqa: F401
 
@@ -64,6 +69,10 @@ class Site:
         process = self.processes.start("--app", PROJECT, *command, module="celery")
         assert process.wait(PATIENCE) == 0, process.output()
 
+    def migrate(self):
+        options = "--queues", "celery", "--ack-messages", "--timeout", "5"
+        self.celery("migrate", self.url, "pgjobs://", *options)
+
     def probe(self, name, *command):
         self.celery(*command, "--destination", f"{name}@shop", "--timeout", str(PATIENCE))
 
@@ -95,6 +104,15 @@ class Site:
         """Return the producers whose tasks a worker has run."""
         return {key.rpartition("-")[0] for _, key, process in self.lines() if process == name}
 
+    def stop_when_idle(self, worker, name):
+        """On Redis, Celery repeats a task that its child accepts just as the worker stops."""
+        self.probe(name, "control", "cancel_consumer", "celery")
+        with redis.Redis.from_url(self.url) as client:
+            wait_until(
+                lambda: all(b"tomorrow" in held for held in client.hvals("unacked")), "it is idle"
+            )
+        stop(worker)
+
     def is_redis_empty(self):
         with redis.Redis.from_url(self.url) as client:
             return client.pipeline().llen("celery").hlen("unacked").execute() == [0, 0]
@@ -121,6 +139,7 @@ def site(broker, processes):  # noqa: F811
 def test_the_guides_steps_lose_no_task_and_fail_no_probe(site):
     site.processes.environment["PGJOBS_TEST_SETTINGS"] = "{}"
     before, old = site.start("producer", "before"), site.start("celery", "old")
+    site.celery("call", "note", "--args", '["tomorrow-0", "called"]', "--countdown", "86400")
 
     # The switch.
     new = site.on("pgjobs://").start("celery", "new")
@@ -133,10 +152,14 @@ def test_the_guides_steps_lose_no_task_and_fail_no_probe(site):
         site.wait_for(name)
     site.probe("new", "inspect", "ping")
     site.on("").probe("old", "inspect", "ping")
-    stop(before)
-    wait_until(lambda: site.has_run("before") and site.is_redis_empty(), "Redis is drained")
-    stop(old, for_jobs)
+    site.stop_when_idle(old, "old")
+    sent = len(site.expected("before"))
+    wait_until(lambda: len(site.expected("before")) > sent + len(STEPS), "Redis has a backlog")
+    stop(before, for_jobs)
+    site.migrate()
     assert site.is_redis_empty()
+    distant = ActiveJob.objects.get(scheduled_at__gt=Now() + timedelta(hours=23))
+    operations.reschedule([distant.id], delay=timedelta(0))
 
     # The way back.
     again, back = site.start("celery", "again"), site.start("producer", "back")
@@ -149,7 +172,9 @@ def test_the_guides_steps_lose_no_task_and_fail_no_probe(site):
     wait_until(lambda: site.has_run("back"), "every task has run")
     stop(again)
 
-    assert site.runs() == site.expected() + Counter([("called", "called-0")])
+    assert site.runs() == site.expected() + Counter(
+        [("called", "called-0"), ("called", "tomorrow-0")]
+    )
     assert (site.ran_in("old"), site.ran_in("again")) == ({"before"}, {"back"})
     assert site.ran_in("for_jobs") == set()
 
@@ -161,7 +186,7 @@ def test_workers_with_another_write_url_hand_their_tasks_over(site):
     site.wait_for("old")
 
     # The switch.
-    stop(old)
+    site.stop_when_idle(old, "old")
     site.wait_for_backlog()
     switched = site.start("producer", "switched", "pgjobs://")
     draining = site.start("celery", "draining", "pgjobs://")
@@ -192,3 +217,18 @@ def test_workers_with_another_write_url_hand_their_tasks_over(site):
     assert site.ran_in("ours") | site.ran_in("leaving") == {"before", "switched"}
     assert site.ran_in("new") >= {"switched", "back"}
     assert site.processes.value("SELECT count(*) FROM jobs_completed WHERE status = 'dead'") == 0
+
+
+@pytest.mark.parametrize("broker", ["redis"], indirect=True)
+@pytest.mark.parametrize("worker", ["on_tables", "pgjobs"])
+def test_migrated_tasks_keep_their_priority_and_compression(site, worker):
+    with Celery(broker=site.url, set_as_current=False, fixups=[]) as app:
+        app.send_task("note", ["bulk", "ran"], priority=9)
+        app.send_task("note", ["urgent", "ran"], priority=1, compression="gzip")
+    site.processes.environment["SWITCH_WRITE_URL"] = ""
+
+    site.migrate()
+
+    site.start(worker, "new", "pgjobs://")
+    site.processes.wait_until_empty(PATIENCE)
+    assert [key for _, key, _ in site.lines()] == ["urgent", "bulk"]
