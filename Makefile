@@ -233,8 +233,8 @@ celery-suite: $(READY) ## run Celery's own integration tests against both worker
 celery-addons: $(READY) ## run Celery's add-ons and Flower on the transport; needs redis-server and Chromium
 	$(BIN)/python -m tests.celery.addons
 
-celery-kills: $(READY) ## run 10,000 tasks in chains and chords, and kill a worker every second
-	$(BIN)/python -m tests.celery.kills
+celery-kills: $(READY) ## count the effects of errors, kills and deploys against Redis; needs redis-server
+	$(BIN)/python -m tests.celery.kills $(if $(REVISION),--revision $(REVISION))
 
 celery-pretix: $(READY) ## sell tickets with pretix on the transport, directly and behind PgBouncer
 	$(BIN)/python -m tests.celery.pretix

@@ -1,1 +1,1 @@
-"""Chains and chords with ``acks_late``, while workers are killed: ``make celery-kills``."""
+"""The effects of tasks after errors, crashes and deploys: ``make celery-kills``."""

@@ -1,9 +1,10 @@
-"""Run Celery tasks in chains and chords while a worker is killed every second."""
+"""Compare the effects of mishaps with Redis, then kill a busy worker every second."""
 
 from __future__ import annotations
 
 import argparse
 import os
+import shutil
 import signal
 import sys
 import tempfile
@@ -13,43 +14,84 @@ from pathlib import Path
 
 import django
 
+#: The runs with random kills, and whether their tasks have ``acks_late``.
+STORMS = {"kills": False, "kills_acks_late": True}
 
-def main() -> int:
-    """Run the test; fail if a task never ran, or ran with a wrong result."""
+
+def parse_options(parts):
     parser = argparse.ArgumentParser(prog="python -m tests.celery.kills", description=__doc__)
-    parser.add_argument("--tasks", type=int, default=10_000)
-    parser.add_argument("--worker", choices=["celery", "pgjobs_worker"], default="celery")
-    parser.add_argument("--workers", type=int, default=4)
-    parser.add_argument("--pool", choices=["prefork", "threads"], default="threads")
-    parser.add_argument(
-        "--restarts", type=int, default=2, help="of the database; every other one is a crash"
-    )
-    options = parser.parse_args()
-    # Stop the servers and workers too.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    os.environ["DJANGO_SETTINGS_MODULE"] = "tests.settings"
-    django.setup()
+    parser.add_argument("--only", nargs="+", choices=parts, default=parts)
+    parser.add_argument("--revision", help="only compare effects, with a git revision's package")
+    add = parser.add_argument_group("random kills").add_argument
+    add("--tasks", type=int, default=10_000)
+    add("--worker", choices=["celery", "pgjobs_worker"], default="celery")
+    add("--workers", type=int, default=4)
+    add("--pool", choices=["prefork", "threads"], default="threads")
+    add("--restarts", type=int, default=2, help="of the database; every other one is a crash")
+    parser.set_defaults(checkout=Path(__file__).parents[3])
+    return parser.parse_args()
+
+
+def check_storm(name, folder, options):
+    """Run workflows under random kills, print the report, and return whether it is clean."""
     from tests.own_server import migrated_server
 
     from .running import BODY, run_kills
 
-    with migrated_server() as server, tempfile.TemporaryDirectory() as folder:
+    folder.mkdir()
+    with migrated_server() as server:
         modes = islice(cycle(["immediate", "fast"]), options.restarts)
-        options.restarts = [partial(server.restart, mode) for mode in modes]
-        report = run_kills(server.url(), Path(folder), **vars(options))
-        if not report.is_clean:
-            print((Path(folder) / "log").read_text()[-10_000:])
+        report = run_kills(
+            server.url(),
+            folder,
+            tasks=options.tasks,
+            worker=options.worker,
+            workers=options.workers,
+            pool=options.pool,
+            acks_late=STORMS[name],
+            restarts=[partial(server.restart, mode) for mode in modes],
+        )
     bodies = [run for run in report.runs if run[1] == BODY]
     print(
-        f"{report.kills} workers killed in {report.seconds:.0f} s, "
+        f"{name}: {report.kills} workers killed in {report.seconds:.0f} s, "
         f"with {report.lost_attempts} attempts in flight; {report.restarts} database restarts.\n"
-        f"{len(report.planned)} tasks: {len(report.missing)} lost, {len(report.wrong)} wrong, "
+        f"    {len(report.planned)} tasks: {len(report.missing)} lost, {len(report.wrong)} wrong, "
         f"{report.dead_jobs} dead, {report.unfinished_jobs} unfinished, "
         f"{len(report.runs) - len(set(report.runs))} extra runs.\n"
-        f"{len(set(bodies))} of {sum(run[1] == BODY for run in report.planned)} chord bodies ran, "
-        f"with {len(bodies) - len(set(bodies))} extra runs."
+        f"    {len(set(bodies))} of {sum(run[1] == BODY for run in report.planned)} chord bodies "
+        f"ran, with {len(bodies) - len(set(bodies))} extra runs.\n"
+        f"    Workflows with a repeat or a loss against Celery's rules: {sorted(report.broken)}"
     )
-    return 0 if report.is_clean else 1
+    return report.is_clean
+
+
+def main() -> int:
+    """Fail on a wrong result, or on a repeat or a loss that Celery's rules don't allow."""
+    # Stop the servers and workers too.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    os.environ["DJANGO_SETTINGS_MODULE"] = "tests.settings"
+    django.setup()
+    from tests.combinations.run import copy_package
+    from tests.suite_settings import ORIGINAL
+
+    from .comparison import compare_effects
+    from .effects import SCENARIOS
+
+    options = parse_options([*SCENARIOS, *STORMS])
+    folder = Path(tempfile.mkdtemp(prefix="pgjobs-kills-"))
+    copy_package(options, folder / "code")
+    if options.revision:
+        os.environ.update(ORIGINAL)
+    scenarios = [name for name in options.only if name in SCENARIOS]
+    storms = [name for name in options.only if name in STORMS and not options.revision]
+    results = [compare_effects(scenarios, folder, folder / "code")]
+    results += [check_storm(name, folder / name, options) for name in storms]
+    if not all(results):
+        print(f"FAILED. The logs are in {folder}.")
+        return 1
+    shutil.rmtree(folder)
+    print("Clean.")
+    return 0
 
 
 if __name__ == "__main__":

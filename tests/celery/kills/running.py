@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
@@ -27,11 +28,21 @@ _PATIENCE = 120
 #: A worker may run this many tasks before it is killed, so that a slow machine makes progress too.
 _SPARED = 20
 
+_WAS_INTERRUPTED = "id IN (SELECT job_id FROM job_attempts WHERE outcome = 'lost')"
+
 
 @dataclass(frozen=True)
 class Report:
-    """What happened. A run is the workflow, the step and its result."""
+    """What happened. A run is the workflow, the step and its result.
 
+    Attributes:
+        interrupted: The workflows that had a task in a worker when that was lost.
+        failed: The workflows that have a dead job.
+    """
+
+    acks_late: bool
+    interrupted: set[int]
+    failed: set[int]
     runs: list[tuple[int, ...]]
     planned: set[tuple[int, ...]]
     kills: int
@@ -50,8 +61,21 @@ class Report:
         return set(self.runs) - self.planned
 
     @property
+    def broken(self) -> set[int]:
+        """The workflows with a repeat or a loss that Celery's rules don't allow.
+
+        A kill may repeat a task with ``acks_late``. It may end one without, which must be visible.
+        """
+        repeated = {run[0] for run, times in Counter(self.runs).items() if times > 1}
+        incomplete = {run[0] for run in self.missing} | self.failed
+        if self.acks_late:
+            return incomplete | (repeated - self.interrupted)
+        return repeated | (incomplete - (self.interrupted & self.failed))
+
+    @property
     def is_clean(self) -> bool:
-        return not (self.missing or self.wrong or self.dead_jobs or self.unfinished_jobs)
+        has_stray_deaths = self.acks_late and self.dead_jobs
+        return not (self.broken or self.wrong or has_stray_deaths or self.unfinished_jobs)
 
 
 class Fleet:
@@ -103,6 +127,7 @@ def run_kills(
     worker: str,
     workers: int,
     pool: str = "prefork",
+    acks_late: bool = True,
     most_kills: int = sys.maxsize,
     restarts: Sequence[Callable[[], None]] = (),
 ) -> Report:
@@ -116,6 +141,7 @@ def run_kills(
         **os.environ,
         "DATABASE_URL": url,
         "DJANGO_SETTINGS_MODULE": "tests.celery.kills.settings",
+        "KILLS_ACKS_LATE": str(acks_late),
         "KILLS_LEDGER": str(ledger),
         "KILLS_POOL": pool,
         # Otherwise each new worker would compile its modules again.
@@ -170,6 +196,9 @@ def run_kills(
                 restarted += 1
                 connection = stack.enter_context(psycopg.connect(url, autocommit=True))
         return Report(
+            acks_late=acks_late,
+            interrupted=_find_workflows(connection, _WAS_INTERRUPTED),
+            failed=_find_workflows(connection, "status <> 'completed'"),
             runs=[tuple(map(int, line.split()[:3])) for line in ledger.read_text().splitlines()],
             planned={run for workflow in range(workflows) for run in plan(workflow)},
             kills=fleet.kills,
@@ -179,6 +208,14 @@ def run_kills(
             dead_jobs=count("jobs_completed WHERE status <> 'completed'"),
             unfinished_jobs=count("jobs_active"),
         )
+
+
+def _find_workflows(connection: psycopg.Connection[Any], condition: str) -> set[int]:
+    rows = connection.execute(
+        "SELECT (payload ->> 'body')::jsonb -> 0 -> 1 FROM jobs_completed "
+        f"WHERE job_name = 'kills.add' AND {condition}"
+    )
+    return {workflow for (workflow,) in rows}
 
 
 def _kill_group(process: subprocess.Popen[str]) -> None:

@@ -13,7 +13,7 @@ app = Celery("kills", set_as_current=False)
 app.conf.update(
     broker_transport="django_pgjobs.celery:Transport",
     result_backend="django_pgjobs.celery:ResultBackend",
-    task_acks_late=True,
+    task_acks_late=os.environ["KILLS_ACKS_LATE"] == "True",
     task_reject_on_worker_lost=True,
     worker_pool=os.environ["KILLS_POOL"],
 )
