@@ -91,9 +91,8 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("names", nargs="*", choices=[[], *BENCHMARKS], help="default: all")
     parser.add_argument("--quick", action="store_true", help="roughly, in a tenth of the time")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the results there too")
-    cases = sorted(
-        {*handlers.CASES, *mixed.CASES, *steady.CASES, *revisions.CASES, *ordinary.CASES}
-    )
+    with_cases = (handlers, mixed, celery_tasks, steady, revisions, ordinary)
+    cases = sorted({case for benchmark in with_cases for case in benchmark.CASES})
     parser.add_argument("--case", action="append", choices=cases, help="of a benchmark with cases")
     parser.add_argument(
         "--seconds", type=_positive, help="of a run of `steady`, or a long run of `sustained`"

@@ -14,27 +14,32 @@ from django.db import connection
 ENDS = "BENCHMARK_ENDS"
 
 
-def make_app(broker: str, *, acks_late: bool) -> Any:
-    """Return an app that is tuned for short tasks. An empty ``broker`` is our transport."""
+def make_app(broker: str, *, acks_late: bool, is_tuned: bool = True) -> Any:
+    """Return an app, by default tuned for short tasks. An empty ``broker`` is our transport."""
     app = Celery("benchmarks", broker=broker or None, set_as_current=False)
     app.conf.update(
         broker_transport=None if broker else "django_pgjobs.celery:Transport",
         task_acks_late=acks_late,
-        task_ignore_result=True,
-        worker_prefetch_multiplier=64,
-        # Otherwise Celery reconnects to the database for each task.
-        CELERY_DB_REUSE_MAX=1_000_000,
     )
+    if is_tuned:
+        app.conf.update(
+            task_ignore_result=True,
+            worker_prefetch_multiplier=64,
+            # Otherwise Celery closes the database connection after each task.
+            CELERY_DB_REUSE_MAX=1_000_000,
+        )
     app.task(name="work", shared=False)(work)
     app.task(name="save_order", shared=False)(save_order)
     return app
 
 
-def work(*, queries: int) -> None:
-    """Run some queries, and record the time."""
+def work(*, queries: int, order_id: int | None) -> None:
+    """Run some queries, save an order if there is one, and record the time."""
     for _ in range(queries):
         with connection.cursor() as cursor:
             cursor.execute("SELECT 1")
+    if order_id is not None:
+        save_order(order_id=order_id)
     os.write(_open_ends(), f"{monotonic():019.6f}\n".encode())
 
 
@@ -52,5 +57,7 @@ def _open_ends() -> int:
 
 
 app = make_app(
-    os.environ.get("BENCHMARK_BROKER", ""), acks_late="BENCHMARK_ACKS_LATE" in os.environ
+    os.environ.get("BENCHMARK_BROKER", ""),
+    acks_late="BENCHMARK_ACKS_LATE" in os.environ,
+    is_tuned="BENCHMARK_UNTUNED" not in os.environ,
 )

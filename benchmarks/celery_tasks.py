@@ -14,7 +14,7 @@ from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 from time import sleep
-from typing import Any, Final
+from typing import Final, NamedTuple
 
 from django.db import connection, transaction
 
@@ -31,8 +31,21 @@ _CHILDREN: Final = 2
 #: The length of a line that a task writes.
 _LINE: Final = 20
 
-#: The number of queries in the task, and whether it has acks_late.
-_CASES: Final = {"empty": (0, False), "empty, acks_late": (0, True), "one query": (1, False)}
+
+class _Case(NamedTuple):
+    queries: int = 0
+    saves_row: bool = False
+    acks_late: bool = False
+    is_tuned: bool = True
+
+
+CASES: Final = {
+    "default-row": _Case(saves_row=True, is_tuned=False),
+    "tuned-row": _Case(saves_row=True),
+    "tuned-query": _Case(queries=1),
+    "tuned-empty": _Case(),
+    "tuned-empty-acks-late": _Case(acks_late=True),
+}
 
 
 def run(context: Context) -> None:
@@ -42,8 +55,12 @@ def run(context: Context) -> None:
         return
     tasks = context.pick(1_000, 100)
     with our_database(context.server_url, "celery"), redis() as url:
-        for case, (queries, acks_late) in _CASES.items():
-            start = partial(_worker, tasks=tasks, queries=queries, acks_late=acks_late)
+        with connection.cursor() as cursor:
+            cursor.execute(
+                "INSERT INTO benchmarks_order SELECT generate_series(0, %s), 0", [tasks]
+            )
+        for case in context.cases_of(CASES):
+            start = partial(_worker, tasks=tasks, case=CASES[case])
             with (
                 start("celery", url) as on_redis,
                 start("celery", "") as celery,
@@ -81,6 +98,7 @@ def celery_worker(
     broker: str,
     *,
     acks_late: bool,
+    is_tuned: bool = True,
     program: str = "celery",
     variables: Mapping[str, str] | None = None,
 ) -> AbstractContextManager[subprocess.Popen[str]]:
@@ -88,7 +106,7 @@ def celery_worker(
 
     An empty ``broker`` is our transport.
     """
-    tuning = ("--without-gossip", "--without-mingle", "--without-heartbeat")
+    tuning = ("--without-gossip", "--without-mingle", "--without-heartbeat") if is_tuned else ()
     command = (
         python("-m", "celery", "--quiet", "-A", _APP, "worker", f"-c{_CHILDREN}", *tuning)
         if program == "celery"
@@ -99,6 +117,7 @@ def celery_worker(
         "BENCHMARK_PGJOBS": json.dumps({} if broker else {"CELERY_APP": f"{_APP}.app"}),
         "C_FORCE_ROOT": "1",
         **({"BENCHMARK_ACKS_LATE": "1"} if acks_late else {}),
+        **({} if is_tuned else {"BENCHMARK_UNTUNED": "1", "BENCHMARK_CONN_MAX_AGE": "0"}),
         **(variables or {}),
     }
     return running([*command, f"--queues={program}"], environment=environment)
@@ -106,30 +125,40 @@ def celery_worker(
 
 @contextmanager
 def _worker(
-    program: str, broker: str, *, tasks: int, queries: int, acks_late: bool
+    program: str, broker: str, *, tasks: int, case: _Case
 ) -> Iterator[Callable[[], float]]:
     """Start a worker; yield a function that lets it drain a backlog and returns its tasks/s."""
     from .celery_project import ENDS, make_app  # noqa: PLC0415
 
-    task = make_app(broker, acks_late=acks_late).tasks["work"]
-    send = partial(task.apply_async, kwargs={"queries": queries}, queue=program)
+    task = make_app(broker, acks_late=case.acks_late, is_tuned=case.is_tuned).tasks["work"]
+
+    def send(number: int) -> None:
+        order_id = number if case.saves_row else None
+        task.apply_async(kwargs={"queries": case.queries, "order_id": order_id}, queue=program)
+
     with TemporaryDirectory() as folder:
         (ends := Path(folder) / "ends").touch()
         with celery_worker(
-            broker, acks_late=acks_late, program=program, variables={ENDS: str(ends)}
+            broker,
+            acks_late=case.acks_late,
+            is_tuned=case.is_tuned,
+            program=program,
+            variables={ENDS: str(ends)},
         ) as worker:
-            send()
+            send(0)
             wait_until(lambda: ends.stat().st_size)
             yield lambda: _turn(worker, send, tasks, ends)
 
 
-def _turn(worker: subprocess.Popen[str], send: Callable[[], Any], tasks: int, ends: Path) -> float:
+def _turn(
+    worker: subprocess.Popen[str], send: Callable[[int], None], tasks: int, ends: Path
+) -> float:
     """Send tasks while the worker is suspended, and time them from the first to the last."""
     worker.send_signal(signal.SIGSTOP)
     os.truncate(ends, 0)
     with transaction.atomic():
-        for _ in range(tasks):
-            send()
+        for number in range(tasks):
+            send(number)
     with connection.cursor() as cursor:
         # Autovacuum would do this, but in another worker's turn.
         cursor.execute("VACUUM ANALYZE jobs_active")
