@@ -28,12 +28,14 @@ class Shop:
     def __init__(self, processes, broker, backend=None):
         self.processes = processes
         self.broker = broker
+        self.backend = backend
         self._conf = {"result_backend": backend, "worker_lost_wait": 0.1}
         for name in ("effects", "ends"):
             (processes.folder / name).touch()
         processes.environment |= {
             "CELERY_BROKER_URL": broker,
             "DJANGO_SETTINGS_MODULE": f"{SHOP}_settings",
+            "PYTHONDONTWRITEBYTECODE": "",
             "PYTHONPATH": str(ROOT),
             "SHOP_CONF": json.dumps(self._conf),
             "SHOP_FOLDER": str(processes.folder),
@@ -83,8 +85,9 @@ class Shop:
         # The caller reports what is missing or keeps repeating.
         with suppress(AssertionError):
             wait_until(has_settled, "the shop settles", patience=_PATIENCE)
-        self.worker.send(signal.SIGTERM)
-        self.worker.wait()
+        if self.broker != OURS:
+            # Redis no longer has the tasks that are still running.
+            Event().wait(1)
         return self.effects()
 
     def _is_broker_empty(self):
@@ -99,7 +102,7 @@ def effects_of(times=1, **ways):
 
 
 def refunds_of_lost(shop, count):
-    """The one intended difference: Redis forgets a lost worker's tasks, and ours fail."""
+    """Redis forgets a lost worker's tasks, and ours fail."""
     return effects_of(count if shop.broker == OURS else 0, endless="refunded")
 
 
@@ -113,7 +116,13 @@ def serve(shop, **ways):
 
 
 def errors(shop):
-    return serve(
+    repeated = Counter()
+    if shop.broker != OURS:
+        # There, the main process takes a retry that the child couldn't report for a failure.
+        repeated += effects_of(unreported_retry="refunded")
+        if shop.backend:
+            repeated += effects_of(cut_off_retrying="refunded")
+    return repeated + serve(
         shop,
         plain="charged shipped",
         mistyped="charged refunded",
