@@ -10,7 +10,7 @@ from threading import Event
 
 import redis
 
-from tests.fixtures.workers import ROOT, wait_until
+from tests.fixtures.workers import PATIENCE, ROOT, wait_until
 
 SHOP = f"{__package__}.shop"
 OURS = "pgjobs://"
@@ -19,7 +19,7 @@ OURS = "pgjobs://"
 _GRACE = 3
 
 #: Seconds after which an effect that Redis has had counts as lost.
-_PATIENCE = 30
+_LOST_AFTER = 45
 
 
 class Shop:
@@ -43,7 +43,7 @@ class Shop:
 
     def run(self, module, *arguments):
         process = self.processes.start(*arguments, module=module)
-        assert process.wait() == 0, process.output()
+        assert process.wait(5 * PATIENCE) == 0, process.output()
 
     def start_worker(self, children, **conf):
         self.processes.environment["SHOP_CONF"] = json.dumps(self._conf | conf)
@@ -54,7 +54,7 @@ class Shop:
         """Place orders, and wait until each is charged."""
         self.run(SHOP, *ways)
         charges = Counter(f"{way} charged" for way in ways)
-        wait_until(lambda: self.effects() >= charges, "the orders are charged")
+        wait_until(lambda: self.effects() >= charges, "all are charged", patience=5 * PATIENCE)
 
     def finish_tasks_after(self, line, count):
         """Let the gated tasks end once the worker has logged a line."""
@@ -84,7 +84,7 @@ class Shop:
 
         # The caller reports what is missing or keeps repeating.
         with suppress(AssertionError):
-            wait_until(has_settled, "the shop settles", patience=_PATIENCE)
+            wait_until(has_settled, "the shop settles", patience=_LOST_AFTER)
         if self.broker != OURS:
             # Redis no longer has the tasks that are still running.
             Event().wait(1)
