@@ -116,13 +116,14 @@ def serve(shop, **ways):
 
 
 def errors(shop):
-    repeated = Counter()
+    errbacks = Counter()
+    if shop.backend:
+        # It can't store the retry on the lost session, which Celery reports as a failure.
+        errbacks += effects_of(cut_off_retrying="refunded")
     if shop.broker != OURS:
-        # There, the main process takes a retry that the child couldn't report for a failure.
-        repeated += effects_of(unreported_retry="refunded")
-        if shop.backend:
-            repeated += effects_of(cut_off_retrying="refunded")
-    return repeated + serve(
+        # There, the main process reports the handler's error a second time.
+        errbacks += effects_of(unreported_retry="refunded")
+    return errbacks + serve(
         shop,
         plain="charged shipped",
         mistyped="charged refunded",
