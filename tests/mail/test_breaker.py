@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
 from tests.mail.sending import ANN, BOB, recipients, send
 from tests.suite_settings import base_settings
 
 #: The job gets its breaker when it is imported, before a test can change the settings.
-ISOLATES = base_settings().get("ISOLATE_FAILURES", False)
+ISOLATES = PgJobsSettings.from_mapping(base_settings()).isolate_failures
 
 
 def send_slowly(count):
