@@ -92,7 +92,7 @@ owned AS MATERIALIZED (
             ELSE given.error_message
         END AS error_message,
         job.is_unstarted,
-        job.retry_at,
+        job.retry_due_at,
         given.outages,
         given.split,
         -- The rest of a split chunk is due at a full second. Otherwise each retry would break it into more calls.
@@ -121,7 +121,7 @@ owned AS MATERIALIZED (
         SELECT @attempt_columns(jobs_active),
             jobs_active.max_attempts,
             jobs_active.losses,
-            @saved_retry_at(jobs_active) AS retry_at,
+            @saved_retry_at(jobs_active) AS retry_due_at,
             @runs_once(jobs_active) AS runs_once,
             NOT coalesce(given.has_started, @has_used_only_attempt(jobs_active)) AS is_unstarted,
             jobs_active.cancel_requested,
@@ -133,7 +133,7 @@ owned AS MATERIALIZED (
         FOR UPDATE
     ) AS job
     CROSS JOIN LATERAL (
-        SELECT given.outcome = 'released' AND job.runs_once AND NOT job.is_unstarted AND job.retry_at IS NULL AS is_interrupted,
+        SELECT given.outcome = 'released' AND job.runs_once AND NOT job.is_unstarted AND job.retry_due_at IS NULL AS is_interrupted,
             given.outcome IN ('snoozed', 'released') OR job.is_unstarted AND job.losses < 3 AS is_requeued,
             @is_breaker_open(job.job_name, given.breaker) AS is_breaker_open
     ) AS cause
@@ -179,7 +179,7 @@ waiting AS (
         attempt = greatest(jobs_active.attempt - (owned.status <> 'failed')::integer, 0),
         scheduled_at = CASE
             WHEN owned.status = 'pending' THEN jobs_active.scheduled_at
-            WHEN owned.retry_at IS NOT NULL AND owned.payload IS NULL THEN greatest(owned.retry_at, owned.finished_at)
+            WHEN owned.retry_due_at IS NOT NULL AND owned.payload IS NULL THEN greatest(owned.retry_due_at, owned.finished_at)
             ELSE date_bin(owned.grain, owned.finished_at + (owned.grain - interval '1 microsecond') + coalesce(
                 owned.delay,
                 @backoff(owned.backoff_base, owned.backoff_cap, jobs_active.attempt, 0)

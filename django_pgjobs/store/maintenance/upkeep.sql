@@ -40,7 +40,7 @@ WITH found AS MATERIALIZED (
         @runs_once(jobs_active) AS runs_once,
         @runs_once(jobs_active) AND NOT @has_used_only_attempt(jobs_active) AS is_unstarted,
         coalesce(jobs_active.meta -> 'outages', '{}') AS free_retries,
-        @saved_retry_at(jobs_active) AS retry_at,
+        @saved_retry_at(jobs_active) AS retry_due_at,
         jobs_active.cancel_requested,
         CASE WHEN jobs_active.cancel_requested THEN ARRAY(SELECT next_run.id FROM @next_runs(jobs_active) AS next_run) END AS next_run_ids
     FROM jobs_active
@@ -79,8 +79,8 @@ expired AS MATERIALIZED (
         END AS end_reason,
         found.is_unstarted,
         found.next_run_ids,
-        found.retry_at,
-        verdict.is_uncounted OR found.is_superseded OR found.retry_at IS NOT NULL AS is_uncounted,
+        found.retry_due_at,
+        verdict.is_uncounted OR found.is_superseded OR found.retry_due_at IS NOT NULL AS is_uncounted,
         @next_status(
             found, found.is_superseded, found.cancel_requested, verdict.is_pill, verdict.is_uncounted, 'failed'
         ) AS status,
@@ -155,7 +155,7 @@ waiting AS (
         is_probe = false,
         cancel_requested = false,
         -- A job that is lost again and again before its only attempt starts backs off too.
-        scheduled_at = greatest(expired.retry_at, expired.finished_at) + (NOT expired.is_excused)::integer * @backoff(
+        scheduled_at = greatest(expired.retry_due_at, expired.finished_at) + (NOT expired.is_excused)::integer * @backoff(
             %(backoff_base)s::interval, %(backoff_cap)s::interval, greatest(expired.attempt, jobs_active.losses - 2), 1
         ),
         @clear_lease()

@@ -2,11 +2,11 @@
 
 -- next_status(job, is_superseded, is_cancelled, is_fatal, is_uncounted, uncounted_status): the status after an unsuccessful attempt.
 -- A fatal attempt is the job's last, however many are left. An uncounted one uses none of them up.
--- A superseded job stays blocked until cancel_superseded has handed over its dependents. `job.retry_at` is its saved_retry_at.
+-- A superseded job stays blocked until cancel_superseded has handed over its dependents. `job.retry_due_at` is its saved_retry_at.
 CASE
     WHEN @is_superseded THEN 'blocked'
     WHEN @is_cancelled THEN 'cancelled'
-    WHEN @job.retry_at IS NOT NULL THEN 'retryable'
+    WHEN @job.retry_due_at IS NOT NULL THEN 'retryable'
     WHEN @is_fatal THEN 'dead'
     WHEN @is_uncounted THEN @uncounted_status
     WHEN @job.attempt >= @job.max_attempts THEN 'dead'
