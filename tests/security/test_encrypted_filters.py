@@ -98,13 +98,14 @@ class TestReadableArguments:
 
         assert sorted(run.result for run in run_jobs()) == [2, 3]
 
-    def test_a_filter_may_span_jobs_of_which_only_some_encrypt(self, deploy):
+    def test_a_filter_must_name_its_job_if_another_encrypts_the_argument(self, deploy):
         deploy()
         deploy("plain", encrypt=False)
         either = Q(job_name="remind") | Q(job_name="plain", payload__visit=1)
 
-        assert ActiveJob.objects.filter(payload__visit=1).count() == 1
         assert ActiveJob.objects.filter(either).count() == 4
+        with pytest.raises(OperationError, match="of_job"):
+            ActiveJob.objects.filter(payload__visit=1).count()
 
     def test_so_are_the_stored_form_and_the_presence_of_an_argument(self, deploy):
         jobs = deploy()

@@ -79,7 +79,8 @@ def _check_argument(name: str, lookup: Any, column: Any, compiler: SQLCompiler) 
     if job := _find_encrypting_job(name, job_names):
         _report(
             f"{job.name} encrypts the argument {name!r}, so a filter can't read it. List only the "
-            "secret arguments in encrypt=[…], or declare unique_by and use find()."
+            "secret arguments in encrypt=[…], or declare unique_by and use find(). If the "
+            "filter is meant for another job, name that with of_job()."
         )
     elif job_names and _has_encrypted_rows(name, column.target.model, conditions, compiler):
         _report(
@@ -118,16 +119,15 @@ def _job_names_in(conditions: list[Any]) -> set[str]:
 
 
 def _find_encrypting_job(name: str, job_names: set[str]) -> JobDefinition | None:
-    """Return a job that the filter is meant for, and that declares the argument as encrypted."""
+    """Return a job that the filter may be meant for, and that declares the argument as encrypted."""
     if job_names:
         named = filter(None, map(registry.find, sorted(job_names)))
         jobs = [job for job in named if job.parameters is None or name in job.parameters]
     else:
         jobs = [job for job in registry if name in job.signature.parameters]
     by_default = get_settings().encrypt
-    encrypting = [job for job in jobs if names_to_encrypt(job, [name], by_default=by_default)]
-    # A filter that names no job may be meant for those that store the argument in plain text.
-    return encrypting[0] if encrypting and (job_names or encrypting == jobs) else None
+    encrypting = (job for job in jobs if names_to_encrypt(job, [name], by_default=by_default))
+    return next(encrypting, None)
 
 
 def _has_encrypted_rows(
