@@ -75,6 +75,7 @@ def test_muting_one_never_hides_the_other(server, connection, muted, other, erro
 
     (alert,) = alerts_within(60, connection)
     assert error in alert.text
+    assert ("mail provider" in alert.detail) == (other == SUSPENDED)
 
 
 @pytest.mark.parametrize(("replies", "may_help"), [(TYPO, False), (SUSPENDED, True)])

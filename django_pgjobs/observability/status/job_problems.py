@@ -15,7 +15,7 @@ from ...conf import get_settings
 from ...definitions.attempts.errors import http_status_in
 from ...definitions.registry import registry
 from ...parsing.suggestions import nearest
-from ...schema.mail_names import is_unknown_address
+from ...schema.mail_names import REFUSED_MAIL, is_unknown_address
 from ...states import EXPIRED
 from ...store.administer import NO_ERROR
 from ...store.monitoring.errors import DEAD_EXAMINED, DeadJobs, RefusedJobs
@@ -353,6 +353,8 @@ def _advice_on_dead_jobs(jobs: DeadJobs) -> Remedy:
     text = ngettext(
         "Fix the cause, then retry the job.", "Fix the cause, then retry the jobs.", jobs.jobs
     )
+    if (jobs.fingerprint or "").startswith(REFUSED_MAIL):
+        text = _("The mail provider may be refusing all email.") + " " + text
     return remedy(f"{text} {warn_of_work(jobs.error_class)}".rstrip())
 
 
