@@ -119,7 +119,7 @@ def _job_names_in(conditions: list[Any]) -> set[str]:
 
 
 def _find_encrypting_job(name: str, job_names: set[str]) -> JobDefinition | None:
-    """Return a job that the filter may be meant for, and that declares the argument as encrypted."""
+    """Return a job that the filter may be meant for, and that encrypts the argument."""
     if job_names:
         named = filter(None, map(registry.find, sorted(job_names)))
         jobs = [job for job in named if job.parameters is None or name in job.parameters]
