@@ -60,7 +60,7 @@ def facts():
     flags = {name: ["--json"] for name in names if f"command {name} --json" in arguments}
     unknown = flags.keys() - EXAMPLES.keys() - DATACLASSES.keys()
     assert not unknown, f"Add {sorted(unknown)} to EXAMPLES in {__name__}."
-    yield from _json_facts({"pgjobs_health": [], **flags})
+    yield from _json_facts({"pgjobs_health": [], **flags}, arguments)
 
 
 def _argument_facts(name):
@@ -83,10 +83,13 @@ def _argument_facts(name):
     yield f"call manage.py:{name}({', '.join(required)})"
 
 
-def _json_facts(flags):
+def _json_facts(flags, arguments):
     job_id = _fill_tables()
     for name in filter(flags.__contains__, EXAMPLES):
         for example in EXAMPLES[name]:
+            if "--dry-run" in example and f"command {name} --dry-run" not in arguments:
+                # In an older release.
+                continue
             out = StringIO()
             # Health checks exit with 1 on this database.
             with suppress(SystemExit):
