@@ -37,15 +37,14 @@ def test_the_installed_version_is_as_assumed(start):
 
 
 @pytest.mark.parametrize(
-    ("kind", "name", "told"),
+    ("kind", "name"),
     [
-        (BaseDatabaseWrapper, "close_at", "close_at"),
-        (BaseDatabaseWrapper, "run_on_commit", "run_on_commit"),
-        (Atomic, "_from_testcase", "_from_testcase"),
-        (DatabaseErrorWrapper, "wrapper", "outage"),
+        (BaseDatabaseWrapper, "close_at"),
+        (BaseDatabaseWrapper, "run_on_commit"),
+        (Atomic, "_from_testcase"),
     ],
 )
-def test_a_lost_attribute_gets_a_warning(start, monkeypatch, kind, name, told):
+def test_a_lost_attribute_gets_a_warning(start, monkeypatch, kind, name):
     connections.all()
     initialize = kind.__init__
 
@@ -57,7 +56,15 @@ def test_a_lost_attribute_gets_a_warning(start, monkeypatch, kind, name, told):
         patch.setattr(kind, "__init__", initialize_without)
         (warning,) = start()
 
-    assert told in warning
+    assert name in warning
+
+
+def test_so_do_errors_that_lose_their_connection(start, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(BaseDatabaseWrapper, "wrap_database_errors", DatabaseErrorWrapper(None))
+        (warning,) = start()
+
+    assert "outage" in warning
 
 
 def test_the_connection_of_an_error_is_found_under_any_name():
@@ -65,7 +72,8 @@ def test_the_connection_of_an_error_is_found_under_any_name():
     errors = connection.wrap_database_errors
     with pytest.raises(DataError) as raised, errors:
         raise connection.Database.DataError
-    errors.renamed = vars(errors).pop("wrapper")
+    errors.renamed = errors.wrapper
+    errors.wrapper = None
 
     assert connection_of(raised.value) is connection
 
