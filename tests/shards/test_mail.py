@@ -207,3 +207,16 @@ def test_the_check_concerns_only_our_backend(warnings_with, settings, path, coun
     use_backend(settings, path)
 
     assert len(warnings_with(layout(EMAIL_QUEUE="events"), "home")) == count
+
+
+def test_silent_mail_is_kept_where_autocommit_is_always_off(monkeypatch):
+    monkeypatch.setitem(connections.settings["eu"], "AUTOCOMMIT", False)
+    transaction.set_autocommit(False, using="eu")
+    try:
+        assert send(AT_HOME) == 1
+        transaction.commit(using="eu")
+
+        assert counts() == (0, 1)
+    finally:
+        transaction.rollback(using="eu")
+        transaction.set_autocommit(True, using="eu")
