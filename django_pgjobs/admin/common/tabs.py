@@ -94,7 +94,7 @@ def _find_unused() -> set[str]:
 
 
 def _notable_limits() -> QuerySet[Limit]:
-    """Leave out the limit that each scheduled command gets, unless somebody has changed it."""
+    """Leave out the limit that each scheduled command gets, unless an operator changed it."""
     return Limit.objects.exclude(
         name__in=[definition.name for definition in registry if definition.is_command],
         at_a_time=1,
