@@ -38,14 +38,15 @@ def checksum_of(packages: Iterable[str]) -> str:
     return f"code-{digest.hexdigest()[:7]}"
 
 
+def is_in_library_folder(path: str) -> bool:
+    """Return whether a path is that of an installed package, or of django-pgjobs."""
+    return not _LIBRARY_FOLDERS.isdisjoint(Path(path).parts)
+
+
 @cache
 def _checksum_of_project() -> str:
     modules = [
-        *(
-            app.name
-            for app in apps.get_app_configs()
-            if _LIBRARY_FOLDERS.isdisjoint(Path(app.path).parts)
-        ),
+        *(app.name for app in apps.get_app_configs() if not is_in_library_folder(app.path)),
         *get_settings().job_modules,
         # Finds a project that is installed like a library.
         getattr(settings, "ROOT_URLCONF", None),

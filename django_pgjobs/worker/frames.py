@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import ctypes
 import gc
+import logging
 import sys
 import threading
 import traceback
@@ -61,6 +62,17 @@ class Frame(NamedTuple):
 
 
 _get_attributes: Final = attrgetter(*Frame._fields[1:])
+
+
+@cache
+def warn_of_unsafe_reads() -> None:
+    """Log a warning if this Python has no GIL, and its threads can't be paused."""
+    if IS_FREE_THREADED and not _PAUSES_THREADS:
+        logging.getLogger("django_pgjobs").warning(
+            "This free-threaded Python can't pause its threads, so a timeout, a force stop or an "
+            "inspection may crash the worker. Use the standard build, or version 3.14.4 or later "
+            "with the newest django-pgjobs."
+        )
 
 
 def frames_of_thread(ident: int | None) -> list[Frame]:

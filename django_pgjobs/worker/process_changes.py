@@ -63,18 +63,6 @@ def patch(owner: object, name: str, value: object) -> None:
     undo_with(undo)
 
 
-def set_log_record_factory(factory: Callable[..., logging.LogRecord]) -> None:
-    """Like ``patch``, for the factory of ``logging``."""
-    previous = logging.getLogRecordFactory()
-
-    def undo() -> None:
-        if logging.getLogRecordFactory() is factory:
-            logging.setLogRecordFactory(previous)
-
-    logging.setLogRecordFactory(factory)
-    undo_with(undo)
-
-
 @contextmanager
 def changing_logger(name: str | None = None) -> Iterator[None]:
     """Record what a block does to a logger, which defaults to the root."""

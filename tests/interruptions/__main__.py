@@ -30,6 +30,7 @@ def parser():
     add = made.add_argument
     add("--count", type=int, default=2000, help="the number of interruptions")
     add("--generated", type=int, help="the number of generated handlers; defaults to --count")
+    add("--libraries", type=int, default=300, help="the number of timeouts in libraries")
     add("--seed", type=int, default=1)
     add("--kind", nargs="+", choices=list(REACTIONS), default=KINDS)
     add("--grace", type=float, default=8.0, help="TIMEOUT_GRACE, in seconds")
@@ -78,6 +79,12 @@ def main():
                 faults += 1
                 print(f"after {played}, {wave[0].kind}: {fault}", flush=True)
             show_progress(f"{played} of {options.count} interruptions ({wave[0].kind})")
+        from tests.interruptions import libraries
+
+        for fault in libraries.play(site, options.libraries, options.seed):
+            faults += 1
+            print(fault, flush=True)
+        show_progress(f"{options.libraries} timeouts in {', '.join(libraries.INSTALLED)}")
     # Last, because the workers are forked from this process, and this starts threads.
     handlers = options.count if options.generated is None else options.generated
     for done, found in enumerate(generated.play(handlers, options.seed), start=1):

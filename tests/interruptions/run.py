@@ -43,11 +43,25 @@ class Site:
         self.worker = None
         self.misreports = set()
 
-    def play(self, wave):
-        """Return a description of each fault."""
+    def start(self):
+        """Start the worker, unless it is running."""
         self.worker = self.worker or Forked(
             ["pgjobs_worker", "--skip-checks"], {}, self.folder / "worker.log"
         )
+
+    def wait_for(self, expected, ids):
+        """Return a description of each job that doesn't get this outcome."""
+
+        def others(ids):
+            for job_id in ids:
+                if (outcome := self._outcome(job_id))[0] != expected:
+                    yield f"job {job_id} is not {expected}, but {outcome}"
+
+        return self._lasting(others, ids)
+
+    def play(self, wave):
+        """Return a description of each fault."""
+        self.start()
         is_shutdown = wave[0].kind == "shutdown"
         enqueued = enqueue_many(map(self._prepare, wave))
         ids = {case: one.id for case, one in zip(wave, enqueued, strict=True)}
@@ -63,7 +77,7 @@ class Site:
         if not is_shutdown:
             prepared = [jobs.NEXT_JOBS[case.pool].prepare() for case in wave[::3]]
             others += [one.id for one in enqueue_many(prepared)]
-            faults += self._lasting(self._incomplete, others)
+            faults += self.wait_for("completed", others)
         if (code := self.worker.poll()) != (0 if is_shutdown else None):
             faults.append(f"the worker's exit code is {code}")
         # An abandoned handler that returns must not report again.
@@ -131,11 +145,6 @@ class Site:
             is_waiting = case.shape == "async_step" and self._outcome(job_id)[0] == "running"
             if not (case.has_timeout or is_waiting or self._file(case, ".started").exists()):
                 yield f"{case} has not started"
-
-    def _incomplete(self, ids):
-        for job_id in ids:
-            if (outcome := self._outcome(job_id))[0] != "completed":
-                yield f"job {job_id}, which was not interrupted, is {outcome}"
 
     def _faults(self, ids):
         for case, job_id in ids.items():

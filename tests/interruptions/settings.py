@@ -49,6 +49,7 @@ LOGGING = {
 }
 PGJOBS = {
     **base_settings(),
+    "JOB_MODULES": ["tests.interruptions.library_jobs"],
     "LEASE_DURATION": timedelta(minutes=5),
     # Each wave waits for its metrics, which a heartbeat writes.
     "HEARTBEAT_INTERVAL": timedelta(seconds=0.3),

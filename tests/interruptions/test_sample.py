@@ -24,7 +24,7 @@ pytestmark = [
     ],
 )
 def test_interrupted_handlers_leave_nothing_behind(count, options):
-    options = f"--count {count} --generated 10 --patience {PATIENCE} {options}"
+    options = f"--count {count} --generated 10 --libraries 30 --patience {PATIENCE} {options}"
     command = [sys.executable, "-m", "tests.interruptions", *options.split()]
 
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)

@@ -13,7 +13,6 @@ from django_pgjobs.worker.process_changes import (
     changing_logger,
     once,
     patch,
-    set_log_record_factory,
     temporary_changes,
 )
 from django_pgjobs.worker.startup import flush_each_line
@@ -50,22 +49,6 @@ def test_a_logger_is_restored(monkeypatch):
         logger.setLevel(logging.INFO)
 
     assert (logger.handlers, logger.level, logger.propagate) == ([handler], logging.NOTSET, True)
-
-
-@pytest.mark.parametrize("is_replaced", [False, True])
-def test_the_record_factory_is_restored_unless_the_program_replaces_it(monkeypatch, is_replaced):
-    class WorkerRecord(logging.LogRecord): ...
-
-    class LaterRecord(logging.LogRecord): ...
-
-    monkeypatch.setattr(logging, "_logRecordFactory", logging.LogRecord)
-
-    with temporary_changes():
-        set_log_record_factory(WorkerRecord)
-        if is_replaced:
-            logging.setLogRecordFactory(LaterRecord)
-
-    assert logging.getLogRecordFactory() is (LaterRecord if is_replaced else logging.LogRecord)
 
 
 @pytest.mark.parametrize("was_on", [False, True])

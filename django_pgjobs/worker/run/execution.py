@@ -60,7 +60,9 @@ from ...producer.keys.origins import noting_hooks
 from ...store.finish import start_attempts
 from ..attempts import Attempt, Phase
 from ..capacity import RunTime
+from ..frames import warn_of_unsafe_reads
 from ..process_changes import once, patch
+from ..project_code import installed_project_packages
 from .atomic import run_atomically
 from .connections.cleanup import clean_connections, refresh_connections
 from .connections.other_threads import note_job
@@ -115,6 +117,8 @@ class _Driver:
         track_programs()
         track_calls()
         keep_context_from_threads()
+        installed_project_packages()
+        warn_of_unsafe_reads()
         _track_commit_hooks()
         if has_exact_outcomes():
             track_rollbacks()

@@ -1,16 +1,11 @@
 """Timeouts for sync handlers: a timer thread raises JobTimeout in the handler's thread.
 
-The exception arrives at the thread's next safe bytecode (interrupts.py), so a handler that is
-inside a C call sees it only when the call returns. A handler that is still running after the grace
-period is reported as overdue, and pools/stuck_handlers.py abandons and halts it.
+The exception arrives in the project's code (interrupts.py). A handler that is still running after
+the grace period is reported as overdue, and pools/stuck_handlers.py abandons and halts it.
 
-The next bytecode may belong to a destructor, or to a weakref or garbage collector callback. Python
-swallows their exceptions after passing them to ``sys.unraisablehook``, so a hook there detects the
-lost timeout and raises it again. That is common on free-threaded Python, where a thread that wakes
-up first finalizes those of its objects that other threads have dropped.
-
-Some libraries swallow every exception too, so that their own faults don't reach the application.
-A timeout that one of them discards is also raised again. One that the handler catches is not.
+A library that has called the project's code, or that kept going, may discard the timeout. So does
+Python after a destructor or a garbage collector callback, which ``sys.unraisablehook`` reveals.
+Such a lost timeout is raised again. One that the project catches is not.
 
 Known limit on Python 3.11: a thread that fails to start leaves its state registered under the id
 of the thread that tried to start it, and receives that thread's exceptions. A handler in that
@@ -31,11 +26,13 @@ from queue import Empty, SimpleQueue
 from types import FrameType
 from typing import Final, Protocol, Self
 
+from ....adapters.cpython import allow_tracing
 from ....definitions.attempts.timeouts import NO_OVERTIME, Overtime, monotonic, uninterruptible
 from ....definitions.definition import JobDefinition
 from ....exceptions import JobTimeout
 from ...attempts import Attempt
 from ...process_changes import once, patch
+from ...project_code import is_our_code, is_project_code
 from ...watchdog import StallDetector, VitalThread, run_aside
 from ..executors import cancel_late_calls
 from .interrupts import Interrupt
@@ -46,10 +43,6 @@ from .traps import Trap
 _LONGEST_SLEEP: Final = 1.0
 #: Seconds before a lost timeout is raised again, so that the callback that lost it can finish.
 _RAISE_AGAIN_AFTER: Final = 0.02
-
-#: Packages that catch a timeout only by accident: while they trace a query, create a log record
-#: or evaluate the operator in ``{% if a > b %}``.
-_SWALLOWING_PACKAGES: Final = ("sentry_sdk.", "logging.", "django.template.")
 
 #: The deadline that last raised JobTimeout in each thread, by thread id.
 _interrupted: Final[dict[int, Deadline]] = {}
@@ -113,6 +106,7 @@ class Deadline:
 
     @uninterruptible
     def __enter__(self) -> Self:
+        allow_tracing()
         with self._lock:
             self._thread_id = threading.get_ident()
             if self.seconds is not None:
@@ -163,8 +157,9 @@ class Deadline:
         interrupt = self._interrupt_for(threading.get_ident())
         # Until the alarm, the handler would go on as if a killed program had finished, or an
         # interrupted condition were false.
-        self._traps.append(trap := interrupt.set_own_trap(frame))
-        alarm = Alarm(lambda: run_aside(self._send, interrupt, trap))
+        self._traps.append(interrupt.trap)
+        interrupt.set_own_trap(frame)
+        alarm = Alarm(lambda: run_aside(self._send, interrupt))
         self._watch.add(monotonic() + _RAISE_AGAIN_AFTER, alarm)
 
     def _interrupt_for(self, thread_id: int) -> Interrupt:
@@ -173,10 +168,10 @@ class Deadline:
 
         return Interrupt(thread_id, JobTimeout, self._lock, is_wanted, since=self._expired_at)
 
-    def _send(self, interrupt: Interrupt, trap: Trap | None = None) -> None:
+    def _send(self, interrupt: Interrupt) -> None:
         is_over = interrupt.is_raised or self._thread_id is None
         with nullcontext() if is_over else self._around(interrupt.thread_id):
-            interrupt.send(trap)
+            interrupt.send()
 
 
 @dataclass(slots=True, eq=False)
@@ -299,7 +294,7 @@ def _raise_again_if_swallowed(error: JobTimeout) -> None:
     if deadline is None or error.__traceback__ is None:
         return
     frame = sys._getframe(1)
-    is_library = f"{frame.f_globals.get('__name__')}.".startswith(_SWALLOWING_PACKAGES)
+    is_library = not (is_project_code(frame) or is_our_code(frame))
     if is_library and frame is error.__traceback__.tb_frame:
         deadline.raise_again(frame)
 

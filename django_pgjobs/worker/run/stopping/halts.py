@@ -19,6 +19,7 @@ from time import sleep
 from types import FrameType
 from typing import Any, Final, Self
 
+from ....adapters.cpython import allow_tracing
 from ....conf import get_settings
 from ....definitions.attempts.context import JobContext, running_job
 from ....definitions.attempts.timeouts import has_timed_out, monotonic, uninterruptible
@@ -28,6 +29,7 @@ from ...frames import Frame, frames_of_thread
 from ...watchdog import VitalThread, run_aside
 from .interrupts import Interrupt, may_raise_in
 from .origins import Origin, current_branch
+from .safe_points import can_raise
 from .traps import Trap
 
 #: Seconds between looks at what an attempt is still running.
@@ -76,6 +78,7 @@ class Haltable:
 
     @uninterruptible
     def __enter__(self) -> Self:
+        allow_tracing()
         self.thread_id, self._frame = threading.get_ident(), sys._getframe(1)
         _blocks.add(self)
         return self
@@ -109,7 +112,8 @@ class Haltable:
             self._trap.remove()
 
     def _spring(self, frame: FrameType) -> None:
-        if self._trap and self.is_executing() and may_raise_in(frame, self._first_caught_at):
+        is_safe = can_raise(frame) and may_raise_in(frame, self._first_caught_at)
+        if is_safe and self._trap and self.is_executing():
             self._trap.set(())
             raise Halted
 

@@ -1,79 +1,65 @@
-"""Raise an exception in another thread, at a point where that skips no cleanup.
+"""Have another thread raise an exception in the project's code, where that skips no cleanup.
 
-``PyThreadState_SetAsyncExc`` delivers an exception at the thread's next bytecode, which may lie
-between an ``acquire()`` and its ``try``. So the sender looks at the thread's stack, and waits
-while it is in such code. See https://docs.python.org/3/c-api/threads.html
+A library would take the exception for a failure of its own, and retry a request, reject valid
+input or keep a lock that other jobs need. So a library call may finish, and a trap (traps.py)
+raises the exception at the next safe point after it (safe_points.py). A library gets it only if:
 
-A loop may never be found at a safe point (safe_points.py). So the sender also sets a trap, with
-which the thread raises the exception itself at the next one. Python 3.11 can't do that, so the
-sender looks far more often. After some seconds, the thread gets the exception wherever it is.
+- It keeps going: it loops or computes for another second, or sleeps before its next try.
+- It waits for something that the worker is about to end, which it would take for the result.
+- The exception is final, that is, no ``Exception``. Only such a one interrupts an import.
 
-A thread that logs in a loop is hardly ever found elsewhere, because it gives up the GIL when it
-writes. It raises the exception itself, as it creates its next log record. Likewise, threads that
-format values wait for each other in asgiref's ``Local``, and raise it as they next read one.
+A thread that waits in C code reaches no trap. It gets the exception as that call returns.
 """
 
 from __future__ import annotations
 
-import ctypes
 import logging
-import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
-from subprocess import Popen
+from itertools import pairwise, takewhile
 from time import sleep
-from types import CodeType, FrameType
+from types import FrameType
 from typing import Any, Final
 
 import psycopg
-from asgiref.local import Local
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import Atomic
 
+from ....adapters.cpython import raise_in_thread
+from ....conf import get_settings
 from ....definitions.attempts.timeouts import (
     MAY_INTERRUPT,
     interruptible,
     monotonic,
     uninterruptible,
 )
+from ....outcomes import Cancel, Retry, Snooze
 from ...frames import Frame, frames_of_thread, own_frames
-from ...process_changes import once, patch, set_log_record_factory
-from .safe_points import ARRIVES_LATE, can_raise, can_receive, is_cleaning_up, is_in_call
+from ...project_code import is_project_code
+from . import safe_points
 from .traps import Trap
 
-#: Seconds between looks at a thread's stack.
-_RETRY_EVERY: Final = 0.005
-_RETRY_LATE_EVERY: Final = 0.05
+#: Seconds between looks at a thread's stack. A call that two looks find counts as waiting.
+_LOOK_EVERY: Final = 0.05
 
 #: Seconds that an exception waits for cleanup code, which may be what hangs.
 CLEANUP_WITHIN: Final = 1.0
 
-#: Without a trap, it takes luck to find a busy thread between two cleanups. So wait longer.
-_BUSY_FACTOR: Final = 5
+#: Names and not code objects, because Sentry replaces methods of Popen with wrappers.
+PROGRAM_WAITS: Final = ("Popen.wait", "Popen.communicate", "BaseProcess.join")
+_QUERY_WAITS: Final = ("Connection.wait", "Connection.connect")
 
-#: Without the GIL, a thread doesn't stand still while we look.
-_HAS_GIL: Final[bool] = getattr(sys, "_is_gil_enabled", lambda: True)()
-
-_set_async_exception: Final = ctypes.pythonapi.PyThreadState_SetAsyncExc
-
-#: Django keeps the active language and time zone in these. Each has one lock for all threads.
-#: In newer versions of asgiref, ``Local()`` returns a private subclass, which has the methods.
-_LOCAL: Final = type(Local())
+#: These are no failures, so the exception doesn't replace them.
+_CONTROL_FLOW: Final = (StopIteration, StopAsyncIteration, Snooze, Retry, Cancel)
 
 _waiting: Final[dict[int, Interrupt]] = {}
-_switching: Final = threading.Lock()
 
+# These hold a lock that all threads need, while they may call the project's own log handler.
 uninterruptible(logging.Logger.handle)
 uninterruptible(logging.Handler.handle)
-uninterruptible(threading.Condition.__enter__)
-uninterruptible(threading.Condition.__exit__)
-uninterruptible(Popen.poll)
-uninterruptible(_LOCAL.__getattr__)
-uninterruptible(_LOCAL.__setattr__)
-uninterruptible(_LOCAL.__delattr__)
 # An executor that other jobs use would lose track of a process.
 uninterruptible(ProcessPoolExecutor.submit)
 # Django would lose track of the transaction, and a handler that goes on would lose its writes.
@@ -84,7 +70,7 @@ interruptible(psycopg.Connection.connect)
 interruptible(BaseDatabaseWrapper.run_and_clear_commit_hooks)
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(eq=False)
 class Interrupt:
     """An exception for a thread. The sender holds ``lock`` from ``is_wanted`` until it is set."""
 
@@ -93,165 +79,184 @@ class Interrupt:
     lock: threading.Lock
     is_wanted: Callable[[], bool]
     since: float = field(default_factory=monotonic)
-    #: Whether the thread has raised the exception itself.
-    is_raised: bool = field(default=False, init=False)
-    _seen_at: set[tuple[CodeType, int]] = field(default_factory=set, init=False)
-    # Decides whether the sender or the thread raises it. Without the GIL, the sender's exception
-    # can arrive just as the thread takes this lock, which then stays held. So it isn't ``lock``.
-    _turn: threading.Lock = field(default_factory=threading.Lock, init=False)
 
-    def set_own_trap(self, frame: FrameType) -> Trap:
+    def __post_init__(self) -> None:
+        #: Whether the thread has raised the exception itself.
+        self.is_raised = False
+        self.trap = Trap(self.thread_id, self._on_instruction, self._on_error, self._on_return)
+        self._is_final = not issubclass(self.kind, Exception)
+        #: Seconds that a library may keep going. Most of the grace period is left for cleanup.
+        self._patience = min(1.0, get_settings().timeout_grace.total_seconds() / 8)
+        #: From when the exception has been due in libraries too.
+        self._anywhere_since: float | None = None
+        self._busy_seconds = 0.0
+        self._last_seen: list[Frame] = []
+        self._first_ran_at: dict[tuple[FrameType, int], float] = {}
+        # Decides whether the sender or the thread raises it. Without the GIL, the sender's
+        # exception can arrive just as the thread takes this lock, which then stays held.
+        self._turn = threading.Lock()
+
+    def set_own_trap(self, frame: FrameType) -> None:
         """Have the calling thread raise the exception in ``frame`` or one of its callers.
 
-        Pass the trap to ``send``, which takes over if it is never reached. Later, remove it
-        in this thread.
+        Then call ``send``, in case the trap is never reached. Later, remove it in this thread.
         """
-        trap = Trap(self.thread_id, self._spring)
         _waiting[self.thread_id] = self
-        trap.set(own_frames(frame))
-        return trap
+        self._anywhere_since = self.since
+        self._set_trap(own_frames(frame))
 
-    def send(self, trap: Trap | None = None) -> None:
+    def send(self) -> None:
         """Wait until the exception is raised, or no longer wanted."""
-        _hook_log_records()
-        _hook_locals()
         with self.lock, self._turn:
             if not self.is_raised and self.is_wanted():
                 _waiting[self.thread_id] = self
-        trap = trap or Trap(self.thread_id, self._spring)
         try:
-            while True:
-                with self.lock, self._turn:
-                    if _waiting.get(self.thread_id) is not self:
-                        return
-                    if self._try(trap):
-                        self._stop_waiting()
-                        return
-                # Without the GIL, each look stops all threads, and the trap does the work.
-                if _is_late(self.since, _BUSY_FACTOR) or not _HAS_GIL:
-                    sleep(_RETRY_LATE_EVERY)
-                elif self._seen_at:
-                    _sleep_briefly()
-                else:
-                    sleep(_RETRY_EVERY)
+            while not self.look():
+                sleep(_LOOK_EVERY)
         finally:
-            trap.remove()
-
-    def _spring(self, frame: FrameType) -> None:
-        if _waiting.get(self.thread_id) is self and may_raise_in(frame, self.since):
-            self.raise_here()
+            self._stop_waiting()
+            self.trap.remove()
 
     @uninterruptible
-    def raise_here(self) -> None:
-        """Raise the exception in its own thread, unless it has been sent meanwhile."""
-        with self._turn:
-            if self._stop_waiting() and self.is_wanted():
-                self.is_raised = True
-                raise self.kind
+    def look(self, *, spares_libraries: bool = True) -> bool:
+        """Move the trap to where the thread is, or send the exception. Return True when done."""
+        with self.lock, self._turn:
+            if _waiting.get(self.thread_id) is not self:
+                return True
+            if not ((frames := frames_of_thread(self.thread_id)) and self.is_wanted()):
+                return True
+            if not spares_libraries:
+                self._stop_sparing()
+            should_send = self._prepare(frames)
+
+            def is_due() -> bool:
+                # The thread may have run meanwhile. After this, the GIL keeps it from that, or
+                # else the trap stops it in raise_here().
+                is_same = should_send and frames_of_thread(self.thread_id) == frames
+                return is_same and frames[0].live.f_lasti == frames[0].f_lasti
+
+            return raise_in_thread(self.thread_id, self.kind, is_due) and self._stop_waiting()
+
+    def _prepare(self, frames: list[Frame]) -> bool:
+        """Set the trap. Return whether to send the exception too."""
+        is_waiting = frames == self._last_seen and safe_points.is_in_call(frames[0])
+        is_exposed = frames[0] in _exposed(frames, in_imports=self._is_final)
+        self._last_seen = frames
+        if is_exposed and not is_waiting:
+            self._busy_seconds += _LOOK_EVERY
+        if self._busy_seconds > self._patience or (self._is_final and is_waiting):
+            self._stop_sparing()
+        may_send = is_exposed and _spares_cleanup(frames, self.since)
+        if may_send and is_waiting and _is_futile_wait(frames):
+            self._anywhere_since = self.since
+        if not self._set_trap(frames):
+            # Without a trap, the handler would go on after the library call.
+            return may_send
+        since = self._due_since(frames[0])
+        if since is None or not (may_send and is_waiting and _spares_cleanup(frames, since)):
+            return False
+        return safe_points.can_receive(frames[0], is_late=_is_late(since))
+
+    def _set_trap(self, frames: list[Frame]) -> bool:
+        is_anywhere = self._anywhere_since is not None
+        watched = _exposed(frames, in_imports=self._is_final and is_anywhere)
+        # Watched code is slow, so a short loop in a library would become a long one.
+        if not (is_anywhere or monotonic() - self.since > self._patience):
+            watched = list(filter(is_project_code, watched))
+        calls = [callee for callee, caller in pairwise(frames) if caller in watched]
+        return self.trap.set(watched, calls)
+
+    def _stop_sparing(self) -> None:
+        self._anywhere_since = self._anywhere_since or monotonic()
+
+    def _due_since(self, frame: Frame | FrameType) -> float | None:
+        return self.since if is_project_code(frame) else self._anywhere_since
+
+    def _on_instruction(self, frame: FrameType) -> None:
+        if self._due_since(frame) is None:
+            first_ran_at = self._first_ran_at.setdefault((frame, frame.f_lasti), monotonic())
+            if monotonic() - first_ran_at > self._patience:
+                self._stop_sparing()
+        elif safe_points.can_raise(frame):
+            self.raise_here(frame)
+
+    def _on_return(self, frame: FrameType) -> None:
+        if frame.f_back and safe_points.can_raise_for_return(frame, frame.f_back):
+            self.raise_here(frame.f_back)
+
+    def _on_error(self, frame: FrameType, error: BaseException) -> None:
+        if isinstance(error, Exception) and not isinstance(error, _CONTROL_FLOW):
+            self.raise_here(frame, cause=error)
+
+    @uninterruptible
+    def raise_here(self, frame: FrameType, cause: Exception | None = None) -> None:
+        """Raise the exception in its own thread, if it is due in that frame and wasn't sent."""
+        is_pending = _waiting.get(self.thread_id) is self
+        if is_pending and (since := self._due_since(frame)) and may_raise_in(frame, since):
+            with self._turn:
+                if self._stop_waiting() and self.is_wanted():
+                    self.is_raised = True
+                    if cause is None:
+                        raise self.kind
+                    raise self.kind from cause
 
     def _stop_waiting(self) -> bool:
         """Return whether this was waiting. If its exception was lost, another may be instead."""
+        # The frames would keep the handler's variables alive.
+        self._last_seen, self._first_ran_at = [], {}
+        self.trap.frames = self.trap.calls = frozenset()
         is_waiting = _waiting.get(self.thread_id) is self
         if is_waiting:
             _waiting.pop(self.thread_id, None)
         return is_waiting
 
-    def _try(self, trap: Trap) -> bool:
-        target, kind = ctypes.c_ulong(self.thread_id), ctypes.py_object(self.kind)
-        sender = ctypes.c_ulong(threading.get_ident())
-        if not (frames := frames_of_thread(self.thread_id)):
-            return True
-        if not self.is_wanted():
-            return True
-        if not (_is_allowed(frames) and self._prepare(frames, trap)):
-            return False
-        position = frames[0].f_lasti
-        # The thread may have run meanwhile. Between reading f_lasti and the call, the GIL keeps it
-        # from that, or else the trap stops it in raise_here().
-        if frames_of_thread(self.thread_id) == frames and frames[0].live.f_lasti == position:
-            _set_async_exception(target, kind)
-            if sys.version_info < (3, 12):
-                # Until some thread receives an exception, each one that coverage.py or a debugger
-                # traces spins at its next call. So receive one here, before calling any function.
-                try:  # noqa: SIM105
-                    _set_async_exception(sender, ctypes.py_object(InterruptedError))
-                except InterruptedError:
-                    pass
-            return True
-        return False
 
-    def _prepare(self, frames: list[Frame], trap: Trap) -> bool:
-        """Set the trap if it is needed. Return whether to send the exception from here."""
-        # Without the GIL, the thread may have left a safe point when the exception arrives.
-        if _HAS_GIL and can_receive(frames[0]) and not is_cleaning_up(frames[1:]):
-            if ARRIVES_LATE:
-                trap.set(frames[:1])
-            return True
-        if trap.set(frames):
-            # A call that doesn't return would never reach the trap.
-            return _is_late(self.since) and is_in_call(frames[0])
-        self._seen_at.add((frames[0].f_code, frames[0].f_lasti))
-        return _is_late(self.since, _BUSY_FACTOR if len(self._seen_at) > 1 else 1)
+def stop_sparing_libraries(thread_id: int) -> None:
+    """Have a thread raise its pending exception, if any, without finishing its library call."""
+    if interrupt := _waiting.get(thread_id):
+        interrupt.look(spares_libraries=False)
 
 
 def may_raise_in(frame: FrameType, since: float) -> bool:
-    """Return whether a trap may raise an exception that has been due from the time ``since``."""
-    if not can_raise(frame, in_cleanup=_is_late(since)):
+    """Return whether a safe point may raise an exception that was due at the time ``since``."""
+    if safe_points.is_in_cleanup_block(frame) and not _is_late(since):
         return False
     frames = own_frames(frame)
-    return _is_allowed(frames) and _spares_cleanup(frames[1:], since)
+    return frames[0] in _exposed(frames, in_imports=True) and _spares_cleanup(frames[1:], since)
 
 
-def _sleep_briefly(seconds: float = 0.0001) -> None:
-    # A busy thread would keep the GIL for the whole switch interval, which is 5 ms by default.
-    with _switching:
-        interval = sys.getswitchinterval()
-        sys.setswitchinterval(seconds)
-        sleep(seconds)
-        sys.setswitchinterval(interval)
+def is_import(frame: Frame) -> bool:
+    """Return whether a frame imports a module, which an exception can leave broken for good."""
+    return frame.f_code.co_filename == "<frozen importlib._bootstrap>"
 
 
-def _is_late(since: float, factor: int = 1) -> bool:
-    return monotonic() - since > CLEANUP_WITHIN * factor
+def _exposed(frames: list[Frame], *, in_imports: bool) -> list[Frame]:
+    """Return those frames of a stack that may be interrupted."""
+    exposed, is_allowed = [], True
+    for frame in reversed(frames):
+        if is_import(frame) and not in_imports:
+            break
+        if is_allowed := MAY_INTERRUPT.get(frame.f_code, is_allowed):
+            exposed.append(frame)
+    return exposed
+
+
+def _is_futile_wait(frames: list[Frame]) -> bool:
+    """Return whether a library sleeps, or waits for a query, a program or an executor."""
+    for frame in takewhile(lambda frame: not is_project_code(frame), frames):
+        name = frame.f_code.co_qualname
+        is_query = name in _QUERY_WAITS and frame.f_globals is vars(psycopg.connection)
+        if is_query or name in (*PROGRAM_WAITS, "Future.result"):
+            return True
+    return safe_points.is_sleeping(frames[0])
+
+
+def _is_late(since: float) -> bool:
+    return monotonic() - since > CLEANUP_WITHIN
 
 
 def _spares_cleanup(frames: list[Frame], since: float) -> bool:
-    return _is_late(since) or not is_cleaning_up(frames)
-
-
-def _is_allowed(frames: list[Frame]) -> bool:
-    marks = (MAY_INTERRUPT.get(one.f_code) for one in frames)
-    is_allowed = next((mark for mark in marks if mark is not None), True)
-    return is_allowed and frames[0].f_globals is not vars(logging)
-
-
-def _raise_if_due() -> None:
-    if due := _waiting.get(threading.get_ident()):
-        frames = own_frames(sys._getframe())
-        if _is_allowed(frames) and _spares_cleanup(frames, due.since):
-            due.raise_here()
-
-
-@once
-def _hook_log_records() -> None:
-    previous = logging.getLogRecordFactory()
-
-    def create(*args: Any, **kwargs: Any) -> logging.LogRecord:
-        _raise_if_due()
-        return previous(*args, **kwargs)
-
-    set_log_record_factory(create)
-
-
-@once
-def _hook_locals() -> None:
-    previous = _LOCAL.__getattr__
-
-    def read(local: Local, key: str) -> Any:
-        _raise_if_due()
-        return previous(local, key)
-
-    patch(_LOCAL, "__getattr__", read)
+    return _is_late(since) or not safe_points.is_cleaning_up(frames)
 
 
 def release_logging_locks() -> None:

@@ -30,11 +30,10 @@ from ...process_changes import once, patch
 from ..outcomes.reporting import log_aside
 from ..stacks import is_inside
 from .halts import Halted
+from .interrupts import PROGRAM_WAITS, is_import, stop_sparing_libraries
 from .origins import Origin, check_not_fenced, executor_processes, origins, started_by
 from .sharing import find_shared
 
-#: Names and not code objects, because Sentry replaces methods of Popen with wrappers.
-_WAITS: Final = ("Popen.wait", "Popen.communicate", "BaseProcess.join")
 _SUBMIT: Final = ProcessPoolExecutor.submit.__code__
 _INTERRUPTS: Final = (JobTimeout, Halted, SystemExit)
 
@@ -97,10 +96,10 @@ def _awaited(job: JobContext) -> list[Any]:
 
 
 def _waits_for(thread_id: int, program: object) -> bool:
-    return any(
-        frame.f_code.co_qualname in _WAITS and local_of(frame, "self") is program
-        for frame in frames_of_thread(thread_id)
-    )
+    frames = frames_of_thread(thread_id)
+    waits = (frame for frame in frames if frame.f_code.co_qualname in PROGRAM_WAITS)
+    is_waiting = any(local_of(frame, "self") is program for frame in waits)
+    return is_waiting and not any(map(is_import, frames))
 
 
 def _is_pooled(program: object, origin: Origin) -> bool:
@@ -135,6 +134,9 @@ def _killed(job: JobContext, programs: list[Any]) -> Iterator[None]:
     try:
         yield
     finally:
+        # A library that reads from a killed program would go on with half of its output.
+        for origin in filter(None, map(origins.get, programs)):
+            stop_sparing_libraries(origin.thread_id)
         for pid in pids:
             _signal(pid, signal.SIGKILL)
         # Several threads may be killing the same programs. One of them logs it.

@@ -4,7 +4,6 @@ Python finds the handler of an exception in a table of bytecode offsets. That ta
 only for instructions that can fail, and an interrupt can arrive at others too:
 
 - Since 3.12, the jump that ends an iteration with a condition has no entry.
-- Until 3.12, an interrupt at a jump gets the handler of the instruction before the jump's target.
 - Since 3.13, a thread that waits for the GIL gets an interrupt only at its next check for one.
 - On 3.14, an interrupt can arrive between the call of ``__enter__()`` and its block.
 """
@@ -13,19 +12,25 @@ from __future__ import annotations
 
 import dis
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import lru_cache
+from inspect import CO_GENERATOR
 from itertools import pairwise
 from types import CodeType, FrameType
 from typing import Final
 
 from ...frames import Frame
 
-#: Whether an interrupt can arrive later than at the instruction where its thread was seen.
-ARRIVES_LATE: Final = sys.version_info >= (3, 13)
-
 #: These have the right handler, and never lie between a block and its ``__exit__()``.
 _READING: Final = ("LOAD_FAST", "LOAD_GLOBAL", "LOAD_NAME", "LOAD_DEREF", "FOR_ITER")
+
+_CALLS: Final = ("CALL", "CALL_KW", "CALL_FUNCTION_EX")
+
+#: These only assign a call's result to a variable, or drop it.
+_ASSIGNING: Final = ("STORE_FAST", "STORE_DEREF", "UNPACK", "COPY", "POP_TOP", "NOP", "PUSH_NULL")
+
+#: These pass a call's result to a ``with``, an ``await`` or the user of a generator.
+_PASSING: Final = ("BEFORE_", "LOAD_SPECIAL", "GET_AWAITABLE", "YIELD_VALUE")
 
 #: A jump after one of these is part of an await, which an exception must not bypass.
 _AWAITING: Final = ("RESUME", "CLEANUP_THROW", "END_ASYNC_FOR")
@@ -42,7 +47,7 @@ class _Layout:
     def __init__(self, code: CodeType) -> None:
         bytecode = dis.Bytecode(code)
         self.names = {one.offset: one.opname for one in bytecode}
-        self.following = dict(pairwise(self.names))
+        self.previous = {at: before for before, at in pairwise(self.names)}
         self.jumps = {one.offset: one.argval for one in bytecode if "JUMP_BACKWARD" in one.opname}
         self.lines = {at: line for low, end, line in code.co_lines() for at in range(low, end, 2)}
         self.handlers: dict[int | None, int] = {
@@ -56,6 +61,9 @@ class _Layout:
         self.with_lines = {
             self.lines.get(at) for at, name in self.names.items() if name == "WITH_EXCEPT_START"
         }
+        self.sleep_lines = {
+            self.lines.get(one.offset) for one in bytecode if one.argval == "sleep"
+        }
 
     def _is_handling(self, at: int | None) -> bool:
         # The code of a handler is guarded by a block that begins with COPY.
@@ -65,6 +73,46 @@ class _Layout:
             if self.names[at] == "PUSH_EXC_INFO":
                 at = self.handlers.get(at)
         return False
+
+    def after(self, start: int) -> Iterator[int]:
+        """Yield the offsets after an instruction. In Python 3.11, a call consists of two."""
+        for at, name in self.names.items():
+            is_same_call = self.names.get(start) == "PRECALL" and self.previous.get(at) == start
+            if at > start and name != "EXTENDED_ARG" and not is_same_call:
+                yield at
+
+    def may_need_release(self, call: int) -> bool:
+        """Return whether a ``with``, or a ``try`` with a ``finally``, begins just after a call."""
+        for at in self.after(call):
+            if self._cleanups(at) - self._cleanups(call) or self.names[at].startswith(_PASSING):
+                return True
+            if not self.names[at].startswith(_ASSIGNING):
+                break
+        return False
+
+    def _cleanups(self, at: int | None) -> set[int]:
+        """Return the handlers around an instruction that are no ``except``."""
+        found = set()
+        while (at := self.handlers.get(at)) is not None:
+            names = (self.names[one] for one in self.after(at))
+            test = next(name for name in names if not name.startswith(("LOAD_", "BUILD_TUPLE")))
+            if self.names[at] == "PUSH_EXC_INFO" and not test.startswith(("CHECK_E", "POP_TOP")):
+                found.add(at)
+        return found
+
+    def should_fail(self, call: int) -> bool:
+        """Return whether to raise in place of a call's result, instead of at the next safe point.
+
+        Cleanup code may need the result. But no other statement may run, and the exception must
+        meet the ``except`` clauses of the call, and no others.
+        """
+        at = next(at for at in self.after(call) if not self.names[at].startswith(_ASSIGNING))
+        can_wait = self.names[at].startswith(_READING) and self.is_same_block(call, at)
+        return not (can_wait or self.may_need_release(call))
+
+    def is_same_block(self, first: int, second: int) -> bool:
+        """Return whether two instructions have the same handler."""
+        return self.handlers.get(first) == self.handlers.get(second)
 
     def line_at(self, at: int) -> int | None:
         """Return the line that is being run, or that a backward jump leads to."""
@@ -100,37 +148,44 @@ def is_in_call(frame: Frame) -> bool:
     return is_call and names.get(at - 2) != "LOAD_SPECIAL"
 
 
-def can_receive(frame: Frame) -> bool:
-    """Return whether an interrupt from another thread would skip no cleanup of the frame.
-
-    With ``ARRIVES_LATE``, the frame also needs a trap, so that its next instruction is a check.
-    """
+def is_sleeping(frame: Frame) -> bool:
+    """Return whether the C function that a frame waits in is ``sleep()``."""
     layout = _layout_of(frame.f_code)
-    at = frame.f_lasti
-    handler = layout.handlers.get(at)
-    if layout.is_cleanup(at):
-        return False
-    if ARRIVES_LATE:
-        return is_in_call(frame) and layout.handlers.get(layout.following[at]) == handler
-    # Python 3.11 fuses a comparison with its jump, and shows the thread at the former.
-    if layout.names.get(at) == "COMPARE_OP" and layout.following[at] in layout.jumps:
-        at = layout.following[at]
-    if at in layout.jumps:
-        is_same = layout.handlers.get(layout.jumps[at] - 2) == handler
-        return is_same and layout.has_right_handler(at)
-    # From any other instruction, the thread would go on to an unknown one first.
-    return is_in_call(frame) or layout.names.get(at) == "RESUME" or not layout.handlers
+    return layout.lines.get(frame.f_lasti) in layout.sleep_lines
 
 
-def can_raise(frame: FrameType, *, in_cleanup: bool) -> bool:
+def can_receive(frame: Frame, *, is_late: bool) -> bool:
+    """Return whether another thread may interrupt a call. The frame needs a trap too."""
+    layout, call = _layout_of(frame.f_code), frame.f_lasti
+    is_exact = sys.version_info < (3, 13) or layout.is_same_block(call, next(layout.after(call)))
+    return (is_exact or is_late) and not layout.may_need_release(call)
+
+
+def can_raise(frame: FrameType) -> bool:
     """Return whether a thread may raise an exception just before the frame's next instruction."""
     layout, at = _layout_of(frame.f_code), frame.f_lasti
-    line = layout.line_at(at)
-    if line in layout.cleanup_lines and line not in layout.with_lines and not in_cleanup:
-        return False
     if at in layout.jumps:
         return layout.has_right_handler(at)
-    return layout.names.get(at, "").startswith(_READING)
+    if layout.names.get(at, "").startswith(_READING):
+        return True
+    call = layout.previous.get(at, at)
+    is_after_call = layout.names.get(call) in _CALLS and layout.is_same_block(call, at)
+    return is_after_call and layout.should_fail(call)
+
+
+def can_raise_for_return(frame: FrameType, caller: FrameType) -> bool:
+    """Return whether a frame may raise an exception instead of returning to its caller."""
+    if not _layout_of(frame.f_code).names.get(frame.f_lasti, "").startswith("RETURN_"):
+        return False
+    is_end_of_loop = bool(frame.f_code.co_flags & CO_GENERATOR)
+    return is_end_of_loop or _layout_of(caller.f_code).should_fail(caller.f_lasti)
+
+
+def is_in_cleanup_block(frame: FrameType) -> bool:
+    """Return whether a frame is in ``finally`` or ``except``."""
+    layout = _layout_of(frame.f_code)
+    line = layout.line_at(frame.f_lasti)
+    return line in layout.cleanup_lines and line not in layout.with_lines
 
 
 def is_cleaning_up(frames: Sequence[Frame]) -> bool:

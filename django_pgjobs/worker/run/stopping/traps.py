@@ -1,7 +1,7 @@
-"""Have a thread call a function before each instruction of some of its frames.
+"""Have a thread call a function at each step of some of its frames.
 
-This uses ``sys.monitoring``. Python 3.11 has only ``sys.settrace``, so a thread can set a trap
-only for itself there. See https://docs.python.org/3/library/sys.monitoring.html
+This uses ``sys.monitoring``, and a trace function on Python 3.11.
+See https://docs.python.org/3/library/sys.monitoring.html
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from functools import cache
 from types import CodeType, FrameType
 from typing import Any, Final
 
+from ....adapters.cpython import trace_thread
 from ....definitions.attempts.timeouts import uninterruptible
 from ...frames import Frame
 
@@ -26,42 +27,59 @@ _traps: Final[set[Trap]] = set()
 
 
 class Trap:
-    """Calls ``spring`` with the frame, in which anything that it raises is raised."""
+    """Calls functions in a thread. What they raise is raised in the frame that they get.
 
-    def __init__(self, thread_id: int, spring: Callable[[FrameType], None]) -> None:
-        self.spring = spring
-        self.frames: frozenset[FrameType] = frozenset()
-        #: The frames' code objects by ``id()``, because different ones can be equal.
-        self.codes: dict[int, CodeType] = {}
-        self._thread_id = thread_id
+    Args:
+        spring: Called before each instruction of a watched frame.
+        on_error: Called when an exception reaches a watched frame.
+        on_return: Called when one of the watched calls ends.
+    """
+
+    def __init__(
+        self,
+        thread_id: int,
+        spring: Callable[[FrameType], None],
+        on_error: Callable[[FrameType, BaseException], None] = lambda frame, error: None,
+        on_return: Callable[[FrameType], None] = lambda frame: None,
+    ) -> None:
+        self.thread_id = thread_id
+        self.spring, self.on_error, self.on_return = spring, on_error, on_return
+        self.frames = self.calls = frozenset[FrameType]()
+        #: The events of each code object, by ``id()``, because different ones can be equal.
+        self.events: dict[int, int] = {}
         self._restore: Callable[[], None] | None = None
 
-    def set(self, frames: Sequence[Frame]) -> bool:
-        """Watch these frames instead of any others. Return False if that is impossible."""
-        tool = _tool_id()
-        if tool is None and threading.get_ident() != self._thread_id:
-            return False
+    def set(self, frames: Sequence[Frame], calls: Sequence[Frame] = ()) -> bool:
+        """Watch these frames and calls instead of any others. Return whether that works."""
         self.frames = frozenset(frame.live for frame in frames)
-        self.codes = {id(frame.f_code): frame.f_code for frame in frames}
+        self.calls = frozenset(frame.live for frame in calls)
         _traps.add(self)
-        if tool is not None:
-            for code in self.codes.values():
-                # Without the GIL, each change stops all threads, even if it changes nothing.
-                if not _monitoring.get_local_events(tool, code):
-                    _monitoring.set_local_events(tool, code, _monitoring.events.INSTRUCTION)
-            return True
-        if (previous := sys.gettrace()) is not _trace and self._restore is None:
-            self._restore = lambda: sys.settrace(previous)
-        for frame in self.frames:
-            frame.f_trace, frame.f_trace_opcodes = _trace, True
-        sys.settrace(_trace)
+        if _tool_id() is None:
+            return self._set_trace()
+        returns, instructions = _monitoring.events.PY_RETURN, _monitoring.events.INSTRUCTION
+        events = {id(frame.f_code): returns for frame in calls}
+        self.events = events | {id(frame.f_code): returns | instructions for frame in frames}
+        for frame in (*frames, *calls):
+            _update_events(frame.f_code)
+        return True
+
+    def _set_trace(self) -> bool:
+        if threading.get_ident() == self.thread_id:
+            if (previous := sys.gettrace()) is not _trace and self._restore is None:
+                self._restore = lambda: sys.settrace(previous)
+            sys.settrace(_trace)
+        elif not trace_thread(self.thread_id, _trace):
+            return False
+        for frame in self.frames | self.calls:
+            frame.f_trace = _trace
+            frame.f_trace_opcodes |= frame in self.frames
         return True
 
     def remove(self) -> None:
         """Stop watching. Only the watched thread can also restore its own trace function."""
         _traps.discard(self)
-        self.frames = frozenset()
-        if self._restore and threading.get_ident() == self._thread_id:
+        self.frames = self.calls = frozenset()
+        if self._restore and threading.get_ident() == self.thread_id:
             self._restore()
 
 
@@ -73,32 +91,59 @@ def _tool_id() -> int | None:
             _monitoring.use_tool_id(tool, __name__)
         if _monitoring.get_tool(tool) == __name__:
             _monitoring.register_callback(tool, _monitoring.events.INSTRUCTION, _on_instruction)
+            _monitoring.register_callback(tool, _monitoring.events.PY_RETURN, _on_return)
+            _monitoring.register_callback(tool, _monitoring.events.RAISE, _on_error)
             return tool
     return None
 
 
+def _update_events(code: CodeType) -> None:
+    """Enable the events that any trap needs, and no others. All threads get them."""
+    tool = _tool_id()
+    # Loops, because another thread may be here too. Without the GIL, each call stops all threads.
+    while _monitoring.get_local_events(tool, code) != (events := _events_of(code)):
+        _monitoring.set_local_events(tool, code, events)
+    while _monitoring.get_events(tool) != (events := _monitoring.events.RAISE if _traps else 0):
+        _monitoring.set_events(tool, events)
+
+
+def _events_of(code: CodeType) -> int:
+    return max((trap.events.get(id(code), 0) for trap in _traps.copy()), default=0)
+
+
 @uninterruptible
 def _on_instruction(code: CodeType, offset: int) -> None:
-    _spring(sys._getframe(1))
-    # Other threads run the same code, so the events end only when no trap needs them.
-    if not _is_watched(code):
-        _monitoring.set_local_events(_tool_id(), code, 0)
-        # A trap may have been set meanwhile.
-        if _is_watched(code):
-            _monitoring.set_local_events(_tool_id(), code, _monitoring.events.INSTRUCTION)
-
-
-def _is_watched(code: CodeType) -> bool:
-    return any(id(code) in trap.codes for trap in _traps.copy())
+    _dispatch(sys._getframe(1), "opcode")
 
 
 @uninterruptible
-def _trace(frame: FrameType, event: str, argument: object) -> None:
-    if event == "opcode":
-        _spring(frame)
+def _on_return(code: CodeType, offset: int, value: object) -> None:
+    _dispatch(sys._getframe(1), "return")
 
 
-def _spring(frame: FrameType) -> None:
+@uninterruptible
+def _on_error(code: CodeType, offset: int, error: BaseException) -> None:
+    _dispatch(sys._getframe(1), "exception", error)
+
+
+@uninterruptible
+def _trace(frame: FrameType, event: str, argument: Any) -> None:
+    if threading.get_ident() in [trap.thread_id for trap in _traps.copy()]:
+        error = argument[1].with_traceback(argument[2]) if event == "exception" else None
+        _dispatch(frame, event, error)
+    elif sys.gettrace() is _trace:
+        sys.settrace(None)
+
+
+def _dispatch(frame: FrameType, event: str, error: BaseException | None = None) -> None:
+    is_needed = False
     for trap in _traps.copy():
-        if frame in trap.frames:
+        is_needed = is_needed or id(frame.f_code) in trap.events
+        if event == "opcode" and frame in trap.frames:
             trap.spring(frame)
+        elif event == "return" and frame in trap.calls:
+            trap.on_return(frame)
+        elif error is not None and frame in trap.frames:
+            trap.on_error(frame, error)
+    if not is_needed and _tool_id():
+        _update_events(frame.f_code)

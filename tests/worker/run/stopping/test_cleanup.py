@@ -10,6 +10,7 @@ import pytest
 from asgiref.local import Local
 from django.utils.formats import number_format
 
+from django_pgjobs.adapters import cpython
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.frames import frames_of_thread, own_frames
 from django_pgjobs.worker.run.stopping import interrupts
@@ -45,6 +46,7 @@ def test_generated_handlers_run_each_cleanup_once(patient):
         "for row in cycle(rows):\n    if row > 9:\n        x += 1",
         "while x >= 0:\n    x += 1",
         "while True:\n    pass",
+        "while x >= 0:\n    continue",
         "with locks[0]:\n    for row in cycle(rows):\n        if row > 9:\n            x += 1",
     ],
 )
@@ -61,11 +63,7 @@ def test_a_loop_without_calls_is_interrupted_inside_its_blocks(patient, loop):
     ],
 )
 def test_a_loop_whose_only_safe_point_is_its_jump_is_interrupted_there(patient, loop):
-    interval = sys.getswitchinterval()
-
     assert Handler(guarded(loop)).interrupt(JobTimeout) == []
-    with interrupts._switching:
-        assert sys.getswitchinterval() == interval
 
 
 @pytest.mark.parametrize(
@@ -98,15 +96,6 @@ def test_cleanup_that_never_ends_is_interrupted(impatient, kind, cleanup):
     source = f"try:\n  x = 1\nfinally:\n  {cleanup}"
 
     assert Handler(guarded(source)).interrupt(kind) == []
-
-
-def test_a_loop_that_has_no_safe_point_on_python_3_11_still_ends(impatient):
-    handler = Handler(guarded("while x >= 0:\n    continue"))
-
-    faults = handler.interrupt(JobTimeout)
-
-    assert handler.ended_with is JobTimeout
-    assert not faults or sys.version_info < (3, 12)
 
 
 @pytest.mark.parametrize("use", ["local.value", "local.value = 2", "del local.value"])
@@ -170,10 +159,8 @@ def test_a_handler_that_only_formats_or_waits_in_acquire_gets_its_timeout(patien
         assert handler.interrupt(JobTimeout) == []
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="needs a trap")
-def test_without_the_gil_a_handler_raises_its_own_timeout(patient, monkeypatch):
-    monkeypatch.setattr(interrupts, "_HAS_GIL", False)
-    monkeypatch.setattr(interrupts, "_set_async_exception", lambda *args: None)
+def test_a_busy_handler_raises_its_own_timeout(patient, monkeypatch):
+    monkeypatch.setattr(cpython, "_set_async_exception", lambda *args: None)
 
     assert Handler(guarded("while True:\n    x = abs(x)")).interrupt(JobTimeout) == []
 
@@ -185,7 +172,7 @@ def test_without_the_gil_a_call_that_returns_as_it_is_interrupted_leaves_the_loc
     handler = Handler("blocked.acquire()\nwhile True:\n    x = abs(x)")
     blocked, lock, thread = threading.Lock(), threading.Lock(), handler.thread
     handler.names["blocked"] = blocked
-    set_exception = interrupts._set_async_exception
+    set_exception = cpython._set_async_exception
 
     def is_in(function):
         return frames_of_thread(thread.ident)[0].f_code.co_name == function
@@ -195,8 +182,7 @@ def test_without_the_gil_a_call_that_returns_as_it_is_interrupted_leaves_the_loc
         wait_until(lambda: is_in("raise_here"), "the handler has reached its trap")
         set_exception(*args)
 
-    monkeypatch.setattr(interrupts, "_HAS_GIL", False)
-    monkeypatch.setattr(interrupts, "_set_async_exception", set_late)
+    monkeypatch.setattr(cpython, "_set_async_exception", set_late)
     blocked.acquire()
     thread.start()
     assert handler.started.wait(PATIENCE)

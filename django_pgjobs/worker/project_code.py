@@ -1,0 +1,81 @@
+"""Tell the project's code from a library's.
+
+A library is installed, or comes with Python. An installed package is the project's all the same if
+it declares a job, or if its distribution has the project's settings or URLs.
+"""
+
+from __future__ import annotations
+
+import sys
+import sysconfig
+from functools import cache, lru_cache
+from importlib.metadata import distributions
+from types import FrameType
+from typing import Final
+
+from django.conf import settings
+
+from ..conf.releases import is_in_library_folder
+from ..definitions.registry import registry
+from ..exceptions import JobTimeout
+from .frames import Frame
+
+_OUR_PACKAGE: Final = __name__.partition(".")[0]
+
+#: A job that is a function of one of these makes only its own module the project's.
+_FRAMEWORKS: Final = frozenset({_OUR_PACKAGE, "django", *sys.stdlib_module_names})
+
+_STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib")
+
+
+def is_project_code(frame: Frame | FrameType) -> bool:
+    """Return whether a frame runs the project's code, or a function that expects JobTimeout."""
+    module, path = frame.f_globals.get("__name__"), frame.f_globals.get("__file__")
+    if JobTimeout.__name__ in frame.f_code.co_names and not is_our_code(frame):
+        return True
+    if not (isinstance(module, str) and isinstance(path, str)):
+        # Code from exec(), which has a name if a library has generated it.
+        return module in (None, "__main__")
+    return _is_project_module(module, path, registry.version)
+
+
+def is_our_code(frame: Frame | FrameType) -> bool:
+    """Return whether a frame runs code of django-pgjobs."""
+    return _package_of(str(frame.f_globals.get("__name__"))) == _OUR_PACKAGE
+
+
+@lru_cache(maxsize=4096)
+def _is_project_module(module: str, path: str, registry_version: int) -> bool:
+    if not (is_in_library_folder(path) or path.startswith(_STANDARD_LIBRARY)):
+        return True
+    job_modules = {str(job.function.__module__) for job in registry.peek_definitions()}
+    packages = {*map(_package_of, job_modules), *installed_project_packages()} - _FRAMEWORKS
+    return module in job_modules or _package_of(module) in packages
+
+
+@cache
+def installed_project_packages() -> frozenset[str]:
+    """Return the top-level names of a project that is installed as a wheel.
+
+    Call this at startup: reading the files takes seconds beside a handler that holds the GIL.
+    """
+    modules = [getattr(settings, name, None) for name in ("SETTINGS_MODULE", "ROOT_URLCONF")]
+    known = {_package_of(module) for module in modules if isinstance(module, str)}
+    if not any(map(_may_be_installed, known)):
+        return frozenset()
+    found = set(known)
+    for distribution in distributions():
+        files = (distribution.read_text("RECORD") or "").splitlines()
+        packages = {_package_of(file.partition("/")[0]) for file in files}
+        if not known.isdisjoint(packages):
+            found |= packages
+    return frozenset(found)
+
+
+def _may_be_installed(package: str) -> bool:
+    path = getattr(sys.modules.get(package), "__file__", None)
+    return path is None or is_in_library_folder(path)
+
+
+def _package_of(module: str) -> str:
+    return module.partition(".")[0]

@@ -1,0 +1,251 @@
+"""A timeout arrives in the project's code, and inside a library only if that keeps going."""
+
+from __future__ import annotations
+
+import sys
+import threading
+from contextlib import suppress
+from types import ModuleType
+
+import pytest
+
+from django_pgjobs import Snooze
+from django_pgjobs.exceptions import JobTimeout
+from django_pgjobs.worker.run.stopping import interrupts
+from django_pgjobs.worker.run.stopping.halts import Haltable, Halted
+from tests.fixtures.workers import PATIENCE, wait_until
+
+LIBRARY = """
+def request(error=None):
+    try:
+        answer.acquire()
+        seen.append("answered")
+        if error:
+            raise error
+    except Exception as caught:
+        if caught is not error:
+            seen.append("mistaken")
+        raise
+    return "response"
+
+def pages():
+    request()
+    yield from ()
+
+class Session:
+    def __enter__(self):
+        return request()
+    def __exit__(self, *error):
+        seen.append("closed")
+
+def poll():
+    while not answer.acquire(timeout=0.01):
+        pass
+
+def compute(depth=100):
+    return depth and compute(depth - 1) + compute(depth - 1)
+
+def back_off():
+    sleep = answer.acquire
+    sleep()
+    seen.append("tried again")
+
+def expect_timeout():
+    try:
+        request()
+    except JobTimeout:
+        seen.append("handled")
+"""
+
+
+class Run:
+    """Interrupts a handler while it waits for an answer, which comes afterward."""
+
+    def __init__(self):
+        self.seen, self.ended_with = [], None
+        self.answer = threading.Lock()
+        self.answer.acquire()
+        self.names = {"answer": self.answer, "seen": self.seen, "JobTimeout": JobTimeout}
+        self.library = ModuleType("library")
+        vars(self.library).update(self.names, __file__="/venv/site-packages/library.py")
+        exec(LIBRARY, vars(self.library))  # noqa: S102
+
+    def __call__(self, source, *, kind=JobTimeout, before_answer=None, is_endless=False):
+        names = self.names | {"library": self.library, "Snooze": Snooze, "suppress": suppress}
+        exec("def handler():\n  " + source.replace("\n", "\n  "), names)  # noqa: S102
+        thread = threading.Thread(target=self.handle, args=[names["handler"]], daemon=True)
+        thread.start()
+        wait_until(lambda: self.has_arrived(thread), "the handler is in its long call")
+        looks = []
+
+        def is_wanted():
+            looks.append(None)
+            return True
+
+        interrupt = interrupts.Interrupt(thread.ident, kind, threading.Lock(), is_wanted)
+        sender = threading.Thread(target=interrupt.send, daemon=True)
+        sender.start()
+        if not is_endless:
+            wait_until(lambda: len(looks) > 3 or not sender.is_alive(), "the sender has looked")
+            if before_answer:
+                before_answer(thread.ident)
+            self.answer.release()
+        thread.join(PATIENCE)
+        sender.join(PATIENCE)
+        return self.seen
+
+    def has_arrived(self, thread):
+        frame = interrupts.frames_of_thread(thread.ident)[0]
+        waits = "acquire" in frame.f_code.co_names and interrupts.safe_points.is_in_call(frame)
+        return "seen" in frame.f_globals and (waits or frame.f_code.co_name == "compute")
+
+    def handle(self, handler):
+        try:
+            with Haltable(None):
+                handler()
+        except BaseException as error:
+            self.ended_with = error
+
+
+@pytest.fixture
+def run():
+    return Run()
+
+
+def catching(statement):
+    return f"try:\n  {statement}\nexcept JobTimeout:\n  seen.append('caught')"
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "library.request()",
+        "return library.request()",
+        "response = library.request()\n  seen.append('next')",
+        "if not library.request(): seen.append('next')",
+        "seen.append(library.request())",
+        "for page in library.pages(): seen.append('next')",
+        "library.request(ConnectionError())",
+        "return library.request(ConnectionError())",
+    ],
+)
+def test_a_library_call_finishes_and_its_except_clause_gets_the_timeout(run, statement):
+    assert run(catching(statement)) == ["answered", "caught"]
+
+
+@pytest.mark.parametrize("statement", ["answer.acquire()", "return answer.acquire()"])
+def test_the_projects_own_c_call_gets_the_timeout_in_its_block(run, monkeypatch, statement):
+    monkeypatch.setattr(interrupts, "CLEANUP_WITHIN", 0)
+
+    assert run(catching(statement)) == ["caught"]
+
+
+def test_not_even_an_assignment_runs_after_the_call(run):
+    source = "done = 0\ntry:\n  library.request()\n  done = 1\n  int()\nfinally: seen.append(done)"
+
+    assert run(source) == ["answered", 0]
+
+
+def test_the_next_statements_except_clause_does_not_get_the_timeout(run):
+    source = "text = library.request()\ntry:\n  len(text)\nexcept Exception: seen.append('bad')"
+
+    assert run(source) == ["answered"]
+    assert isinstance(run.ended_with, JobTimeout)
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "library.request()\ntry:\n  seen.append('next')\nfinally: seen.append('closed')",
+        "held = None\ntry:\n  held = library.request()\n  seen.append('next')\n"
+        "finally:\n  if held: seen.append('closed')",
+        "with library.Session():\n  seen.append('next')",
+    ],
+)
+def test_what_the_call_has_acquired_is_released(run, monkeypatch, source):
+    monkeypatch.setattr(interrupts, "CLEANUP_WITHIN", 0)
+
+    assert run(source) == ["answered", "closed"]
+    assert isinstance(run.ended_with, JobTimeout)
+
+
+def test_the_error_of_a_late_call_is_the_cause_of_the_timeout(run):
+    run("library.request(ConnectionError())")
+
+    assert isinstance(run.ended_with.__cause__, ConnectionError)
+
+
+def test_a_late_snooze_stays(run):
+    run("try:\n  library.request(Snooze(5))\nexcept Snooze:\n  seen.append('snoozed')")
+
+    assert run.seen == ["answered", "snoozed"]
+
+
+@pytest.mark.parametrize("call", ["library.poll()", "library.compute()"])
+def test_a_library_that_keeps_going_gets_the_timeout(run, settings, call):
+    settings.PGJOBS = settings.PGJOBS | {"TIMEOUT_GRACE": 1}
+
+    assert run(catching(call), is_endless=True) == ["caught"]
+
+
+def test_a_library_does_not_try_again_after_its_sleep(run):
+    assert run(catching("library.back_off()")) == ["caught"]
+
+
+def test_a_library_does_not_go_on_after_its_wait_was_ended(run):
+    source = catching("library.request()")
+
+    assert "answered" not in run(source, before_answer=interrupts.stop_sparing_libraries)
+
+
+@pytest.mark.parametrize("kind", [Halted, SystemExit])
+def test_a_final_exception_does_not_let_a_waiting_call_finish(run, kind):
+    assert run("library.request()", kind=kind) == []
+    assert isinstance(run.ended_with, kind)
+
+
+def test_an_installed_function_that_catches_the_timeout_by_name_gets_it(run):
+    assert run("library.expect_timeout()") == ["answered", "handled"]
+
+
+def test_an_installed_package_that_declares_a_job_is_the_projects(run, declare):
+    declare(name="tests.installed")(run.library.poll)
+
+    assert run(catching("library.request()")) == ["mistaken", "caught"]
+
+
+@pytest.fixture
+def slow_module(run, tmp_path, monkeypatch):
+    source = "from library import answer, seen\nanswer.acquire()\nseen.append('imported')"
+    (tmp_path / "slow_module.py").write_text(source)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setitem(sys.modules, "library", run.library)
+    yield
+    sys.modules.pop("slow_module", None)
+
+
+def test_an_import_finishes_even_if_it_is_the_projects(run, slow_module):
+    source = catching("import slow_module")
+
+    assert run(source, before_answer=interrupts.stop_sparing_libraries) == ["imported", "caught"]
+
+
+def test_a_halt_ends_an_import(run, slow_module):
+    assert run("import slow_module", kind=Halted) == []
+
+
+def test_a_traced_handler_gets_its_timeout_and_keeps_its_tracer(run):
+    run.names |= {"sys": sys, "tracer": lambda *event: None}
+    source = f"sys.settrace(tracer)\n{catching('library.request()')}\nseen.append(sys.gettrace())"
+
+    assert run(source)[-2:] == ["caught", run.names["tracer"]]
+
+
+def test_nothing_is_traced_after_a_timeout(run):
+    run.names["sys"] = sys
+
+    assert run(f"{catching('library.request()')}\nseen.append(sys.gettrace())")[-1] is None
+    if sys.version_info >= (3, 12):
+        with suppress(ValueError):
+            int("")
+        assert sys.monitoring.get_events(4) == 0
