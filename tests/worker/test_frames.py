@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from django_pgjobs.worker.frames import frames_of_thread, local_of
+from django_pgjobs.worker.frames import frames_of_thread, local_of, warn_of_unsafe_reads
 from tests.fixtures.workers import PATIENCE, ROOT, wait_until
 
 BUSY_THREAD = """
@@ -116,3 +116,16 @@ def test_a_thread_reads_its_own_stack_without_pausing_the_others(monkeypatch):
     monkeypatch.delattr(sys, "_current_frames")
 
     assert frames_of_thread(threading.get_ident())[0].live is sys._getframe()
+
+
+@pytest.mark.parametrize(
+    ("is_free_threaded", "can_pause", "warnings"),
+    [(True, False, 1), (True, True, 0), (False, False, 0)],
+)
+def test_a_missing_pause_is_a_warning(monkeypatch, caplog, is_free_threaded, can_pause, warnings):
+    with monkeypatch.context() as patch:
+        patch.setattr("django_pgjobs.worker.frames.IS_FREE_THREADED", is_free_threaded)
+        patch.setattr("django_pgjobs.worker.frames._PAUSES_THREADS", can_pause)
+        warn_of_unsafe_reads.__wrapped__()
+
+    assert len(caplog.records) == warnings

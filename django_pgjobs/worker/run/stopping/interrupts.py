@@ -139,21 +139,24 @@ class Interrupt:
 
     def _prepare(self, frames: list[Frame]) -> bool:
         """Set the trap. Return whether to send the exception too."""
-        is_waiting = frames == self._last_seen and safe_points.is_in_call(frames[0])
-        is_exposed = frames[0] in _exposed(frames, in_imports=self._is_final)
+        has_moved = frames != self._last_seen
         self._last_seen = frames
-        if is_exposed and not is_waiting:
+        is_exposed = frames[0] in _exposed(frames, in_imports=self._is_final)
+        if is_exposed and has_moved:
             self._busy_seconds += _LOOK_EVERY
-        if self._busy_seconds > self._patience or (self._is_final and is_waiting):
+        if self._busy_seconds > self._patience or (self._is_final and not has_moved):
             self._stop_sparing()
+
         may_send = is_exposed and _spares_cleanup(frames, self.since)
-        if may_send and is_waiting and _is_futile_wait(frames):
+        is_waiting = may_send and not has_moved and safe_points.is_in_call(frames[0])
+        if is_waiting and _is_futile_wait(frames):
             self._anywhere_since = self.since
         if not self._set_trap(frames):
             # Without a trap, the handler would go on after the library call.
             return may_send
+
         since = self._due_since(frames[0])
-        if since is None or not (may_send and is_waiting and _spares_cleanup(frames, since)):
+        if since is None or not (is_waiting and _spares_cleanup(frames, since)):
             return False
         return safe_points.can_receive(frames[0], is_late=_is_late(since))
 

@@ -164,6 +164,9 @@ def can_receive(frame: Frame, *, is_late: bool) -> bool:
 def can_raise(frame: FrameType) -> bool:
     """Return whether a thread may raise an exception just before the frame's next instruction."""
     layout, at = _layout_of(frame.f_code), frame.f_lasti
+    # Readers of a traceback, such as Jinja, fail on an instruction that belongs to no line.
+    if layout.lines.get(at) is None:
+        return False
     if at in layout.jumps:
         return layout.has_right_handler(at)
     if layout.names.get(at, "").startswith(_READING):

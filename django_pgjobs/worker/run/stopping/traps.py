@@ -10,7 +10,7 @@ import sys
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 from types import CodeType, FrameType
 from typing import Any, Final
 
@@ -22,6 +22,9 @@ _monitoring: Final[Any] = getattr(sys, "monitoring", None)
 
 #: The ids that Python doesn't reserve for debuggers, coverage, profilers and optimizers.
 _TOOL_IDS: Final = (4, 3)
+
+#: The events of ``sys.monitoring``, and their names for a trace function.
+_EVENTS: Final = {"INSTRUCTION": "opcode", "PY_RETURN": "return", "RAISE": "exception"}
 
 _traps: Final[set[Trap]] = set()
 
@@ -90,9 +93,9 @@ def _tool_id() -> int | None:
         with suppress(ValueError):
             _monitoring.use_tool_id(tool, __name__)
         if _monitoring.get_tool(tool) == __name__:
-            _monitoring.register_callback(tool, _monitoring.events.INSTRUCTION, _on_instruction)
-            _monitoring.register_callback(tool, _monitoring.events.PY_RETURN, _on_return)
-            _monitoring.register_callback(tool, _monitoring.events.RAISE, _on_error)
+            for name, event in _EVENTS.items():
+                callback = partial(_on_event, event)
+                _monitoring.register_callback(tool, getattr(_monitoring.events, name), callback)
             return tool
     return None
 
@@ -112,38 +115,32 @@ def _events_of(code: CodeType) -> int:
 
 
 @uninterruptible
-def _on_instruction(code: CodeType, offset: int) -> None:
-    _dispatch(sys._getframe(1), "opcode")
+def _on_event(event: str, code: CodeType, offset: int, value: Any = None) -> None:
+    for trap in _traps.copy():
+        if id(code) in trap.events:
+            return _interrupt_here(sys._getframe(1), event, value)
+    return _update_events(code)
 
 
 @uninterruptible
-def _on_return(code: CodeType, offset: int, value: object) -> None:
-    _dispatch(sys._getframe(1), "return")
-
-
-@uninterruptible
-def _on_error(code: CodeType, offset: int, error: BaseException) -> None:
-    _dispatch(sys._getframe(1), "exception", error)
-
-
-@uninterruptible
-def _trace(frame: FrameType, event: str, argument: Any) -> None:
+def _trace(frame: FrameType, event: str, value: Any) -> None:
     if threading.get_ident() in [trap.thread_id for trap in _traps.copy()]:
-        error = argument[1].with_traceback(argument[2]) if event == "exception" else None
-        _dispatch(frame, event, error)
+        error = value[1].with_traceback(value[2]) if event == "exception" else None
+        _interrupt_here(frame, event, error)
     elif sys.gettrace() is _trace:
         sys.settrace(None)
 
 
-def _dispatch(frame: FrameType, event: str, error: BaseException | None = None) -> None:
-    is_needed = False
-    for trap in _traps.copy():
-        is_needed = is_needed or id(frame.f_code) in trap.events
-        if event == "opcode" and frame in trap.frames:
-            trap.spring(frame)
-        elif event == "return" and frame in trap.calls:
-            trap.on_return(frame)
-        elif error is not None and frame in trap.frames:
-            trap.on_error(frame, error)
-    if not is_needed and _tool_id():
-        _update_events(frame.f_code)
+def _interrupt_here(frame: FrameType, event: str, error: Any) -> None:
+    try:
+        for trap in _traps.copy():
+            if event == "opcode" and frame in trap.frames:
+                trap.spring(frame)
+            elif event == "return" and frame in trap.calls:
+                trap.on_return(frame)
+            elif event == "exception" and frame in trap.frames:
+                trap.on_error(frame, error)
+    except BaseException as raised:
+        # The user wants to see where the handler was, and not how it was stopped.
+        raised.__traceback__ = None
+        raise

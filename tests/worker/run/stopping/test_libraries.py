@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 import threading
 from contextlib import suppress
+from traceback import walk_tb
 from types import ModuleType
 
 import pytest
@@ -173,6 +174,13 @@ def test_the_error_of_a_late_call_is_the_cause_of_the_timeout(run):
     run("library.request(ConnectionError())")
 
     assert isinstance(run.ended_with.__cause__, ConnectionError)
+
+
+def test_the_traceback_ends_near_the_handlers_line(run):
+    run("library.request()\nseen.clear()")
+
+    entries = list(walk_tb(run.ended_with.__traceback__))
+    assert "handler" in [frame.f_code.co_name for frame, line in entries[-2:]]
 
 
 def test_a_late_snooze_stays(run):
