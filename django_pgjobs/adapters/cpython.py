@@ -9,7 +9,7 @@ import ctypes
 import sys
 import threading
 from collections.abc import Callable
-from functools import cache
+from functools import cache, partial
 from typing import Final
 
 _set_async_exception: Final = ctypes.pythonapi.PyThreadState_SetAsyncExc
@@ -53,6 +53,11 @@ class _ThreadState(ctypes.Structure):
     )
 
 
+def _own_state() -> _ThreadState:
+    get_state = ctypes.PYFUNCTYPE(ctypes.c_void_p)(("PyThreadState_Get", ctypes.pythonapi))
+    return _ThreadState.from_address(get_state())
+
+
 #: By thread id. A state is freed with its thread, so never keep one in a variable.
 _states: Final[dict[int, _ThreadState]] = {}
 
@@ -68,13 +73,16 @@ class _Registration:
         self._states.pop(self._thread_id, None)
 
 
-_this_thread: Final = threading.local()
+class _ThisThread(threading.local):
+    """Initialized in each thread, at its first use there."""
+
+    def __init__(self) -> None:
+        self.registration = _Registration() if sys.version_info < (3, 12) else None
 
 
-def allow_tracing() -> None:
-    """Let other threads pass this one to ``trace_thread``."""
-    if sys.version_info < (3, 12) and not hasattr(_this_thread, "registration"):
-        _this_thread.registration = _Registration()
+#: Lets other threads pass the calling one to ``trace_thread``. Every job calls it, so it runs no
+#: Python code after the first time.
+allow_tracing: Final = partial(getattr, _ThisThread(), "registration")
 
 
 def trace_thread(thread_id: int, function: Callable[..., object]) -> bool:
@@ -104,8 +112,3 @@ def _tracing_functions() -> tuple[Callable[..., int], int]:
     trampoline = state.c_tracefunc
     sys.settrace(previous)
     return signature(("_PyEval_SetTrace", ctypes.pythonapi)), trampoline
-
-
-def _own_state() -> _ThreadState:
-    get_state = ctypes.PYFUNCTYPE(ctypes.c_void_p)(("PyThreadState_Get", ctypes.pythonapi))
-    return _ThreadState.from_address(get_state())
