@@ -4,7 +4,7 @@ A library would take the exception for a failure of its own, and retry a request
 input or keep a lock that other jobs need. So a library call may finish, and a trap (traps.py)
 raises the exception at the next safe point after it (safe_points.py). A library gets it only if:
 
-- It keeps going: it loops or computes for another second, or sleeps before its next try.
+- It keeps going (library_calls.py), or sleeps before its next try.
 - It waits for something that the worker is about to end, which it would take for the result.
 - The exception is final, that is, no ``Exception``. Only such a one interrupts an import.
 
@@ -19,7 +19,7 @@ from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import pairwise, takewhile
+from itertools import pairwise
 from time import sleep
 from types import FrameType
 from typing import Any, Final
@@ -29,7 +29,6 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import Atomic
 
 from ....adapters.cpython import raise_in_thread
-from ....conf import get_settings
 from ....definitions.attempts.timeouts import (
     MAY_INTERRUPT,
     interruptible,
@@ -40,17 +39,11 @@ from ....outcomes import Cancel, Retry, Snooze
 from ...frames import Frame, frames_of_thread, own_frames
 from ...project_code import is_project_code
 from . import safe_points
+from .library_calls import LOOK_EVERY, LibraryCall, is_futile_wait, is_import
 from .traps import Trap
-
-#: Seconds between looks at a thread's stack. A call that two looks find counts as waiting.
-_LOOK_EVERY: Final = 0.05
 
 #: Seconds that an exception waits for cleanup code, which may be what hangs.
 CLEANUP_WITHIN: Final = 1.0
-
-#: Names and not code objects, because Sentry replaces methods of Popen with wrappers.
-PROGRAM_WAITS: Final = ("Popen.wait", "Popen.communicate", "BaseProcess.join")
-_QUERY_WAITS: Final = ("Connection.wait", "Connection.connect")
 
 #: These are no failures, so the exception doesn't replace them.
 _CONTROL_FLOW: Final = (StopIteration, StopAsyncIteration, Snooze, Retry, Cancel)
@@ -85,13 +78,10 @@ class Interrupt:
         self.is_raised = False
         self.trap = Trap(self.thread_id, self._on_instruction, self._on_error, self._on_return)
         self._is_final = not issubclass(self.kind, Exception)
-        #: Seconds that a library may keep going. Most of the grace period is left for cleanup.
-        self._patience = min(1.0, get_settings().timeout_grace.total_seconds() / 8)
         #: From when the exception has been due in libraries too.
         self._anywhere_since: float | None = None
-        self._busy_seconds = 0.0
+        self._library_call = LibraryCall()
         self._last_seen: list[Frame] = []
-        self._first_ran_at: dict[tuple[FrameType, int], float] = {}
         # Decides whether the sender or the thread raises it. Without the GIL, the sender's
         # exception can arrive just as the thread takes this lock, which then stays held.
         self._turn = threading.Lock()
@@ -112,7 +102,7 @@ class Interrupt:
                 _waiting[self.thread_id] = self
         try:
             while not self.look():
-                sleep(_LOOK_EVERY)
+                sleep(LOOK_EVERY)
         finally:
             self._stop_waiting()
             self.trap.remove()
@@ -126,7 +116,7 @@ class Interrupt:
             if not ((frames := frames_of_thread(self.thread_id)) and self.is_wanted()):
                 return True
             if not spares_libraries:
-                self._stop_sparing()
+                self._anywhere_since = self.since
             should_send = self._prepare(frames)
 
             def is_due() -> bool:
@@ -142,14 +132,14 @@ class Interrupt:
         has_moved = frames != self._last_seen
         self._last_seen = frames
         is_exposed = frames[0] in _exposed(frames, in_imports=self._is_final)
-        if is_exposed and has_moved:
-            self._busy_seconds += _LOOK_EVERY
-        if self._busy_seconds > self._patience or (self._is_final and not has_moved):
+        if is_exposed:
+            self._library_call.note(frames, has_moved=has_moved)
+        if self._library_call.is_overdue() or (self._is_final and not has_moved):
             self._stop_sparing()
 
         may_send = is_exposed and _spares_cleanup(frames, self.since)
         is_waiting = may_send and not has_moved and safe_points.is_in_call(frames[0])
-        if is_waiting and _is_futile_wait(frames):
+        if is_waiting and is_futile_wait(frames):
             self._anywhere_since = self.since
         if not self._set_trap(frames):
             # Without a trap, the handler would go on after the library call.
@@ -164,23 +154,22 @@ class Interrupt:
         is_anywhere = self._anywhere_since is not None
         watched = _exposed(frames, in_imports=self._is_final and is_anywhere)
         # Watched code is slow, so a short loop in a library would become a long one.
-        if not (is_anywhere or monotonic() - self.since > self._patience):
+        if not (is_anywhere or monotonic() - self.since > self._library_call.patience):
             watched = list(filter(is_project_code, watched))
         calls = [callee for callee, caller in pairwise(frames) if caller in watched]
         return self.trap.set(watched, calls)
 
     def _stop_sparing(self) -> None:
+        # The library's cleanup code gets its time from now on.
         self._anywhere_since = self._anywhere_since or monotonic()
 
     def _due_since(self, frame: Frame | FrameType) -> float | None:
         return self.since if is_project_code(frame) else self._anywhere_since
 
     def _on_instruction(self, frame: FrameType) -> None:
-        if self._due_since(frame) is None:
-            first_ran_at = self._first_ran_at.setdefault((frame, frame.f_lasti), monotonic())
-            if monotonic() - first_ran_at > self._patience:
-                self._stop_sparing()
-        elif safe_points.can_raise(frame):
+        if self._due_since(frame) is None and self._library_call.is_looping(frame):
+            self._stop_sparing()
+        if self._due_since(frame) and safe_points.can_raise(frame):
             self.raise_here(frame)
 
     def _on_return(self, frame: FrameType) -> None:
@@ -206,7 +195,7 @@ class Interrupt:
     def _stop_waiting(self) -> bool:
         """Return whether this was waiting. If its exception was lost, another may be instead."""
         # The frames would keep the handler's variables alive.
-        self._last_seen, self._first_ran_at = [], {}
+        self._last_seen, self._library_call = [], LibraryCall()
         self.trap.frames = self.trap.calls = frozenset()
         is_waiting = _waiting.get(self.thread_id) is self
         if is_waiting:
@@ -228,11 +217,6 @@ def may_raise_in(frame: FrameType, since: float) -> bool:
     return frames[0] in _exposed(frames, in_imports=True) and _spares_cleanup(frames[1:], since)
 
 
-def is_import(frame: Frame) -> bool:
-    """Return whether a frame imports a module, which an exception can leave broken for good."""
-    return frame.f_code.co_filename == "<frozen importlib._bootstrap>"
-
-
 def _exposed(frames: list[Frame], *, in_imports: bool) -> list[Frame]:
     """Return those frames of a stack that may be interrupted."""
     exposed, is_allowed = [], True
@@ -242,16 +226,6 @@ def _exposed(frames: list[Frame], *, in_imports: bool) -> list[Frame]:
         if is_allowed := MAY_INTERRUPT.get(frame.f_code, is_allowed):
             exposed.append(frame)
     return exposed
-
-
-def _is_futile_wait(frames: list[Frame]) -> bool:
-    """Return whether a library sleeps, or waits for a query, a program or an executor."""
-    for frame in takewhile(lambda frame: not is_project_code(frame), frames):
-        name = frame.f_code.co_qualname
-        is_query = name in _QUERY_WAITS and frame.f_globals is vars(psycopg.connection)
-        if is_query or name in (*PROGRAM_WAITS, "Future.result"):
-            return True
-    return safe_points.is_sleeping(frames[0])
 
 
 def _is_late(since: float) -> bool:

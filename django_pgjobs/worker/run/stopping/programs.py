@@ -30,7 +30,8 @@ from ...process_changes import once, patch
 from ..outcomes.reporting import log_aside
 from ..stacks import is_inside
 from .halts import Halted
-from .interrupts import PROGRAM_WAITS, is_import, stop_sparing_libraries
+from .interrupts import stop_sparing_libraries
+from .library_calls import PROGRAM_WAITS, is_import
 from .origins import Origin, check_not_fenced, executor_processes, origins, started_by
 from .sharing import find_shared
 

@@ -5,16 +5,21 @@ from __future__ import annotations
 import sys
 import threading
 from contextlib import suppress
+from subprocess import PIPE, Popen
 from traceback import walk_tb
 from types import ModuleType
 
 import pytest
 
-from django_pgjobs import Snooze
+from django_pgjobs import Snooze, operations
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.run.stopping import interrupts
 from django_pgjobs.worker.run.stopping.halts import Haltable, Halted
+from django_pgjobs.worker.run.stopping.library_calls import LibraryCall
 from tests.fixtures.workers import PATIENCE, wait_until
+from tests.worker.in_process import worker
+
+__all__ = ["worker"]
 
 LIBRARY = """
 def request(error=None):
@@ -45,6 +50,20 @@ def poll():
 
 def compute(depth=100):
     return depth and compute(depth - 1) + compute(depth - 1)
+
+def retry():
+    answer.acquire(timeout=0.4)
+    seen.append("request")
+    retry()
+
+def send_all():
+    for _ in range(2):
+        answer.acquire()
+        seen.append("request")
+
+def upload(file, is_running):
+    is_running.set()
+    seen.append(file.read())
 
 def back_off():
     sleep = answer.acquire
@@ -87,7 +106,7 @@ class Run:
         sender = threading.Thread(target=interrupt.send, daemon=True)
         sender.start()
         if not is_endless:
-            wait_until(lambda: len(looks) > 3 or not sender.is_alive(), "the sender has looked")
+            wait_until(lambda: len(looks) > 4 or not sender.is_alive(), "the sender has looked")
             if before_answer:
                 before_answer(thread.ident)
             self.answer.release()
@@ -196,14 +215,64 @@ def test_a_library_that_keeps_going_gets_the_timeout(run, settings, call):
     assert run(catching(call), is_endless=True) == ["caught"]
 
 
+def test_a_library_that_retries_without_a_loop_gets_the_timeout(run, settings):
+    settings.PGJOBS = settings.PGJOBS | {"TIMEOUT_GRACE": 1}
+
+    assert run(catching("library.retry()"), is_endless=True)[-1] == "caught"
+
+
+def test_a_loop_does_not_repeat_a_slow_request(run, settings):
+    settings.PGJOBS = settings.PGJOBS | {"TIMEOUT_GRACE": 0.1}
+
+    assert run(catching("library.send_all()")) == ["request", "caught"]
+
+
+@pytest.mark.parametrize(
+    ("waits", "is_overdue"), [([200], False), ([1, 1, 200, 2], False), ([30, 30], True)]
+)
+def test_a_call_may_have_only_one_long_wait(settings, waits, is_overdue):
+    settings.PGJOBS = settings.PGJOBS | {"TIMEOUT_GRACE": 10}
+    call = LibraryCall()
+
+    for looks in waits:
+        for look in range(looks):
+            call.note([], has_moved=look == 0)
+
+    assert call.is_overdue() is is_overdue
+
+
 def test_a_library_does_not_try_again_after_its_sleep(run):
     assert run(catching("library.back_off()")) == ["caught"]
 
 
-def test_a_library_does_not_go_on_after_its_wait_was_ended(run):
-    source = catching("library.request()")
+@pytest.mark.parametrize("block", ["if True:", "try: pass\nfinally:"])
+def test_a_library_does_not_go_on_after_its_wait_was_ended(run, monkeypatch, block):
+    monkeypatch.setattr(interrupts, "CLEANUP_WITHIN", 0.09)
+    source = f"{block} library.request()"
 
     assert "answered" not in run(source, before_answer=interrupts.stop_sparing_libraries)
+
+
+@pytest.mark.slow
+def test_a_library_does_not_use_half_of_a_killed_programs_output(run, declare, worker, settings):
+    settings.PGJOBS = settings.PGJOBS | {"TIMEOUT_GRACE": 600}
+    is_running, has_ended = threading.Event(), threading.Event()
+
+    @declare(name="tests.backup")
+    def backup():
+        try:
+            with Popen(["sleep", "120"], stdout=PIPE) as program:
+                run.library.upload(program.stdout, is_running)
+        finally:
+            has_ended.set()
+
+    job = backup.enqueue()
+    with worker():
+        assert is_running.wait(PATIENCE)
+        operations.force_stop(job)
+        assert has_ended.wait(PATIENCE)
+
+    assert run.seen == []
 
 
 @pytest.mark.parametrize("kind", [Halted, SystemExit])

@@ -1,0 +1,69 @@
+"""Tell a library call that is finishing from one that keeps going."""
+
+from __future__ import annotations
+
+from itertools import takewhile
+from types import FrameType
+from typing import Final
+
+import psycopg
+
+from ....conf import get_settings
+from ....definitions.attempts.timeouts import monotonic
+from ...frames import Frame
+from ...project_code import is_project_code
+from .safe_points import is_sleeping
+
+#: Seconds between looks at a thread's stack. A call that two looks find counts as waiting.
+LOOK_EVERY: Final = 0.05
+
+#: Names and not code objects, because Sentry replaces methods of Popen with wrappers.
+PROGRAM_WAITS: Final = ("Popen.wait", "Popen.communicate", "BaseProcess.join")
+_QUERY_WAITS: Final = ("Connection.wait", "Connection.connect")
+
+
+class LibraryCall:
+    """A call may finish with one wait of any length, and ``patience`` seconds for all the rest."""
+
+    def __init__(self) -> None:
+        # Most of a short grace period is left for cleanup.
+        self.patience = min(1.0, get_settings().timeout_grace.total_seconds() / 8)
+        self._looks = self._same_looks = self._most_same_looks = 0
+        #: For each frame on the stack, when it was first seen at a line and instruction.
+        self._seen_at: dict[FrameType, dict[tuple[int, int], float]] = {}
+
+    def note(self, frames: list[Frame], *, has_moved: bool) -> None:
+        """Count a look at the stack."""
+        self._looks += 1
+        self._same_looks = 1 if has_moved else self._same_looks + 1
+        self._most_same_looks = max(self._most_same_looks, self._same_looks)
+        self._seen_at = {
+            one.live: {(one.f_lineno, one.f_lasti): monotonic()} | self._seen_at.get(one.live, {})
+            for one in frames
+        }
+
+    def is_overdue(self) -> bool:
+        """Return whether the call has used up its time."""
+        return (self._looks - self._most_same_looks) * LOOK_EVERY > self.patience
+
+    def is_looping(self, frame: FrameType) -> bool:
+        """Return whether a frame is about to repeat what it did ``patience`` seconds ago."""
+        return any(
+            line == frame.f_lineno and frame.f_lasti <= offset and monotonic() - at > self.patience
+            for (line, offset), at in self._seen_at.get(frame, {}).items()
+        )
+
+
+def is_futile_wait(frames: list[Frame]) -> bool:
+    """Return whether a library sleeps, or waits for a query, a program or an executor."""
+    for frame in takewhile(lambda frame: not is_project_code(frame), frames):
+        name = frame.f_code.co_qualname
+        is_query = name in _QUERY_WAITS and frame.f_globals is vars(psycopg.connection)
+        if is_query or name in (*PROGRAM_WAITS, "Future.result"):
+            return True
+    return is_sleeping(frames[0])
+
+
+def is_import(frame: Frame) -> bool:
+    """Return whether a frame imports a module, which an exception can leave broken for good."""
+    return frame.f_code.co_filename == "<frozen importlib._bootstrap>"
