@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import cache
 
@@ -12,7 +12,13 @@ from ..shards import on_shard, shard_for
 from ..store.enqueue import NewJob
 from .enqueue_requests import EnqueueRequest
 from .tenants import default_tenant
-from .transactions import check_transactions, has_transaction
+from .transactions import (
+    check_transactions,
+    expects_commit,
+    has_transaction,
+    list_transactions,
+    uses_autocommit,
+)
 
 
 def on_common_shard(jobs: Sequence[NewJob]) -> AbstractContextManager[None]:
@@ -23,7 +29,9 @@ def on_common_shard(jobs: Sequence[NewJob]) -> AbstractContextManager[None]:
     """
     if not get_settings().shards:
         return nullcontext()
-    aliases = list(_route([EnqueueRequest(job) for job in jobs])) or [_shard_of_caller()]
+    aliases = list(_route([EnqueueRequest(job) for job in jobs]))
+    if not aliases:
+        aliases = [_shard_of_caller(list_transactions())]
     if len(aliases) > 1:
         raise EnqueueError(
             "The jobs of a batch and its callbacks must be on one shard, but these belong on "
@@ -47,10 +55,9 @@ def split_by_shard(requests: Sequence[EnqueueRequest]) -> dict[str, list[Enqueue
 def follow_caller(requests: Sequence[EnqueueRequest]) -> dict[str, list[EnqueueRequest]]:
     """Like ``split_by_shard``, but move what that would refuse to the caller's shard, if any."""
     by_shard = _route(requests)
-    if any(map(has_transaction, get_shards())):
-        for alias in list(by_shard):
-            if not has_transaction(alias):
-                by_shard.setdefault(_shard_of_caller(), []).extend(by_shard.pop(alias))
+    for alias in list(by_shard):
+        if not has_transaction(alias) and (target := _shard_to_join(alias)):
+            by_shard.setdefault(target, []).extend(by_shard.pop(alias))
     return dict(sorted(by_shard.items()))
 
 
@@ -65,10 +72,19 @@ def _route(requests: Sequence[EnqueueRequest]) -> dict[str, list[EnqueueRequest]
     return {alias: by_shard[alias] for alias in sorted(by_shard)}
 
 
-def _shard_of_caller() -> str:
-    """Return the shard of the caller's transaction, or else that of the current tenant."""
+def _shard_to_join(own: str) -> str | None:
+    """Return the shard whose transaction takes a job in place of its own shard, if any."""
+    busy = [alias for alias in get_shards() if has_transaction(alias)]
+    # Without autocommit, nothing would commit the job on its own shard either.
+    if uses_autocommit(own):
+        busy = [alias for alias in busy if expects_commit(alias)]
+    return _shard_of_caller(busy) if busy else None
+
+
+def _shard_of_caller(busy: Container[str]) -> str:
+    """Choose among the shards that have a transaction, or else return the current tenant's."""
     home = shard_for(tenant=default_tenant())
     # The first shard last: ATOMIC_REQUESTS keeps a transaction open there for every tenant.
     first, *others = get_shards()
     candidates = [*sorted(others, key=lambda alias: alias != home), first]
-    return next(filter(has_transaction, candidates), home)
+    return next((alias for alias in candidates if alias in busy), home)

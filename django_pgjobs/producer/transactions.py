@@ -8,6 +8,7 @@ from django.db import DEFAULT_DB_ALIAS, connections
 
 from ..conf import get_shards
 from ..exceptions import EnqueueError
+from ..store.celery_tasks import read_transaction_id
 
 
 def check_transactions(aliases: Iterable[str], what: str = "job") -> None:
@@ -40,6 +41,19 @@ def has_transaction(alias: str) -> bool:
         return connection.connection is not None and not connection.autocommit
     # Ignore the blocks that TestCase opens on every database, so tests fail as production would.
     return not all(map(_is_from_testcase, connection.atomic_blocks))
+
+
+def uses_autocommit(alias: str) -> bool:
+    """Return whether a database has Django's default, ``AUTOCOMMIT = True``."""
+    return bool(connections.settings[alias]["AUTOCOMMIT"])
+
+
+def expects_commit(alias: str) -> bool:
+    """Return whether the caller has a reason to commit its open transaction on a database.
+
+    With ``AUTOCOMMIT = False``, any read opens a transaction, which the caller may never commit.
+    """
+    return uses_autocommit(alias) or read_transaction_id(connections[alias]) is not None
 
 
 def _is_from_testcase(block: object) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import contextmanager
 from io import StringIO
 
 import pytest
@@ -209,14 +210,43 @@ def test_the_check_concerns_only_our_backend(warnings_with, settings, path, coun
     assert len(warnings_with(layout(EMAIL_QUEUE="events"), "home")) == count
 
 
-def test_silent_mail_is_kept_where_autocommit_is_always_off(monkeypatch):
-    monkeypatch.setitem(connections.settings["eu"], "AUTOCOMMIT", False)
-    transaction.set_autocommit(False, using="eu")
-    try:
-        assert send(AT_HOME) == 1
-        transaction.commit(using="eu")
+@contextmanager
+def without_autocommit(alias):
+    """Reconnect as with ``AUTOCOMMIT = False``, and discard what the block doesn't commit."""
+    connections[alias].close()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(connections.settings[alias], "AUTOCOMMIT", False)
+        try:
+            yield
+        finally:
+            connections[alias].close()
+
+
+class TestWithoutAutocommit:
+    @pytest.mark.parametrize("commits", [True, False])
+    def test_a_caller_that_has_only_read_need_not_commit(self, commits):
+        with without_autocommit("eu"):
+            ActiveJob.objects.using("eu").count()
+            assert send(AT_HOME) == 1
+            if commits:
+                transaction.commit(using="eu")
+
+        assert counts() == (1, 0)
+
+    @pytest.mark.parametrize("commits", [True, False])
+    def test_silent_mail_shares_the_fate_of_the_callers_writes(self, commits):
+        with without_autocommit("eu"):
+            noop.using(tenant=ABROAD).enqueue()
+            assert send(AT_HOME) == 1
+            if commits:
+                transaction.commit(using="eu")
+
+        assert sum(counts()) == (2 if commits else 0)
+
+    def test_it_joins_a_reader_if_its_own_shard_would_not_commit_it(self):
+        with without_autocommit("home"), without_autocommit("eu"):
+            ActiveJob.objects.using("eu").count()
+            assert send(AT_HOME) == 1
+            transaction.commit(using="eu")
 
         assert counts() == (0, 1)
-    finally:
-        transaction.rollback(using="eu")
-        transaction.set_autocommit(True, using="eu")
