@@ -43,6 +43,7 @@ from ..observability.tenant_names import with_labels
 from ..shards import on_shard
 from ..store.alerts import AlertLease, save_alerts, take_alerts
 from ..store.connections.sessions import Session, SessionOptions, new_process_id
+from ..store.execute import expecting_no_rows
 from .alert import Alert
 from .channels import channels_of, reporters_among, request
 from .ledger import Ledger
@@ -83,6 +84,7 @@ class Watcher:
         self._session = Session(
             settings.database, "pgjobs alerts", SessionOptions.from_settings(settings)
         )
+        self._empty_statements: set[str] = set()
         self._woken = threading.Event()
         self._is_stopping = False
         self._senders = {
@@ -169,7 +171,8 @@ class Watcher:
             _log(self._outages.take_over(self._ledger, lease.now))
             if is_settling:
                 self._ledger.resume(lease.now, self._interval)
-            symptoms = read_symptoms(connection, self._settings)
+            with expecting_no_rows(connection, self._empty_statements):
+                symptoms = read_symptoms(connection, self._settings)
             problems = problems_to_alert(symptoms)
             if is_settling:
                 problems = [one for one in problems if one.kind is not Kind.UNRESPONSIVE_WORKER]

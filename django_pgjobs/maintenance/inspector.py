@@ -17,7 +17,7 @@ from ..store.maintenance.database_state import (
 from ..store.maintenance.partitions import (
     PARTITIONED,
     has_large_default,
-    list_partitions,
+    list_covered_periods,
     measure_defaults,
 )
 from ..store.maintenance.upkeep import read_clock
@@ -55,7 +55,7 @@ def count_days_ahead(connection: psycopg.Connection[Any]) -> int:
     missing = [
         day
         for table in PARTITIONED
-        for day in missing_days(list_partitions(connection, table=table), now, _MAX_DAYS)
+        for day in missing_days(list_covered_periods(connection, table=table), now, _MAX_DAYS)
     ]
     if today + timedelta(days=1) not in missing:
         # Maintenance is back, and may have left today's rows in the DEFAULT partition.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ..store.execute import Executor
+from ..store.execute import Executor, LastResult
 from ..store.maintenance.upkeep import find_maintenance_work
 from .service import Report
 
@@ -23,6 +23,7 @@ class Lookout:
     """
 
     def __init__(self) -> None:
+        self._last = LastResult()
         self._marks: dict[str, str | None] = {}
         self._idle: set[str] = set()
         self._sweeping: set[str] = set()
@@ -31,7 +32,7 @@ class Lookout:
     def look(self, connection: Executor) -> None:
         """Ask the database for work. If that fails, no service sleeps."""
         self._idle.clear()
-        for name, has_work, mark in find_maintenance_work(connection):
+        for name, has_work, mark in find_maintenance_work(connection, self._last):
             if mark != self._marks.get(name):
                 self._marks[name] = mark
                 self.wake(name)

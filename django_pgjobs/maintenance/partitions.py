@@ -15,16 +15,18 @@ from psycopg import errors
 from ..store.erasure import purge_jobs
 from ..store.gates.batches import keep_members, prune_batches
 from ..store.gates.dependencies import delete_dependencies, keep_parents
-from ..store.history import measure_ids, review_id_ranges
+from ..store.history import measure_ids
 from ..store.maintenance.partitions import (
     PARTITIONED,
     Partition,
+    Period,
     create_default,
     create_partition,
     detach_partition,
     drop_partition,
     find_default,
     has_large_default,
+    list_covered_periods,
     list_default_days,
     list_exposed,
     list_partitions,
@@ -32,6 +34,7 @@ from ..store.maintenance.partitions import (
     partition_for,
     protect_partition,
     remove_default_day,
+    review_id_ranges,
 )
 from ..store.maintenance.upkeep import (
     lock_expired_history,
@@ -97,13 +100,15 @@ class Partitioner:
     ) -> Iterator[str]:
         if find_default(connection, table=table) is None:
             yield from _create_default(connection, table)
-        partitions = list_partitions(connection, table=table)
-        for day in missing_days(partitions, now, self.days_ahead):
+        covered = list_covered_periods(connection, table=table)
+        for day in missing_days(covered, now, self.days_ahead):
             yield from _create(connection, table, day, now)
         for name in list_exposed(connection, table=table):
             protect_partition(connection, name, lock_timeout=LOCK_TIMEOUT)
             yield name
-        for partition in past_retention(partitions, now, self.retention):
+        if self.retention is None:
+            return
+        for partition in list_partitions(connection, table=table, ended_by=now - self.retention):
             _keep_dependencies(connection, table, partition)
             if self.detaches:
                 detach_partition(connection, partition, table=table, lock_timeout=LOCK_TIMEOUT)
@@ -120,7 +125,7 @@ class Partitioner:
         if not days:
             return
         is_large = has_large_default(connection, table=table)
-        for day in _uncovered(list_partitions(connection, table=table), days):
+        for day in _uncovered(list_covered_periods(connection, table=table), days):
             if not is_large:
                 yield from _create(connection, table, day, now)
             elif past_retention([missed := partition_for(table, day)], now, self.retention):
@@ -199,23 +204,20 @@ class IdRangeKeeper:
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Measure the newest partitions that are due."""
         now = read_clock(connection).now
-        partitions = list_partitions(connection, table="jobs_completed")
-        past = past_retention(partitions, now, timedelta(0))
-        due = {one.starts_at: one for one in past if one.starts_at}
-        measured = review_id_ranges(connection, since=min(due, default=now), limit=batch_size)
-        for starts_at, measured_at in measured.items():
-            if abs(now - measured_at) < timedelta(days=1):
-                due.pop(starts_at, None)
-        batch = list(due.values())[-self.partitions_per_run :]
+        # One more tells whether another step is needed.
+        due = review_id_ranges(
+            connection, now=now, most=self.partitions_per_run + 1, limit=batch_size
+        )
+        batch = due[-self.partitions_per_run :]
         for partition in batch:
             measure_ids(connection, partition)
         return Report(touched=[one.name for one in batch], is_full=len(due) > len(batch))
 
 
-def missing_days(partitions: Sequence[Partition], now: datetime, days_ahead: int) -> list[date]:
+def missing_days(covered: Sequence[Period], now: datetime, days_ahead: int) -> list[date]:
     """Return the UTC days, from today through ``days_ahead`` days later, without a partition."""
     today = now.astimezone(UTC).date()
-    return _uncovered(partitions, [today + timedelta(number) for number in range(days_ahead + 1)])
+    return _uncovered(covered, [today + timedelta(number) for number in range(days_ahead + 1)])
 
 
 def past_retention(
@@ -231,15 +233,15 @@ def past_retention(
     ]
 
 
-def _uncovered(partitions: Sequence[Partition], days: Iterable[date]) -> list[date]:
-    return [day for day in days if not any(_covers(partition, day) for partition in partitions)]
+def _uncovered(covered: Sequence[Period], days: Iterable[date]) -> list[date]:
+    return [day for day in days if not any(_covers(period, day) for period in covered)]
 
 
-def _covers(partition: Partition, day: date) -> bool:
+def _covers(period: Period, day: date) -> bool:
     start = datetime(day.year, day.month, day.day, tzinfo=UTC)
     end = start + timedelta(days=1)
-    starts_before_end = partition.starts_at is None or partition.starts_at < end
-    ends_after_start = partition.ends_at is None or partition.ends_at > start
+    starts_before_end = period.starts_at is None or period.starts_at < end
+    ends_after_start = period.ends_at is None or period.ends_at > start
     return starts_before_end and ends_after_start
 
 

@@ -8,8 +8,10 @@ connections. Nothing else knows the difference.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
-from contextlib import AbstractContextManager
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager
+from hashlib import sha256
 from typing import Any, NewType, Protocol, TypeVar, cast
 
 import psycopg
@@ -23,6 +25,7 @@ from .connections.placeholders import NumberedCursor
 from .connections.stateless import execute_together
 from .failures import noting_failure
 from .sql import read_all, statement
+from .sql.envelopes import if_changed, without_columns
 
 JobId = NewType("JobId", int)
 FenceToken = NewType("FenceToken", int)
@@ -40,6 +43,13 @@ class Executor(Protocol):
     """A Django connection or a psycopg connection."""
 
     def cursor(self) -> Any: ...
+
+
+@dataclasses.dataclass(slots=True)
+class LastResult:
+    """The rows that ``poll`` last received for a statement, as JSON."""
+
+    text: str = "[]"
 
 
 def open_transaction(connection: Executor) -> AbstractContextManager[Any]:
@@ -96,12 +106,48 @@ def fetch_rows(
     Raises:
         TypeError: the columns are not the fields of ``row_type``.
     """
+    empty = connection.empty_statements if isinstance(connection, BoundedConnection) else None
     with noting_failure(connection), cursor_of(connection) as cursor:
+        if empty is not None and name in empty:
+            _send(cursor, without_columns(statement(name)), params)
+            if cursor.rowcount == 0:
+                return []
+            empty.remove(name)
         _send(cursor, statement(name), params)
+        if empty is not None and cursor.rowcount == 0:
+            empty.add(name)
         names = tuple(column[0] for column in cursor.description)
         if names == _fields(row_type):
             return [row_type(*row) for row in cursor.fetchall()]
         return [row_type(**dict(zip(names, row, strict=True))) for row in cursor.fetchall()]
+
+
+@contextmanager
+def expecting_no_rows(connection: psycopg.Connection[Any], empty: set[str]) -> Iterator[None]:
+    """Save egress in a block that only reads, and that is repeated with the same set ``empty``.
+
+    If a statement had no rows last time, ``fetch_rows`` first runs it without its columns. So it
+    runs twice only when it begins to have rows.
+    """
+    own = cast(BoundedConnection, connection)
+    own.empty_statements = empty
+    try:
+        yield
+    finally:
+        own.empty_statements = None
+
+
+def poll(connection: Executor, name: str, last: LastResult) -> list[tuple[Any, ...]]:
+    """Like ``run``, but the server sends the rows only if they differ from ``last``.
+
+    The statement must only read, have no parameters, and return types that JSON has.
+    """
+    digest = sha256(last.text.encode()).digest()
+    with noting_failure(connection), cursor_of(connection) as cursor:
+        _send(cursor, if_changed(statement(name)), {"digest": digest})
+        if changed := cursor.fetchone():
+            (last.text,) = changed
+    return [tuple(row.values()) for row in json.loads(last.text)]
 
 
 def fetch_row(

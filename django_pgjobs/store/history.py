@@ -50,10 +50,3 @@ def measure_ids(connection: psycopg.Connection[Any], partition: Partition) -> No
     bounds = {"starts_at": partition.starts_at, "ends_at": partition.ends_at}
     with literal_cursor(connection) as cursor:
         cursor.execute(statement("partitions/measure_ids"), bounds)
-
-
-def review_id_ranges(
-    connection: Executor, *, since: datetime, limit: int
-) -> dict[datetime, datetime]:
-    """Return when each partition was measured."""
-    return dict(run(connection, "partitions/review_id_ranges", {"since": since, "limit": limit}))

@@ -20,6 +20,9 @@ from .placeholders import NumberedCursor
 class BoundedConnection(TimedConnection):
     """A connection of our own, with a response timeout and caches for its statements."""
 
+    #: In ``expecting_no_rows``, the names of the statements whose last result was empty.
+    empty_statements: set[str] | None = None
+
     @cached_property
     def idle_cursors(self) -> dict[str, NumberedCursor]:
         """A reusable cursor per statement, which saves looking up the type adapters again."""

@@ -193,5 +193,6 @@ def settings_statement(settings: Mapping[str, str], *, is_local: bool) -> tuple[
     """Return a statement that sets server parameters, for the transaction or for the session."""
     calls = ", ".join(f"set_config(%s, %s, {is_local})" for _ in settings)
     # FOR UPDATE keeps a read/write-splitting proxy from sending this to a standby.
-    query = f"SELECT {calls} FOR UPDATE"
+    # One short column, because behind a pooler this result precedes that of every statement.
+    query = f"SELECT num_nulls({calls}) AS n FOR UPDATE"
     return query.encode(), [text for setting in settings.items() for text in setting]

@@ -43,9 +43,33 @@ class Partition:
     ends_at: datetime | None
 
 
-def list_partitions(connection: psycopg.Connection[Any], *, table: str) -> list[Partition]:
-    """Return a table's partitions, except DEFAULT."""
-    return fetch_rows(connection, "partitions/list_partitions", {"table_name": table}, Partition)
+@dataclass(frozen=True, slots=True)
+class Period:
+    """The time that adjacent partitions cover, with bounds as for one ``Partition``."""
+
+    starts_at: datetime | None
+    ends_at: datetime | None
+
+
+def list_partitions(
+    connection: psycopg.Connection[Any], *, table: str, ended_by: datetime | None = None
+) -> list[Partition]:
+    """Return a table's partitions, except DEFAULT, or only those that have ended by a time."""
+    params = {"table_name": table, "ended_by": ended_by}
+    return fetch_rows(connection, "partitions/list_partitions", params, Partition)
+
+
+def list_covered_periods(connection: psycopg.Connection[Any], *, table: str) -> list[Period]:
+    """Return the periods that have partitions: usually one, however long the history is."""
+    return fetch_rows(connection, "partitions/list_covered_periods", {"table_name": table}, Period)
+
+
+def review_id_ranges(
+    connection: Executor, *, now: datetime, most: int, limit: int
+) -> list[Partition]:
+    """Return the newest partitions that are due to be measured."""
+    params = {"now": now, "most": most, "limit": limit}
+    return fetch_rows(connection, "partitions/review_id_ranges", params, Partition)
 
 
 def find_schema(connection: psycopg.Connection[Any], *, table: str) -> str:
@@ -96,18 +120,18 @@ def _default_rows(connection: psycopg.Connection[Any], table: str) -> sql.Compos
     column = sql.Identifier(PARTITIONED[table])
     conditions = [
         sql.SQL("{0} >= {1} AND {0} < {2}").format(column, *gap)
-        for gap in _gaps(list_partitions(connection, table=table))
+        for gap in _gaps(list_covered_periods(connection, table=table))
     ]
     anywhere = sql.SQL(" OR ").join([sql.SQL("false"), *conditions])
     return sql.SQL("{} AS stray WHERE {}").format(sql.Identifier(table), anywhere)
 
 
-def _gaps(partitions: list[Partition]) -> list[tuple[Any, Any]]:
-    """Return the time ranges that the partitions, given in ascending order, do not cover."""
-    starts = ["-infinity", *(partition.ends_at for partition in partitions)]
-    ends = [*(partition.starts_at for partition in partitions), "infinity"]
+def _gaps(periods: list[Period]) -> list[tuple[Any, Any]]:
+    """Return the time ranges that the periods, given in ascending order, do not cover."""
+    starts = ["-infinity", *(period.ends_at for period in periods)]
+    ends = [*(period.starts_at for period in periods), "infinity"]
     pairs = zip(starts, ends, strict=True)
-    return [(start, end) for start, end in pairs if start and end and start != end]
+    return [(start, end) for start, end in pairs if start and end]
 
 
 def list_default_days(connection: psycopg.Connection[Any], *, table: str) -> list[date]:

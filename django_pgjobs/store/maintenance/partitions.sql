@@ -1,21 +1,65 @@
 -- partitions/list_partitions: list the partitions of one history table, with their bounds from the system catalog.
 --
--- table_name  text  jobs_completed or job_attempts
+-- table_name  text         jobs_completed or job_attempts
+-- ended_by    timestamptz  only those that have ended by then; null for all
 --
 -- Returns for each attached partition except DEFAULT: `name` (qualified and quoted, ready for
 -- use in a statement), `starts_at` and `ends_at` (null for an unbounded side).
+SELECT attached.name, attached.starts_at, attached.ends_at
+FROM (@partitions_of(%(table_name)s::regclass)) AS attached
+WHERE %(ended_by)s::timestamptz IS NULL OR attached.ends_at <= %(ended_by)s::timestamptz
+ORDER BY attached.ends_at
 
--- Bounds name no columns, so pg_get_expr needs no table. Given one, it would open and lock it.
-SELECT format('%%I.%%I', namespace.nspname, partition.relname) AS name,
-    substring(pg_get_expr(partition.relpartbound, 0) FROM 'FROM [(]''([^'']+)''[)]')::timestamptz AS starts_at,
-    substring(pg_get_expr(partition.relpartbound, 0) FROM 'TO [(]''([^'']+)''[)]')::timestamptz AS ends_at
-FROM pg_inherits AS inherits
-JOIN pg_class AS partition ON partition.oid = inherits.inhrelid
-JOIN pg_namespace AS namespace ON namespace.oid = partition.relnamespace
-WHERE inherits.inhparent = %(table_name)s::regclass
-    AND NOT inherits.inhdetachpending
-    AND pg_get_expr(partition.relpartbound, 0) <> 'DEFAULT'
-ORDER BY ends_at
+
+-- partitions/list_covered_periods: list the periods for which one history table has partitions.
+--
+-- table_name  regclass
+--
+-- Returns `starts_at` and `ends_at` (null for an unbounded side) of each run of adjacent partitions, ascending.
+SELECT lower(covered.period) AS starts_at, upper(covered.period) AS ends_at
+FROM unnest((
+    SELECT range_agg(tstzrange(attached.starts_at, attached.ends_at))
+    FROM (@partitions_of(%(table_name)s::regclass)) AS attached
+)) AS covered (period)
+ORDER BY covered.period
+
+
+-- partitions/review_id_ranges: delete the id ranges of partitions that are past retention, and list those to measure.
+--
+-- now    timestamptz
+-- most   int          the most partitions to return, which are the newest
+-- limit  int          the most rows to delete
+--
+-- Returns `name`, `starts_at` and `ends_at` of past partitions that were not measured within a day of now, ascending.
+-- Locks   pgjobs_id_ranges rows, SKIP LOCKED, until commit.
+-- Index   pgjobs_id_ranges_pkey
+WITH past AS MATERIALIZED (
+    SELECT attached.name, attached.starts_at, attached.ends_at
+    FROM (@partitions_of('jobs_completed'::regclass)) AS attached
+    WHERE attached.starts_at IS NOT NULL
+        AND attached.ends_at <= %(now)s::timestamptz
+),
+oldest AS (
+    SELECT coalesce(min(past.starts_at), %(now)s::timestamptz) AS starts_at FROM past
+),
+pruned AS MATERIALIZED (
+    @prune(pgjobs_id_ranges, starts_at < (SELECT oldest.starts_at FROM oldest))
+),
+due AS (
+    SELECT past.name, past.starts_at, past.ends_at
+    FROM past
+    WHERE NOT EXISTS (
+        SELECT FROM pgjobs_id_ranges AS measured
+        WHERE measured.starts_at = past.starts_at
+            AND measured.part = 0
+            AND measured.measured_at - %(now)s::timestamptz BETWEEN interval '-1 day' AND interval '1 day'
+    )
+    ORDER BY past.starts_at DESC
+    LIMIT %(most)s::integer
+)
+SELECT due.name, due.starts_at, due.ends_at
+FROM due
+ORDER BY due.starts_at
 
 
 -- partitions/find_schema: find the schema of one of our tables.

@@ -8,7 +8,17 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from ...states import FREE_SHUTDOWNS, KILLED_WHILE_STOPPING, JobStatus
-from ..execute import Executor, JobId, WorkerId, execute, fetch_rows, fetch_values, run
+from ..execute import (
+    Executor,
+    JobId,
+    LastResult,
+    WorkerId,
+    execute,
+    fetch_rows,
+    fetch_values,
+    poll,
+    run,
+)
 from ..expiry import mark_retries
 from ..finish import cancel_missed_runs
 
@@ -190,6 +200,8 @@ def lock_expired_history(connection: Executor, *, retention: timedelta, limit: i
     return fetch_values(connection, "maintain/lock_expired_history", params)
 
 
-def find_maintenance_work(connection: Executor) -> list[tuple[str, bool, str | None]]:
+def find_maintenance_work(
+    connection: Executor, last: LastResult | None = None
+) -> list[tuple[str, bool, str | None]]:
     """Return what each service may have to do."""
-    return run(connection, "maintain/find_maintenance_work", {})
+    return poll(connection, "maintain/find_maintenance_work", last or LastResult())

@@ -15,6 +15,7 @@ from hashlib import sha256
 from typing import Final
 
 from . import statement
+from .envelopes import if_changed
 
 PREFIX: Final = "pgjobs_plan_"
 
@@ -54,7 +55,8 @@ def parameter_types(name: str) -> dict[str, str]:
 @cache
 def function_calls() -> dict[str, str]:
     """Map the text of each planned statement to a call with the same parameters and result."""
-    return {statement(name): _call(name) for name in PLANNED}
+    calls = {statement(name): _call(name) for name in PLANNED}
+    return calls | {if_changed(text): if_changed(call) for text, call in calls.items()}
 
 
 def _call(name: str) -> str:

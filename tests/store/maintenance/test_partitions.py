@@ -11,10 +11,12 @@ from django.db import connection as site
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.store.maintenance.partitions import (
     PARTITIONED,
+    Period,
     count_default_rows,
     create_default,
     create_partition,
     drop_partition,
+    list_covered_periods,
     list_default_days,
     list_partitions,
     list_publications,
@@ -202,3 +204,29 @@ def test_the_primary_keys_of_partitions_get_new_names_before_each_restore(db):
         names += select("conname", "pg_constraint", is_key)
 
     assert len(set(names)) == 6
+
+
+def test_adjacent_partitions_cover_one_period(connection):
+    assert list_covered_periods(connection, table="jobs_completed") == []
+    for offset in (3, 0, 1):
+        create(connection, day=DAY + timedelta(offset))
+    first, second, apart = list_partitions(connection, table="jobs_completed")
+
+    assert list_covered_periods(connection, table="jobs_completed") == [
+        Period(first.starts_at, second.ends_at),
+        Period(apart.starts_at, apart.ends_at),
+    ]
+
+
+def test_ended_partitions_are_found_beside_a_table_that_is_partitioned_by_text(connection):
+    for offset in (0, 1):
+        create(connection, day=DAY + timedelta(offset))
+    first, _ = list_partitions(connection, table="jobs_completed")
+
+    with connection.transaction(force_rollback=True):
+        connection.execute("CREATE TABLE names (name text) PARTITION BY RANGE (name)")
+        connection.execute("CREATE TABLE a PARTITION OF names FOR VALUES FROM ('a') TO ('b')")
+        connection.execute("SET LOCAL enable_nestloop = off; SET LOCAL enable_mergejoin = off")
+        ended = list_partitions(connection, table="jobs_completed", ended_by=first.ends_at)
+
+    assert ended == [first]

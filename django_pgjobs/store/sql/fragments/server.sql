@@ -3,6 +3,20 @@
 -- history_partitions(): the oid of each partition of the history.
 SELECT pg_inherits.inhrelid FROM pg_inherits WHERE pg_inherits.inhparent IN ('jobs_completed'::regclass, 'job_attempts'::regclass)
 
+-- partitions_of(table): the quoted `name`, `starts_at` and `ends_at` of each attached partition except DEFAULT.
+-- Bounds name no columns, so pg_get_expr needs no table. Given one, it would open and lock it.
+-- OFFSET keeps a condition on the bounds from being tried on other tables' partitions, whose bounds may not be times.
+SELECT format('%%I.%%I', namespace.nspname, partition.relname) AS name,
+    substring(pg_get_expr(partition.relpartbound, 0) FROM 'FROM [(]''([^'']+)''[)]')::timestamptz AS starts_at,
+    substring(pg_get_expr(partition.relpartbound, 0) FROM 'TO [(]''([^'']+)''[)]')::timestamptz AS ends_at
+FROM pg_inherits AS inherits
+JOIN pg_class AS partition ON partition.oid = inherits.inhrelid
+JOIN pg_namespace AS namespace ON namespace.oid = partition.relnamespace
+WHERE inherits.inhparent = @table
+    AND NOT inherits.inhdetachpending
+    AND pg_get_expr(partition.relpartbound, 0) <> 'DEFAULT'
+OFFSET 0
+
 -- exposed_partitions(): the quoted `name` and the `parent` of each partition that lacks its parent's row-level security.
 SELECT child.oid::regclass::text AS name, parent.oid AS parent
 FROM pg_class AS child
