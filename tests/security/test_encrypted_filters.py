@@ -6,7 +6,7 @@ import pickle
 
 import pytest
 from django.db import connection
-from django.db.models import Q
+from django.db.models import Count, Q
 
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.exceptions import OperationError
@@ -106,6 +106,16 @@ class TestReadableArguments:
         assert ActiveJob.objects.filter(either).count() == 4
         with pytest.raises(OperationError, match="of_job"):
             ActiveJob.objects.filter(payload__visit=1).count()
+
+    def test_an_aggregate_reads_only_the_jobs_of_its_query(self, deploy):
+        encrypted = deploy()
+        plain = deploy("plain", encrypt=False)
+        first_visits = Count("pk", filter=Q(payload__visit=1))
+
+        assert plain.aggregate(jobs=first_visits) == {"jobs": 1}
+        for jobs in (encrypted, plain | encrypted, plain | ActiveJob.objects.filter(priority=0)):
+            with pytest.raises(OperationError, match="'visit'"):
+                jobs.aggregate(jobs=first_visits)
 
     def test_so_are_the_stored_form_and_the_presence_of_an_argument(self, deploy):
         jobs = deploy()

@@ -72,7 +72,7 @@ def _compared_arguments(lookup: Any) -> tuple[Any, list[str]]:
 def _check_argument(name: str, lookup: Any, column: Any, compiler: SQLCompiler) -> None:
     conditions = [
         condition
-        for condition in _conditions_beside(lookup, compiler.query.where) or ()
+        for condition in _conditions_on_rows(lookup, compiler.query.where)
         if _compares_other_column(condition, column)
     ]
     job_names = _job_names_in(conditions)
@@ -87,6 +87,14 @@ def _check_argument(name: str, lookup: Any, column: Any, compiler: SQLCompiler) 
             f"The argument {name!r} of some {min(job_names)} jobs was stored encrypted, so a "
             "filter can't read it. Until they are gone, select them by id or by tag."
         )
+
+
+def _conditions_on_rows(lookup: Any, where: WhereNode) -> list[Any]:
+    """Return the conditions that limit the rows for which a lookup matters."""
+    if (beside := _conditions_beside(lookup, where)) is not None:
+        return beside
+    # It is in an annotation or an aggregate, which sees only the rows that the query selects.
+    return list(where.children) if where.connector == AND else []
 
 
 def _conditions_beside(lookup: Any, node: Any) -> list[Any] | None:
