@@ -150,7 +150,7 @@ class CeleryPool:
                 return False
             attempt, self._moved_at = self._waiting.popleft(), monotonic()
         receive = self.receivers.get(attempt.job.queue_name)
-        delay = self._postponement(attempt.job)
+        delay = self._postponement(attempt.job, attempt.context.database)
         if receive is None or delay or attempt.is_lost:
             self._end(attempt, released(attempt, delay=timedelta(seconds=delay)))
             return True
@@ -223,7 +223,7 @@ class CeleryPool:
             refusal = UndecodablePayload("Celery has refused the message. Its log says why.")
             handover.fail(refusal, is_reported=False)
 
-    def _postponement(self, job: ClaimedJob) -> float:
+    def _postponement(self, job: ClaimedJob, database: str) -> float:
         """Return the seconds for which a task should wait in its queue for its rate limit."""
         bucket = self._consumer.task_buckets[job.job_name]
         if self._consumer.disable_rate_limits or not bucket:
@@ -231,7 +231,7 @@ class CeleryPool:
         spacing = 1 / bucket.fill_rate
         wait = bucket.expected_time() + len(bucket.contents) * spacing
         line = self._rate_lines[job.job_name]
-        return line.postponement(job, now=monotonic(), wait=wait, spacing=spacing)
+        return line.postponement(job, database, now=monotonic(), wait=wait, spacing=spacing)
 
     def _note_collected(self, tag: str) -> None:
         """Let a strategy such as celery-batches collect messages, up to the prefetch count."""

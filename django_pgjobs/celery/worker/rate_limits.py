@@ -8,12 +8,18 @@ then, so a position is dropped once a task that was due later has arrived first.
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Final
 
+from django.db import Error
+
 from ...store.claim import ClaimedJob
+from ...store.execute import JobId
+from ...store.schedules import list_unfinished_jobs
 from ...worker.capacity import MAX_PREFETCH_WAIT
+from ..connections import clean_connection
 
 #: The most seconds for which a task is postponed, because the limit may be raised.
 _LONGEST_DELAY: Final = 600.0
@@ -25,20 +31,35 @@ _PENDING_WITHIN: Final = 5.0
 @dataclass(slots=True, order=True)
 class _Position:
     number: int
-    job_id: int = field(compare=False)
+    job_id: JobId = field(compare=False)
+    database: str = field(compare=False)
     due_at: float = field(compare=False)
+
+
+def _find_finished(database: str, ids: Sequence[JobId]) -> set[JobId]:
+    try:
+        with clean_connection(database) as connection:
+            return set(ids).difference(list_unfinished_jobs(connection, ids))
+    except Error:
+        # During an outage, the tasks keep their positions.
+        return set()
 
 
 class RateLine:
     """The tasks of one name that this worker has postponed, in the order of their arrival."""
 
-    def __init__(self) -> None:
+    def __init__(
+        self, find_finished: Callable[[str, Sequence[JobId]], set[JobId]] = _find_finished
+    ) -> None:
+        self._find_finished = find_finished
         self._positions: list[_Position] = []
         self._by_job: dict[int, _Position] = {}
         self._numbers = count()
         self._newest_id = 0
 
-    def postponement(self, job: ClaimedJob, *, now: float, wait: float, spacing: float) -> float:
+    def postponement(
+        self, job: ClaimedJob, database: str, *, now: float, wait: float, spacing: float
+    ) -> float:
         """Return the seconds until a claimed task's turn, or 0 if Celery may have it now.
 
         Args:
@@ -46,7 +67,7 @@ class RateLine:
             spacing: Seconds between two starts.
         """
         may_overtake = self._may_overtake(job, now)
-        position = self._by_job.get(job.id) or self._join(job, now)
+        position = self._by_job.get(job.id) or self._join(job, database, now)
         ahead = self._find_ahead(position, now)
         if wait <= MAX_PREFETCH_WAIT and (ahead is None or may_overtake):
             self._remove(position)
@@ -64,13 +85,25 @@ class RateLine:
         # It has had to wait at another worker, which may be running one of this line's tasks.
         return job.claims > 1 and job.id < self._newest_id
 
-    def _join(self, job: ClaimedJob, now: float) -> _Position:
+    def _join(self, job: ClaimedJob, database: str, now: float) -> _Position:
+        self._drop_finished()
         due_at = now - job.waited_ms / 1000 - _PENDING_WITHIN
-        position = _Position(next(self._numbers), job.id, due_at)
+        position = _Position(next(self._numbers), job.id, database, due_at)
         self._positions.append(position)
         self._by_job[job.id] = position
         self._newest_id = max(self._newest_id, job.id)
         return position
+
+    def _drop_finished(self) -> None:
+        """Make the line end with a task that will come back, not a cancelled or purged one."""
+        while self._positions:
+            last = self._positions[-1]
+            if not self._find_finished(last.database, [last.job_id]):
+                return
+            # It may have gone with a whole backlog.
+            ids = [other.job_id for other in self._positions if other.database == last.database]
+            for job_id in {last.job_id, *self._find_finished(last.database, ids)}:
+                self._remove(self._by_job[job_id])
 
     def _find_ahead(self, position: _Position, now: float) -> _Position | None:
         """Return the previous position, after dropping those whose tasks haven't come back."""
