@@ -33,8 +33,8 @@ from . import (
 from .context import Context
 from .database import server
 from .ordinary import cases as ordinary
-from .peers import comparing, memory
-from .peers.catalogue import PEERS, TASKS_DB
+from .peers import comparing, memory, rivals
+from .peers.catalogue import PEERS
 from .report import Report
 
 BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
@@ -56,8 +56,9 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "celery": celery_tasks.run,
     "revisions": revisions.run,
     "peers": comparing.run,
+    "rivals": rivals.run,
 }
-NAMES: Final = [peer.name for peer in (*PEERS, TASKS_DB)]
+NAMES: Final = sorted({*(peer.name for peer in PEERS), *rivals.RIVALS})
 
 
 def main() -> int:
@@ -91,7 +92,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("names", nargs="*", choices=[[], *BENCHMARKS], help="default: all")
     parser.add_argument("--quick", action="store_true", help="roughly, in a tenth of the time")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the results there too")
-    with_cases = (handlers, mixed, celery_tasks, steady, revisions, ordinary)
+    with_cases = (handlers, mixed, celery_tasks, steady, revisions, ordinary, rivals)
     cases = sorted({case for benchmark in with_cases for case in benchmark.CASES})
     parser.add_argument("--case", action="append", choices=cases, help="of a benchmark with cases")
     parser.add_argument(

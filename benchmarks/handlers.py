@@ -44,7 +44,8 @@ _JOBS: Final = 3_000
 _SERIAL_JOBS: Final = 1_000
 
 #: Without the first third, during which threads and child processes start and connect.
-_RATE: Final = """
+#: Orders saved per second, without the first third.
+RATE: Final = """
 SELECT (count(*) - 1) / extract(epoch FROM max(saved_at) - min(saved_at))::float8
 FROM (
     SELECT saved_at
@@ -174,7 +175,7 @@ def _make_orders(count: int) -> list[int]:
 
 def _read_rate() -> float:
     with connection.cursor() as cursor:
-        cursor.execute(_RATE)
+        cursor.execute(RATE)
         ((rate,),) = cursor.fetchall()
     return float(rate)
 

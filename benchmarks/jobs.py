@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from time import sleep
 
-from django.db import transaction
-from django.db.models.functions import Now
-
 from django_pgjobs import JobContext, Limit, job
 
 from .models import Order
@@ -85,11 +82,7 @@ def save_order(*, order_id: int) -> None:
     Args:
         order_id: of the row.
     """
-    with transaction.atomic():
-        order = Order.objects.get(id=order_id)
-        order.total += 1
-        order.saved_at = Now()
-        order.save()
+    Order.read_and_save(order_id)
 
 
 @job(atomic=True)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from django.db import models
+from django.db import models, transaction
+from django.db.models.functions import Now
 
 
 class Order(models.Model):
@@ -13,3 +14,12 @@ class Order(models.Model):
 
     def __str__(self) -> str:
         return f"Order {self.pk}"
+
+    @classmethod
+    def read_and_save(cls, order_id: int) -> None:
+        """Change an order in a transaction, and record when."""
+        with transaction.atomic():
+            order = cls.objects.get(id=order_id)
+            order.total += 1
+            order.saved_at = Now()
+            order.save()

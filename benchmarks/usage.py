@@ -55,6 +55,24 @@ def resident_megabytes(pid: int) -> int:
     return int(_read(pid, "statm").split()[1]) * os.sysconf("SC_PAGE_SIZE") // 2**20
 
 
+def process_tree(pid: int) -> list[int]:
+    """Return the IDs of a process and its descendants, parents first."""
+    tree = [pid]
+    for child in _children(pid):
+        with suppress(OSError):
+            tree += process_tree(child)
+    return tree
+
+
+def tree_megabytes(pid: int) -> float:
+    """Return the proportional set size of a process and its descendants: no page counts twice."""
+    kilobytes = 0
+    for member in process_tree(pid):
+        with suppress(OSError):
+            kilobytes += int(_read(member, "smaps_rollup").partition("Pss:")[2].split()[0])
+    return kilobytes / 2**10
+
+
 def peak_megabytes(pid: int) -> int:
     """Return the largest resident set size that a process has had."""
     kilobytes = _read(pid, "status").partition("VmHWM:")[2].split()[0]

@@ -86,7 +86,7 @@ PEERS: Final = (
     ),
 )
 
-#: Only in the ``memory`` benchmark.
+#: Only in the ``memory`` and ``rivals`` benchmarks.
 TASKS_DB: Final = Peer(
     name="django-tasks-db",
     adapter="photos",

@@ -60,9 +60,9 @@ class Program:
             raise Unavailable(f"{arguments[0]}: {reason(done.stderr)}")
         return done.stdout
 
-    def worker(self) -> AbstractContextManager[subprocess.Popen[str]]:
+    def worker(self, *arguments: str) -> AbstractContextManager[subprocess.Popen[str]]:
         """Run the worker during a block."""
-        command = self._command("work")
+        command = self._command("work", *arguments)
         return running(command, environment=self._variables, output=subprocess.DEVNULL)
 
     @contextmanager

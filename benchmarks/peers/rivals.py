@@ -1,0 +1,168 @@
+"""``rivals``: one ORM job on the queues that a Django site would pick. Linux only."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+from collections import defaultdict
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from itertools import product
+from statistics import median
+from typing import Any, Final, NamedTuple
+
+import psycopg
+
+from ..celery_tasks import redis
+from ..context import Context
+from ..handlers import RATE
+from ..processes import wait_until
+from ..turns import range_of
+from ..usage import HAS_PROC, process_tree, tree_megabytes
+from .catalogue import TASKS_DB, Peer
+from .comparing import Entry, set_up, working
+from .environments import Unavailable
+from .program import Program
+
+CASES: Final = ("quickstart", "tuned")
+
+_CORES: Final = os.cpu_count() or 1
+
+#: A turn ends when its backlog is done, or this many seconds after the first job.
+_SECONDS: Final = 3
+_BACKLOG: Final = 500 * _CORES
+
+
+class _Rival(NamedTuple):
+    """A queue. When tuned, its ``command`` gets the options in ``tuning``, and has ``copies``."""
+
+    requirements: tuple[str, ...]
+    command: str
+    tuning: str = ""
+    copies: int = 1
+
+
+class _Turn(NamedTuple):
+    rate: float
+    enqueue_ms: float
+    megabytes: float
+
+
+_DRIVER: Final = "psycopg[binary]"
+
+#: Ours comes first. Celery and Dramatiq start a process per core by default.
+RIVALS: Final = {
+    "django-pgjobs": _Rival((), "django pgjobs_worker --maintain", f"--processes {_CORES}"),
+    "celery": _Rival(
+        ("celery[redis]", _DRIVER), f"celery -A {__package__}.adapters.shop.tasks worker -l INFO"
+    ),
+    "dramatiq": _Rival(("dramatiq[redis]", "django-dramatiq", _DRIVER), "django rundramatiq"),
+    "huey": _Rival(
+        ("huey", "redis", _DRIVER), "django run_huey", f"--workers {_CORES} --worker-type process"
+    ),
+    # Its default worker forks for each job, and so can't keep a connection.
+    "rq": _Rival(
+        ("django-rq", _DRIVER), "django rqworker", "--worker-class rq.SimpleWorker", _CORES
+    ),
+    "procrastinate": _Rival(
+        ("procrastinate", _DRIVER), "django procrastinate worker", copies=_CORES
+    ),
+    "django-tasks-db": _Rival(TASKS_DB.requirements, "django db_worker", copies=_CORES),
+}
+
+
+def run(context: Context) -> None:
+    """Measure, print and record each queue's rate, enqueue time and memory."""
+    if not HAS_PROC or shutil.which("redis-server") is None:
+        print("rivals: left out, it needs Linux and redis-server")
+        return
+    turns = defaultdict[tuple[str, Entry], list[_Turn]](list)
+    with ExitStack() as stack:
+        with redis() as broker:
+            peers = [_peer(name, CASES[0], broker) for name in RIVALS]
+            chosen = [peer for peer in peers if peer.is_ours or peer.name in context.peers]
+            entries = set_up(stack, context, chosen)
+        for number, case in product(range(context.pick(3, 1)), context.cases_of(CASES)):
+            print(f"  {case}, round {number + 1}", flush=True)
+            # Reversed in every other round, so that a steady drift favors no queue.
+            for entry in working(entries[::-1] if number % 2 else entries):
+                with entry.guarded(), entry.program.copy(context.server_url) as program:
+                    turns[case, entry].append(_take_turn(program, case))
+    for case, entry in product(context.cases_of(CASES), entries):
+        row = {"queue": entry.peer.name, "case": case, "problem": entry.problem, **entry.versions}
+        if not entry.problem and not entries[0].problem:
+            row |= _summarize(turns[case, entry], ours=turns[case, entries[0]])
+        context.report.add("rivals", row)
+    context.report.print_table(
+        "rivals",
+        "rivals: a job that reads and saves a row",
+        ["queue", "version", "case", "jobs/s", "ratio", "range", "enqueue ms", "MB", "problem"],
+    )
+
+
+def _peer(name: str, case: str, broker: str) -> Peer:
+    return Peer(
+        name=name,
+        adapter="shop",
+        requirements=RIVALS[name].requirements,
+        left="",
+        settings=case,
+        variables={"BENCHMARK_BROKER": broker, "BENCHMARK_CASE": case, "C_FORCE_ROOT": "1"},
+        extras=("django",),
+    )
+
+
+def _take_turn(program: Program, case: str) -> _Turn:
+    rival = RIVALS[program.peer.name]
+    commands = [rival.command]
+    if case == "tuned":
+        commands = [f"{rival.command} {rival.tuning}"] * rival.copies
+    with ExitStack() as stack:
+        broker = stack.enter_context(redis())
+        program = replace(program, peer=_peer(program.peer.name, case, broker))
+        enqueue_ms = float(program.run("load", str(_BACKLOG)))
+        connection = stack.enter_context(psycopg.connect(program.url, autocommit=True))
+        connection.execute("ANALYZE")
+        workers = [stack.enter_context(program.worker(*command.split())) for command in commands]
+        rate = _wait_for_rate(connection)
+        if any(worker.poll() is not None for worker in workers):
+            raise Unavailable("its worker exited")
+        megabytes = sum(tree_megabytes(worker.pid) for worker in workers)
+        # A graceful shutdown can take much longer than the turn.
+        for worker in workers:
+            _kill_tree(worker.pid)
+    return _Turn(rate, enqueue_ms, megabytes)
+
+
+def _kill_tree(pid: int) -> None:
+    for member in process_tree(pid):
+        with suppress(ProcessLookupError):
+            os.kill(member, signal.SIGKILL)
+
+
+def _wait_for_rate(connection: psycopg.Connection[Any]) -> float:
+    def count_saved() -> int:
+        ((saved,),) = connection.execute("SELECT count(saved_at) FROM benchmarks_order")
+        return int(saved)
+
+    try:
+        wait_until(lambda: count_saved() > 1, seconds=30)
+    except TimeoutError:
+        raise Unavailable("its worker ran no jobs") from None
+    with suppress(TimeoutError):
+        wait_until(lambda: count_saved() == _BACKLOG, seconds=_SECONDS, pause=0.2)
+    ((rate,),) = connection.execute(RATE)
+    return float(rate)
+
+
+def _summarize(turns: Sequence[_Turn], *, ours: Sequence[_Turn]) -> dict[str, Any]:
+    ratios = [turn.rate / our.rate for turn, our in zip(turns, ours, strict=True)]
+    return {
+        "jobs/s": round(median(turn.rate for turn in turns)),
+        "ratio": median(ratios),
+        "range": range_of(ratios),
+        "enqueue ms": median(turn.enqueue_ms for turn in turns),
+        "MB": round(median(turn.megabytes for turn in turns)),
+    }
