@@ -18,8 +18,9 @@ OURS = "pgjobs://"
 #: Seconds between the end of some tasks and the SIGKILL that ends a deploy's grace period.
 _GRACE = 3
 
-#: Seconds after which an effect that Redis has had counts as lost.
-_LOST_AFTER = 45
+#: Seconds after which an effect that Redis has had counts as lost. On a server that has just
+#: started, a new maintenance leader first extends every lease by the shop's LEASE_DURATION.
+_LOST_AFTER = 100
 
 
 class Shop:
@@ -68,10 +69,19 @@ class Shop:
     def replace_worker(self):
         """Kill the worker, whose children die with it, and start another after its leases."""
         self.worker.kill()
-        self.processes.connection.execute(
-            "UPDATE jobs_active SET lease_expires = now() WHERE status = 'running'"
-        )
+        self._expire_leases()
         self.start_worker(2)
+
+    def _expire_leases(self):
+        if self.broker == OURS:
+            self.processes.connection.execute(
+                "UPDATE jobs_active SET lease_expires = now() WHERE status = 'running'"
+            )
+            return
+        # What the worker had prefetched comes back only after the visibility timeout.
+        with redis.Redis.from_url(self.broker) as client:
+            for tag in client.zrange("unacked_index", 0, -1):
+                client.zadd("unacked_index", {tag: 1})
 
     def effects(self):
         return Counter((self.processes.folder / "effects").read_text().split("\n")[:-1])
