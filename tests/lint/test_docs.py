@@ -132,11 +132,15 @@ def test_each_command_and_option_is_described(command):
     page = reference("commands")
     section = re.split(r"^## ", page, flags=re.MULTILINE)
     (text,) = [part for part in section if part.startswith(f"{command}\n")]
+    (common,) = [part for part in section if part.startswith("Common options\n")]
 
     described = {name for name in rows(text) if name.startswith("--")}
+    _, _, listing = text.partition("[Common options]")
+    listed = set(re.findall(r"`(--[\w-]+)`", listing))
 
+    assert listed <= set(rows(common))
     # Those are described once, for all.
-    assert described == own_options(command) - {"--shard", "--noinput"}
+    assert described | listed == own_options(command) - {"--shard", "--noinput"}
 
 
 def test_each_check_is_described():
