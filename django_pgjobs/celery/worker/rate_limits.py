@@ -11,6 +11,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import count
+from math import inf
 from typing import Final
 
 from django.db import Error
@@ -56,6 +57,9 @@ class RateLine:
         self._by_job: dict[int, _Position] = {}
         self._numbers = count()
         self._newest_id = 0
+        #: When a task last came here after waiting elsewhere, and when one last didn't come back.
+        self._gained_at = -inf
+        self._lost_at = -inf
 
     def postponement(
         self, job: ClaimedJob, database: str, *, now: float, wait: float, spacing: float
@@ -69,7 +73,7 @@ class RateLine:
         may_overtake = self._may_overtake(job, now)
         position = self._by_job.get(job.id) or self._join(job, database, now)
         ahead = self._find_ahead(position, now)
-        if wait <= MAX_PREFETCH_WAIT and (ahead is None or may_overtake):
+        if wait <= MAX_PREFETCH_WAIT and (ahead is None or may_overtake or self._is_shared(now)):
             self._remove(position)
             return 0.0
         # Each gets a turn of its own, or the whole backlog would be claimed for every start.
@@ -77,6 +81,10 @@ class RateLine:
         delay = min(turn, _LONGEST_DELAY)
         position.due_at = now + delay
         return delay
+
+    def _is_shared(self, now: float) -> bool:
+        """Return whether other workers take these tasks too, so that there is no order to keep."""
+        return now - min(self._gained_at, self._lost_at) < _LONGEST_DELAY
 
     def _may_overtake(self, job: ClaimedJob, now: float) -> bool:
         if position := self._by_job.get(job.id):
@@ -87,6 +95,8 @@ class RateLine:
 
     def _join(self, job: ClaimedJob, database: str, now: float) -> _Position:
         self._drop_finished()
+        if job.claims > 1:
+            self._gained_at = now
         due_at = now - job.waited_ms / 1000 - _PENDING_WITHIN
         position = _Position(next(self._numbers), job.id, database, due_at)
         self._positions.append(position)
@@ -112,6 +122,7 @@ class RateLine:
             if ahead.due_at > min(position.due_at, now):
                 return ahead
             self._remove(ahead)
+            self._lost_at = now
         return None
 
     def _remove(self, position: _Position) -> None:

@@ -75,6 +75,14 @@ def test_more_workers_start_more_tasks(sent_at):
     assert max(starts.values()) <= 1.05 * max(sent_at[-1], SPACING * len(sent_at) / 2)
 
 
+def test_workers_with_rate_to_spare_build_up_no_line():
+    sent_at = [SPACING / 3 * number for number in range(1000)]
+
+    starts, _ = play(sent_at, workers=4)
+
+    assert (sum(starts.values()) - sum(sent_at)) / len(sent_at) <= 2 * SPACING
+
+
 def test_tasks_within_the_limit_are_never_postponed():
     assert play([0, 2, 4, 60]) == ({0: 0, 1: 2, 2: 4, 3: 60}, 4)
 
@@ -90,6 +98,16 @@ def line():
 
 def test_tasks_that_never_come_back_hold_up_no_others(line):
     assert line.postponement(claimed(3), "default", now=130, wait=0, spacing=60) == 0
+
+
+def test_one_workers_order_outlasts_a_cancelled_task(line):
+    assert line.postponement(claimed(3), "default", now=70, wait=0, spacing=60)
+    assert line.postponement(claimed(2, 2), "default", now=120, wait=0, spacing=60) == 0
+    assert line.postponement(claimed(4), "default", now=121, wait=0, spacing=60)
+
+
+def test_one_workers_order_outlasts_a_retry(line):
+    assert line.postponement(claimed(3, claims=2), "default", now=30, wait=0, spacing=60)
 
 
 def test_an_operator_can_run_a_task_early(line):
