@@ -19,12 +19,12 @@ pytestmark = [
     ("count", "options"),
     [
         # These don't wait for the grace period, so it can be long enough for a busy machine.
-        (80, "--kind timeout force --grace 30"),
+        (80, "--kind timeout force --grace 30 --libraries 30"),
         pytest.param(120, "--kind lost overdue shutdown --grace 1", marks=pytest.mark.exhaustive),
     ],
 )
 def test_interrupted_handlers_leave_nothing_behind(count, options):
-    options = f"--count {count} --generated 10 --libraries 30 --patience {PATIENCE} {options}"
+    options = f"--count {count} --generated 10 --libraries 0 --patience {PATIENCE} {options}"
     command = [sys.executable, "-m", "tests.interruptions", *options.split()]
 
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)

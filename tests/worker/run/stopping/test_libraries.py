@@ -202,7 +202,9 @@ def test_the_traceback_ends_near_the_handlers_line(run):
     assert "handler" in [frame.f_code.co_name for frame, line in entries[-2:]]
 
 
-def test_a_late_snooze_stays(run):
+def test_a_late_snooze_stays(run, monkeypatch):
+    monkeypatch.setattr(interrupts, "CLEANUP_WITHIN", PATIENCE)
+
     run("try:\n  library.request(Snooze(5))\nexcept Snooze:\n  seen.append('snoozed')")
 
     assert run.seen == ["answered", "snoozed"]
@@ -318,7 +320,9 @@ def test_a_traced_handler_gets_its_timeout_and_keeps_its_tracer(run):
     assert run(source)[-2:] == ["caught", run.names["tracer"]]
 
 
-def test_nothing_is_traced_after_a_timeout(run):
+def test_nothing_is_traced_after_a_timeout(run, monkeypatch):
+    # Another test may have left a stuck handler.
+    monkeypatch.setattr("django_pgjobs.worker.run.stopping.traps._traps", set())
     run.names["sys"] = sys
 
     assert run(f"{catching('library.request()')}\nseen.append(sys.gettrace())")[-1] is None
