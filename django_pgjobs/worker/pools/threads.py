@@ -6,6 +6,7 @@ import itertools
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from queue import SimpleQueue
 from time import monotonic
 
@@ -17,6 +18,7 @@ from ..run.handler_call import call
 from ..run.slots import repair_slot, return_connections
 from ..run.stacks import Snapshot, cancel_noted_task, is_inside, take_snapshot
 from ..run.stopping.interrupts import Interrupt
+from ..run.stopping.origins import fence
 from ..watchdog import CHECK_EVERY, VitalThread, run_aside
 
 
@@ -132,7 +134,10 @@ class ThreadPool:
         def is_wanted() -> bool:
             return self._running.get(ident) is attempt and is_inside(ident, call.__code__)
 
-        run_aside(Interrupt(ident, kind, threading.Lock(), is_wanted).send, within=0.5)
+        # Neither a library call that finishes nor the handler's cleanup may write.
+        refuse_queries = partial(fence, attempt.handler_context, with_tasks=False)
+        interrupt = Interrupt(ident, kind, threading.Lock(), is_wanted, on_set=refuse_queries)
+        run_aside(interrupt.send, within=0.5)
 
     def _thread_of(self, attempt: Attempt) -> int | None:
         running = self._running.copy()

@@ -72,6 +72,8 @@ class Interrupt:
     lock: threading.Lock
     is_wanted: Callable[[], bool]
     since: float = field(default_factory=monotonic)
+    #: Called once the trap is set, and before the thread can raise the exception.
+    on_set: Callable[[], None] | None = None
 
     def __post_init__(self) -> None:
         #: Whether the thread has raised the exception itself.
@@ -118,6 +120,9 @@ class Interrupt:
             if not spares_libraries:
                 self._anywhere_since = self.since
             should_send = self._prepare(frames)
+            if self.on_set:
+                self.on_set()
+                self.on_set = None
 
             def is_due() -> bool:
                 # The thread may have run meanwhile. After this, the GIL keeps it from that, or
