@@ -71,6 +71,9 @@ class _Search:
         for name, module in modules.items():
             if f"{name}.".startswith(_BOOKKEEPERS) and type(module) is ModuleType:
                 self._seen[id(vars(module))] = module
+        # Early versions of Python 3.12 list freed objects as this module's referents, and crash.
+        if accelerator := modules.get("_asyncio"):
+            self._seen[id(accelerator)] = accelerator
         yield from self._follow([modules, middleware_in_use])
         # A thread may serve other jobs with what it holds. That says nothing about the thread.
         for found in self._follow(one for one in threading.enumerate() if _may_serve_jobs(one)):
