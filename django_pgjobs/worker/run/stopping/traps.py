@@ -20,8 +20,8 @@ from ...frames import Frame
 
 _monitoring: Final[Any] = getattr(sys, "monitoring", None)
 
-#: The ids that Python doesn't reserve for debuggers, coverage, profilers and optimizers.
-_TOOL_IDS: Final = (4, 3)
+#: The ids that Python doesn't reserve for debuggers, coverage and profilers.
+_TOOL_IDS: Final = (4, 5, 3)
 
 #: The events of ``sys.monitoring``, and their names for a trace function.
 _EVENTS: Final = {"INSTRUCTION": "opcode", "PY_RETURN": "return", "RAISE": "exception"}
@@ -59,6 +59,8 @@ class Trap:
         _traps.add(self)
         if _tool_id() is None:
             return self._set_trace()
+        for frame in frames:
+            _prepare_for_other_tools(frame.f_code)
         returns, instructions = _monitoring.events.PY_RETURN, _monitoring.events.INSTRUCTION
         events = {id(frame.f_code): returns for frame in calls}
         self.events = events | {id(frame.f_code): returns | instructions for frame in frames}
@@ -87,17 +89,34 @@ class Trap:
 
 
 @cache
-def _tool_id() -> int | None:
+def _claim_tool_id(name: str) -> int | None:
     for tool in _TOOL_IDS if _monitoring else ():
         # It may be taken, if only by another thread that is here.
         with suppress(ValueError):
-            _monitoring.use_tool_id(tool, __name__)
-        if _monitoring.get_tool(tool) == __name__:
-            for name, event in _EVENTS.items():
-                callback = partial(_on_event, event)
-                _monitoring.register_callback(tool, getattr(_monitoring.events, name), callback)
+            _monitoring.use_tool_id(tool, name)
+        if _monitoring.get_tool(tool) == name:
             return tool
     return None
+
+
+@cache
+def _tool_id() -> int | None:
+    if (tool := _claim_tool_id(__name__)) is not None:
+        for name, event in _EVENTS.items():
+            callback = partial(_on_event, event)
+            _monitoring.register_callback(tool, getattr(_monitoring.events, name), callback)
+    return tool
+
+
+def _prepare_for_other_tools(code: CodeType) -> None:
+    """Keep a debugger, coverage or a profiler that starts later from disabling a trap.
+
+    When two tools first want the same event of a code object, CPython forgets who has enabled its
+    instruction events. So a second tool of ours, which has no callbacks, is there before them.
+    """
+    idle_tool = _claim_tool_id(f"{__name__} (idle)")
+    if idle_tool is not None and not _monitoring.get_local_events(idle_tool, code):
+        _monitoring.set_local_events(idle_tool, code, _monitoring.events.PY_RETURN)
 
 
 def _update_events(code: CodeType) -> None:

@@ -320,6 +320,25 @@ def test_a_traced_handler_gets_its_timeout_and_keeps_its_tracer(run):
     assert run(source)[-2:] == ["caught", run.names["tracer"]]
 
 
+@pytest.mark.quick
+@pytest.mark.parametrize("set_tool", [sys.settrace, sys.setprofile])
+def test_a_debugger_or_profiler_that_starts_during_the_call_does_not_lose_the_timeout(
+    run, set_tool
+):
+    def start_tool(thread_id):
+        # From Python 3.12, this changes the code that all threads run.
+        set_tool(lambda *event: None)
+
+    tracer, profiler = sys.gettrace(), sys.getprofile()
+    try:
+        seen = run(catching("library.request()\n  seen.append('next')"), before_answer=start_tool)
+    finally:
+        sys.settrace(tracer)
+        sys.setprofile(profiler)
+
+    assert seen == ["answered", "caught"]
+
+
 def test_nothing_is_traced_after_a_timeout(run, monkeypatch):
     # Another test may have left a stuck handler.
     monkeypatch.setattr("django_pgjobs.worker.run.stopping.traps._traps", set())
