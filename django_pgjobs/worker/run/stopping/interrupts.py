@@ -8,6 +8,8 @@ raises the exception at the next safe point after it (safe_points.py). A library
 - It waits for something that the worker is about to end, which it would take for the result.
 - The exception is final, that is, no ``Exception``. Only such a one interrupts an import.
 
+If the library then wraps or discards it, its caller gets a second one in place of the result.
+
 A thread that waits in C code reaches no trap. It gets the exception as that call returns.
 """
 
@@ -38,6 +40,7 @@ from ....definitions.attempts.timeouts import (
 from ....outcomes import Cancel, Retry, Snooze
 from ...frames import Frame, frames_of_thread, own_frames
 from ...project_code import is_project_code
+from ...watchdog import run_aside
 from . import safe_points
 from .library_calls import LOOK_EVERY, LibraryCall, is_futile_wait, is_import
 from .traps import Trap
@@ -84,6 +87,7 @@ class Interrupt:
         self._anywhere_since: float | None = None
         self._library_call = LibraryCall()
         self._last_seen: list[Frame] = []
+        self._second: _SecondInterrupt | None = None
         # Decides whether the sender or the thread raises it. Without the GIL, the sender's
         # exception can arrive just as the thread takes this lock, which then stays held.
         self._turn = threading.Lock()
@@ -102,6 +106,13 @@ class Interrupt:
         with self.lock, self._turn:
             if not self.is_raised and self.is_wanted():
                 _waiting[self.thread_id] = self
+        self.wait()
+        if self._second:
+            # Our caller may have to end the thread's wait before the first exception can arrive.
+            run_aside(self._second.wait)
+
+    def wait(self) -> None:
+        """Keep looking at the thread until the exception is done with, and remove the trap."""
         try:
             while not self.look():
                 sleep(LOOK_EVERY)
@@ -123,14 +134,35 @@ class Interrupt:
             if self.on_set:
                 self.on_set()
                 self.on_set = None
+            return should_send and self._raise_from_outside(frames)
 
-            def is_due() -> bool:
-                # The thread may have run meanwhile. After this, the GIL keeps it from that, or
-                # else the trap stops it in raise_here().
-                is_same = should_send and frames_of_thread(self.thread_id) == frames
-                return is_same and frames[0].live.f_lasti == frames[0].f_lasti
+    def _raise_from_outside(self, frames: list[Frame]) -> bool:
+        def is_due() -> bool:
+            # The thread may have run meanwhile. After this, the GIL keeps it from that, or else
+            # the trap stops it in raise_here().
+            is_same = frames_of_thread(self.thread_id) == frames
+            return is_same and frames[0].live.f_lasti == frames[0].f_lasti
 
-            return raise_in_thread(self.thread_id, self.kind, is_due) and self._stop_waiting()
+        # Beforehand, so that it can't miss the first exception.
+        second = self._second_for(frames)
+        if is_sent := raise_in_thread(self.thread_id, self.kind, is_due):
+            self._hand_over_to(second)
+        elif second:
+            second.trap.remove()
+        return is_sent
+
+    def _second_for(self, frames: list[Frame]) -> _SecondInterrupt | None:
+        """Watch the project's frames, if the exception is about to be raised in a library."""
+        if self._is_final or is_project_code(frames[0]):
+            return None
+        second = _SecondInterrupt(self.thread_id, self.kind, self.lock, self.is_wanted, self.since)
+        second.watch(frames, in_libraries=False)
+        return second
+
+    def _hand_over_to(self, second: _SecondInterrupt | None) -> None:
+        self._second = second
+        if self._stop_waiting() and second:
+            _waiting[self.thread_id] = second
 
     def _prepare(self, frames: list[Frame]) -> bool:
         """Set the trap. Return whether to send the exception too."""
@@ -157,9 +189,14 @@ class Interrupt:
 
     def _set_trap(self, frames: list[Frame]) -> bool:
         is_anywhere = self._anywhere_since is not None
-        watched = _exposed(frames, in_imports=self._is_final and is_anywhere)
         # Watched code is slow, so a short loop in a library would become a long one.
-        if not (is_anywhere or monotonic() - self.since > self._library_call.patience):
+        is_slow = monotonic() - self.since > self._library_call.patience
+        return self.watch(frames, in_libraries=is_anywhere or is_slow)
+
+    def watch(self, frames: list[Frame], *, in_libraries: bool) -> bool:
+        """Set the trap on those frames that may be interrupted. Return whether that works."""
+        watched = _exposed(frames, in_imports=self._is_final and self._anywhere_since is not None)
+        if not in_libraries:
             watched = list(filter(is_project_code, watched))
         calls = [callee for callee, caller in pairwise(frames) if caller in watched]
         return self.trap.set(watched, calls)
@@ -191,11 +228,14 @@ class Interrupt:
         is_pending = _waiting.get(self.thread_id) is self
         if is_pending and (since := self._due_since(frame)) and may_raise_in(frame, since):
             with self._turn:
-                if self._stop_waiting() and self.is_wanted():
-                    self.is_raised = True
-                    if cause is None:
-                        raise self.kind
-                    raise self.kind from cause
+                if not (_waiting.get(self.thread_id) is self and self.is_wanted()):
+                    self._stop_waiting()
+                    return
+                self.is_raised = True
+                self._hand_over_to(self._second_for(own_frames(frame)))
+                if cause is None:
+                    raise self.kind
+                raise self.kind from cause
 
     def _stop_waiting(self) -> bool:
         """Return whether this was waiting. If its exception was lost, another may be instead."""
@@ -206,6 +246,25 @@ class Interrupt:
         if is_waiting:
             _waiting.pop(self.thread_id, None)
         return is_waiting
+
+
+class _SecondInterrupt(Interrupt):
+    """Waits in the project's code for an exception that was raised in a library.
+
+    It is raised only if the library returns, or fails with an error of its own. Its trap stays
+    where it is, so that neither the library's cleanup nor its callbacks are interrupted again.
+    """
+
+    def look(self, *, spares_libraries: bool = True) -> bool:
+        """Return True when done."""
+        is_waiting = _waiting.get(self.thread_id) is self and bool(self.trap.frames)
+        return not (is_waiting and self.is_wanted())
+
+    def _on_error(self, frame: FrameType, error: BaseException) -> None:
+        if isinstance(error, self.kind):
+            self._stop_waiting()
+        else:
+            super()._on_error(frame, error)
 
 
 def stop_sparing_libraries(thread_id: int) -> None:

@@ -143,11 +143,27 @@ def _on_event(event: str, code: CodeType, offset: int, value: Any = None) -> Non
 
 @uninterruptible
 def _trace(frame: FrameType, event: str, value: Any) -> None:
-    if threading.get_ident() in [trap.thread_id for trap in _traps.copy()]:
+    if _is_watched():
         error = value[1].with_traceback(value[2]) if event == "exception" else None
-        _interrupt_here(frame, event, error)
+        try:
+            _interrupt_here(frame, event, error)
+        except BaseException:
+            frame.f_trace = _TraceAgain()  # type: ignore[assignment]
+            raise
     elif sys.gettrace() is _trace:
         sys.settrace(None)
+
+
+def _is_watched() -> bool:
+    return any(trap.frames for trap in _traps.copy() if trap.thread_id == threading.get_ident())
+
+
+class _TraceAgain:
+    """Python uninstalls a trace function that raises, and then frees the frame's ``f_trace``."""
+
+    def __del__(self) -> None:
+        if _is_watched():
+            sys.settrace(_trace)
 
 
 def _interrupt_here(frame: FrameType, event: str, error: Any) -> None:

@@ -22,6 +22,8 @@ from tests.worker.in_process import worker
 __all__ = ["worker"]
 
 LIBRARY = """
+errors = []
+
 def request(error=None):
     try:
         answer.acquire()
@@ -69,6 +71,25 @@ def back_off():
     sleep = answer.acquire
     sleep()
     seen.append("tried again")
+
+def keep_error(call):
+    try:
+        call()
+    except Exception as error:
+        errors.append(error)
+        return "invalid"
+
+def wrap_error(call):
+    try:
+        call()
+    except Exception as error:
+        raise ValueError("invalid") from error
+
+def clean_up(call, callback):
+    try:
+        call()
+    finally:
+        callback()
 
 def expect_timeout():
     try:
@@ -221,6 +242,39 @@ def test_a_library_that_retries_without_a_loop_gets_the_timeout(run, settings):
     settings.PGJOBS = settings.PGJOBS | {"TIMEOUT_GRACE": 1}
 
     assert run(catching("library.retry()"), is_endless=True)[-1] == "caught"
+
+
+#: A loop raises the timeout itself, and a sleep gets it from the sender.
+LONG_CALLS = [("poll", True), ("back_off", False)]
+
+
+@pytest.mark.parametrize(("call", "is_endless"), LONG_CALLS)
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "seen.append(library.keep_error(library.{}))",
+        "return library.keep_error(library.{})",
+        "try: library.wrap_error(library.{})\n  except ValueError: seen.append('rejected')",
+    ],
+)
+def test_what_an_interrupted_library_makes_of_the_timeout_is_not_used(
+    run, settings, statement, call, is_endless
+):
+    settings.PGJOBS = settings.PGJOBS | {"TIMEOUT_GRACE": 1}
+
+    assert run(catching(statement.format(call)), is_endless=is_endless) == ["caught"]
+
+
+@pytest.mark.parametrize(("call", "is_endless"), LONG_CALLS)
+def test_a_timeout_that_a_library_passes_on_is_raised_once(
+    run, settings, monkeypatch, call, is_endless
+):
+    settings.PGJOBS = settings.PGJOBS | {"TIMEOUT_GRACE": 1}
+    monkeypatch.setattr(interrupts, "CLEANUP_WITHIN", 0)
+    statement = f"library.clean_up(library.{call}, lambda: seen.append('cleaned'))"
+    source = f"{catching(statement)}\nseen.append('next')"
+
+    assert run(source, is_endless=is_endless) == ["cleaned", "caught", "next"]
 
 
 def test_a_loop_does_not_repeat_a_slow_request(run, settings):
