@@ -43,7 +43,7 @@ from ...project_code import is_project_code
 from ...watchdog import run_aside
 from . import safe_points
 from .library_calls import LOOK_EVERY, LibraryCall, is_futile_wait, is_import
-from .traps import Trap
+from .traps import Trap, without_trap
 
 #: Seconds that an exception waits for cleanup code, which may be what hangs.
 CLEANUP_WITHIN: Final = 1.0
@@ -168,13 +168,13 @@ class Interrupt:
         """Set the trap. Return whether to send the exception too."""
         has_moved = frames != self._last_seen
         self._last_seen = frames
-        is_exposed = frames[0] in _exposed(frames, in_imports=self._is_final)
-        if is_exposed:
-            self._library_call.note(frames, has_moved=has_moved)
+        exposed = _exposed(frames, in_imports=self._is_final)
+        if (stack := without_trap(frames))[0] in exposed:
+            self._library_call.note(stack, has_moved=has_moved)
         if self._library_call.is_overdue() or (self._is_final and not has_moved):
             self._stop_sparing()
 
-        may_send = is_exposed and _spares_cleanup(frames, self.since)
+        may_send = frames[0] in exposed and _spares_cleanup(frames, self.since)
         is_waiting = may_send and not has_moved and safe_points.is_in_call(frames[0])
         if is_waiting and is_futile_wait(frames):
             self._anywhere_since = self.since

@@ -88,6 +88,12 @@ class Trap:
             self._restore()
 
 
+def without_trap(frames: list[Frame]) -> list[Frame]:
+    """Return a stack without the call of a trap, in which watched code spends most of its time."""
+    own = [index for index, frame in enumerate(frames) if frame.f_globals is globals()]
+    return frames[max(own, default=-1) + 1 :]
+
+
 @cache
 def _claim_tool_id(name: str) -> int | None:
     for tool in _TOOL_IDS if _monitoring else ():

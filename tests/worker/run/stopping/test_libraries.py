@@ -238,6 +238,13 @@ def test_a_library_that_keeps_going_gets_the_timeout(run, settings, call):
     assert run(catching(call), is_endless=True) == ["caught"]
 
 
+def test_a_recursive_library_gets_the_timeout_although_the_trap_slows_it_down(run, settings):
+    # Long enough for the library to be watched well before it has used up its time.
+    settings.PGJOBS = settings.PGJOBS | {"TIMEOUT_GRACE": 10}
+
+    assert run(catching("library.compute()"), is_endless=True) == ["caught"]
+
+
 def test_a_library_that_retries_without_a_loop_gets_the_timeout(run, settings):
     settings.PGJOBS = settings.PGJOBS | {"TIMEOUT_GRACE": 1}
 
