@@ -15,10 +15,10 @@ from typing import Any, Final
 
 from ..attempts import Attempt, line_up, take_all
 from ..frames import stack_of_thread
+from ..run.event_loops import prepare_loop
 from ..run.outcomes.end_attempt import end
 from ..run.outcomes.reporting import log_aside
 from ..run.stacks import Snapshot, stack_of_task, take_snapshot
-from ..run.stopping.origins import create_task
 from ..watchdog import VitalThread, run_aside
 from .lanes import MAX_ABANDONED, ClosingExecutor, Lane
 
@@ -109,7 +109,7 @@ class LoopPool:
     def start(self) -> None:
         """Start the threads."""
         self._loop = asyncio.new_event_loop()
-        self._loop.set_task_factory(create_task)
+        prepare_loop(self._loop)
         self._thread.start()
         self._watch.start()
 

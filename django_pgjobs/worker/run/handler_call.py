@@ -36,9 +36,9 @@ from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
 from ...outcomes import Cancel, Retry, Snooze, raise_if_outcome, returned_outcome
 from .connections.cleanup import cancel_queries
+from .event_loops import prepare_loop
 from .stacks import task_noted
 from .stopping.halts import Haltable, HaltableExecutor, await_haltable
-from .stopping.origins import create_task
 from .stopping.programs import kill_awaited_programs, kill_programs
 from .stopping.sharing import middleware_in_use
 
@@ -131,7 +131,7 @@ def _call_in_own_loop(definition: JobDefinition, context: JobContext) -> Any:
 
     async def run() -> Any:
         if (loop := asyncio.get_running_loop()).get_task_factory() is None:
-            loop.set_task_factory(create_task)
+            prepare_loop(loop)
             loop.set_default_executor(HaltableExecutor(thread_name_prefix="asyncio"))
         try:
             return await _acall_noted(definition, context)
