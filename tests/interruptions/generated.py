@@ -33,6 +33,10 @@ BLOCKS = [
     "if x % 5:\n    BODY\nelse:\n    x += 1",
     "with locks[ID]:\n    BODY",
     "with semaphores[ID]:\n    BODY",
+    "if locks[ID].acquire(False):\n    try:\n        BODY\n    finally:\n"
+    "        locks[ID].release()",
+    "held = locks[ID].acquire(False)\nif not held:\n    return\ntry:\n    BODY\nfinally:\n"
+    "    locks[ID].release()",
     "with managed(ID):\n    BODY",
     "for row in produce(ID):\n    BODY",
     "entered[ID] += 1\ntry:\n    BODY\nfinally:\n    clean(ID)",

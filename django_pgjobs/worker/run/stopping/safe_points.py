@@ -17,8 +17,9 @@ from functools import lru_cache
 from inspect import CO_GENERATOR
 from itertools import pairwise
 from types import CodeType, FrameType
-from typing import Final
+from typing import Final, NamedTuple
 
+from ....exceptions import JobTimeout
 from ...frames import Frame
 
 #: These have the right handler, and never lie between a block and its ``__exit__()``.
@@ -26,8 +27,10 @@ _READING: Final = ("LOAD_FAST", "LOAD_GLOBAL", "LOAD_NAME", "LOAD_DEREF", "FOR_I
 
 _CALLS: Final = ("CALL", "CALL_KW", "CALL_FUNCTION_EX")
 
+_IDLE: Final = ("NOP", "NOT_TAKEN", "PUSH_NULL")
+
 #: These only assign a call's result to a variable, or drop it.
-_ASSIGNING: Final = ("STORE_FAST", "STORE_DEREF", "UNPACK", "COPY", "POP_TOP", "NOP", "PUSH_NULL")
+_ASSIGNING: Final = ("STORE_FAST", "STORE_DEREF", "UNPACK", "COPY", "POP_TOP", *_IDLE)
 
 #: These pass a call's result to a ``with``, an ``await`` or the user of a generator.
 _PASSING: Final = ("BEFORE_", "LOAD_SPECIAL", "GET_AWAITABLE", "YIELD_VALUE")
@@ -41,14 +44,30 @@ _CONDITIONAL: Final = ("POP_JUMP", "NOT_TAKEN")
 _UNLISTED: Final = ("NOP", "EXTENDED_ARG", *_CONDITIONAL)
 
 
+class _Guard(NamedTuple):
+    """A call whose result decides whether a ``try`` with a ``finally`` begins.
+
+    That is how locks are taken, as in ``if lock.acquire(timeout=5):``.
+    """
+
+    call: int
+    jump: int
+    #: The first steps of the branches that are still in the call's block.
+    others: list[int]
+
+
 class _Layout:
     """The blocks and loops of a code object, by bytecode offset."""
 
     def __init__(self, code: CodeType) -> None:
         bytecode = dis.Bytecode(code)
-        self.names = {one.offset: one.opname for one in bytecode}
+        steps = list(bytecode)
+        self.names = {one.offset: one.opname for one in steps}
+        self.arguments = {one.offset: one.argval for one in steps}
+        self.end = len(code.co_code)
+        self.expects_timeout = JobTimeout.__name__ in code.co_names
         self.previous = {at: before for before, at in pairwise(self.names)}
-        self.jumps = {one.offset: one.argval for one in bytecode if "JUMP_BACKWARD" in one.opname}
+        self.jumps = {one.offset: one.argval for one in steps if "JUMP_BACKWARD" in one.opname}
         self.lines = {at: line for low, end, line in code.co_lines() for at in range(low, end, 2)}
         self.handlers: dict[int | None, int] = {
             at: entry.target
@@ -61,9 +80,9 @@ class _Layout:
         self.with_lines = {
             self.lines.get(at) for at, name in self.names.items() if name == "WITH_EXCEPT_START"
         }
-        self.sleep_lines = {
-            self.lines.get(one.offset) for one in bytecode if one.argval == "sleep"
-        }
+        self.sleep_lines = {self.lines.get(one.offset) for one in steps if one.argval == "sleep"}
+        calls = [at for at, name in self.names.items() if name in _CALLS]
+        self.guards = list(filter(None, map(self._guard_of, calls)))
 
     def _is_handling(self, at: int | None) -> bool:
         # The code of a handler is guarded by a block that begins with COPY.
@@ -76,19 +95,49 @@ class _Layout:
 
     def after(self, start: int) -> Iterator[int]:
         """Yield the offsets after an instruction. In Python 3.11, a call consists of two."""
-        for at, name in self.names.items():
+        for at in range(start + 1, self.end):
             is_same_call = self.names.get(start) == "PRECALL" and self.previous.get(at) == start
-            if at > start and name != "EXTENDED_ARG" and not is_same_call:
+            if self.names.get(at) not in {None, "EXTENDED_ARG"} and not is_same_call:
                 yield at
 
+    def _step_after(self, start: int) -> int:
+        """Return the next instruction that does more than assign a result."""
+        return next(at for at in self.after(start) if not self.names[at].startswith(_ASSIGNING))
+
     def may_need_release(self, call: int) -> bool:
-        """Return whether a ``with``, or a ``try`` with a ``finally``, begins just after a call."""
+        """Return whether a ``with``, or a ``try`` with a ``finally``, may begin after a call."""
+        at = self._step_after(call)
+        if self.names[at].startswith(_PASSING) or self._has_more_cleanup(at, than=call):
+            return True
+        return self._guard_of(call) is not None
+
+    def _guard_of(self, call: int) -> _Guard | None:
+        if (jump := self._test_of(call)) is None:
+            return None
+        branches = [self._step_after(jump), self._step_after(self.arguments[jump] - 1)]
+        others = [at for at in branches if not self._has_more_cleanup(at, than=call)]
+        in_block = [at for at in others if self.is_same_block(call, at)]
+        # A branch that leaves the block at once would bypass an "except JobTimeout" around it.
+        if others == branches or (self.expects_timeout and in_block != others):
+            return None
+        return _Guard(call, jump, in_block)
+
+    def _test_of(self, call: int) -> int | None:
+        """Return the jump that tests a call's result, directly or in a variable."""
+        variable = None
         for at in self.after(call):
-            if self._cleanups(at) - self._cleanups(call) or self.names[at].startswith(_PASSING):
-                return True
-            if not self.names[at].startswith(_ASSIGNING):
+            name = self.names[at]
+            if name.startswith("POP_JUMP"):
+                return at
+            if name.startswith("STORE_"):
+                variable = self.arguments[at]
+            is_result = name.startswith(_READING) and self.arguments[at] == variable
+            if not (is_result or name.startswith((*_ASSIGNING, "TO_BOOL"))):
                 break
-        return False
+        return None
+
+    def _has_more_cleanup(self, at: int, *, than: int) -> bool:
+        return bool(self._cleanups(at) - self._cleanups(than))
 
     def _cleanups(self, at: int | None) -> set[int]:
         """Return the handlers around an instruction that are no ``except``."""
@@ -106,7 +155,7 @@ class _Layout:
         Cleanup code may need the result. But no other statement may run, and the exception must
         meet the ``except`` clauses of the call, and no others.
         """
-        at = next(at for at in self.after(call) if not self.names[at].startswith(_ASSIGNING))
+        at = self._step_after(call)
         can_wait = self.names[at].startswith(_READING) and self.is_same_block(call, at)
         return not (can_wait or self.may_need_release(call))
 
@@ -167,9 +216,12 @@ def can_raise(frame: FrameType) -> bool:
     # Readers of a traceback, such as Jinja, fail on an instruction that belongs to no line.
     if layout.lines.get(at) is None:
         return False
+    if any(guard.call < at <= guard.jump for guard in layout.guards):
+        return False
     if at in layout.jumps:
         return layout.has_right_handler(at)
-    if layout.names.get(at, "").startswith(_READING):
+    is_other_branch = any(at in guard.others for guard in layout.guards)
+    if is_other_branch or layout.names.get(at, "").startswith(_READING):
         return True
     call = layout.previous.get(at, at)
     is_after_call = layout.names.get(call) in _CALLS and layout.is_same_block(call, at)

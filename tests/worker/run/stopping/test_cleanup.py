@@ -149,6 +149,7 @@ def test_handlers_that_take_turns_at_a_local_all_get_their_timeouts(patient):
     [
         "while True:\n    number_format(x)",
         "while True:\n    taken.acquire(timeout=0.01)\n    try: x += 1\n    finally: x = 0",
+        "while not taken.acquire(timeout=0.01): pass\ntry: x += 1\nfinally: x = 0",
     ],
 )
 def test_a_handler_that_only_formats_or_waits_in_acquire_gets_its_timeout(patient, loop):

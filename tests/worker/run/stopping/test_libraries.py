@@ -210,6 +210,50 @@ def test_what_the_call_has_acquired_is_released(run, monkeypatch, source):
     assert isinstance(run.ended_with, JobTimeout)
 
 
+GUARDED = "try:\n    seen.append('next')\n  finally:\n    seen.append('closed')"
+
+
+@pytest.mark.parametrize("call", ["library.request()", "answer.acquire()"])
+@pytest.mark.parametrize(
+    "test",
+    [
+        "if {}:",
+        "if held := {}:",
+        "held = {}\nif held:",
+        "held = {}\nif held is not None:",
+        "if not {}: return\nif True:",
+        "while not {}: pass\nif True:",
+    ],
+)
+def test_what_a_tested_call_has_acquired_is_released(run, monkeypatch, test, call):
+    monkeypatch.setattr(interrupts, "CLEANUP_WITHIN", 0)
+
+    assert run(f"{test.format(call)}\n  {GUARDED}")[-1:] == ["closed"]
+    assert "next" not in run.seen
+    assert isinstance(run.ended_with, JobTimeout)
+
+
+@pytest.mark.parametrize("otherwise", ["done = 1", "return", "seen.append('other')"])
+def test_a_tested_call_that_has_acquired_nothing_is_followed_by_no_statement(run, otherwise):
+    source = f"if not library.request():\n  {GUARDED}\nelse:\n  {otherwise}"
+
+    assert run(source) == ["answered"]
+    assert isinstance(run.ended_with, JobTimeout)
+
+
+@pytest.mark.parametrize("otherwise", ["pass", "return", "seen.append('other')"])
+def test_the_except_clause_of_a_tested_call_gets_the_timeout(run, otherwise):
+    source = f"if not library.request():\n  {GUARDED}\nelse:\n  {otherwise}"
+
+    assert run(catching(source.replace("\n", "\n  "))) == ["answered", "caught"]
+
+
+def test_a_test_of_another_variable_does_not_run_after_the_call(run):
+    source = f"is_on = True\nresponse = library.request()\nif is_on:\n  {GUARDED}"
+
+    assert run(source) == ["answered"]
+
+
 def test_the_error_of_a_late_call_is_the_cause_of_the_timeout(run):
     run("library.request(ConnectionError())")
 
