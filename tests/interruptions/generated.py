@@ -21,7 +21,14 @@ from django_pgjobs.worker.run.stopping.interrupts import Interrupt
 #: Seconds until a handler counts as unstoppable.
 PATIENCE = 30
 
-STATEMENTS = ["x += 1", "x = abs(x) + 1", "x = add_one(x)", "x += 1\nif x % 7 == 0:\n    x += 2"]
+STATEMENTS = [
+    "x += 1",
+    "x = abs(x) + 1",
+    "x = add_one(x)",
+    "x += 1\nif x % 7 == 0:\n    x += 2",
+    # A jump across this needs two instructions.
+    "\n".join(["x = abs(x) + 1"] * 30),
+]
 
 #: In each template, BODY stands for nested code, and ID for the block's number.
 BLOCKS = [

@@ -100,6 +100,10 @@ class _Layout:
             if self.names.get(at) not in {None, "EXTENDED_ARG"} and not is_same_call:
                 yield at
 
+    def past_prefix(self, at: int) -> int:
+        """Return the instruction that begins at an offset. Python 3.11 traces only its prefix."""
+        return next(self.after(at)) if self.names.get(at) == "EXTENDED_ARG" else at
+
     def _step_after(self, start: int) -> int:
         """Return the next instruction that does more than assign a result."""
         return next(at for at in self.after(start) if not self.names[at].startswith(_ASSIGNING))
@@ -165,7 +169,7 @@ class _Layout:
 
     def line_at(self, at: int) -> int | None:
         """Return the line that is being run, or that a backward jump leads to."""
-        return self.lines.get(self.jumps.get(at, at))
+        return self.lines.get(self.jumps.get(self.past_prefix(at), at))
 
     def is_cleanup(self, at: int) -> bool:
         """Return whether ``at`` is in cleanup. A loop's jump back to a ``with`` is outside it."""
@@ -212,7 +216,8 @@ def can_receive(frame: Frame, *, is_late: bool) -> bool:
 
 def can_raise(frame: FrameType) -> bool:
     """Return whether a thread may raise an exception just before the frame's next instruction."""
-    layout, at = _layout_of(frame.f_code), frame.f_lasti
+    layout = _layout_of(frame.f_code)
+    at = layout.past_prefix(frame.f_lasti)
     # Readers of a traceback, such as Jinja, fail on an instruction that belongs to no line.
     if layout.lines.get(at) is None:
         return False
@@ -223,7 +228,7 @@ def can_raise(frame: FrameType) -> bool:
     is_other_branch = any(at in guard.others for guard in layout.guards)
     if is_other_branch or layout.names.get(at, "").startswith(_READING):
         return True
-    call = layout.previous.get(at, at)
+    call = layout.previous.get(frame.f_lasti, at)
     is_after_call = layout.names.get(call) in _CALLS and layout.is_same_block(call, at)
     return is_after_call and layout.should_fail(call)
 

@@ -79,6 +79,13 @@ def test_a_swallowed_halt_is_repeated_after_the_cleanup(patient, loop):
     assert Handler(guarded(loop)).interrupt(Halted) == []
 
 
+def test_a_swallowed_halt_is_repeated_in_a_loop_whose_jump_needs_two_instructions(patient):
+    long_body = "; ".join(["x = abs(x)"] * 50)
+    loop = f"while True:\n  try:\n    {long_body}\n  except:\n    pass"
+
+    assert Handler(guarded(loop)).interrupt(Halted) == []
+
+
 def test_a_halt_that_two_blocks_swallow_is_repeated_outside_of_both(patient):
     inner = "try: x += 1\n    except BaseException as error: x = 0"
 
