@@ -10,7 +10,7 @@ import sys
 import sysconfig
 from functools import cache, lru_cache
 from importlib.metadata import distributions
-from types import FrameType
+from types import CodeType, FrameType
 from typing import Final
 
 from django.conf import settings
@@ -31,12 +31,17 @@ _STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib")
 def is_project_code(frame: Frame | FrameType) -> bool:
     """Return whether a frame runs the project's code, or a function that expects JobTimeout."""
     module, path = frame.f_globals.get("__name__"), frame.f_globals.get("__file__")
-    if JobTimeout.__name__ in frame.f_code.co_names and not is_our_code(frame):
+    if expects_timeout(frame.f_code) and not is_our_code(frame):
         return True
     if not (isinstance(module, str) and isinstance(path, str)):
         # Code from exec(), which has a name if a library has generated it.
         return module in (None, "__main__")
     return _is_project_module(module, path, registry.version)
+
+
+def expects_timeout(code: CodeType) -> bool:
+    """Return whether a function names JobTimeout, as in an ``except`` clause."""
+    return JobTimeout.__name__ in code.co_names
 
 
 def is_our_code(frame: Frame | FrameType) -> bool:

@@ -19,8 +19,8 @@ from itertools import pairwise
 from types import CodeType, FrameType
 from typing import Final, NamedTuple
 
-from ....exceptions import JobTimeout
 from ...frames import Frame
+from ...project_code import expects_timeout
 
 #: These have the right handler, and never lie between a block and its ``__exit__()``.
 _READING: Final = ("LOAD_FAST", "LOAD_GLOBAL", "LOAD_NAME", "LOAD_DEREF", "FOR_ITER")
@@ -65,7 +65,7 @@ class _Layout:
         self.names = {one.offset: one.opname for one in steps}
         self.arguments = {one.offset: one.argval for one in steps}
         self.end = len(code.co_code)
-        self.expects_timeout = JobTimeout.__name__ in code.co_names
+        self.expects_timeout = expects_timeout(code)
         self.previous = {at: before for before, at in pairwise(self.names)}
         self.jumps = {one.offset: one.argval for one in steps if "JUMP_BACKWARD" in one.opname}
         self.lines = {at: line for low, end, line in code.co_lines() for at in range(low, end, 2)}
