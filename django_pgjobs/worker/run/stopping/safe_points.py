@@ -65,7 +65,7 @@ class _Layout:
         self.names = {one.offset: one.opname for one in steps}
         self.arguments = {one.offset: one.argval for one in steps}
         self.end = len(code.co_code)
-        self.expects_timeout = expects_timeout(code)
+        self.may_catch_timeout = expects_timeout(code) or "Exception" in code.co_names
         self.previous = {at: before for before, at in pairwise(self.names)}
         self.jumps = {one.offset: one.argval for one in steps if "JUMP_BACKWARD" in one.opname}
         self.lines = {at: line for low, end, line in code.co_lines() for at in range(low, end, 2)}
@@ -121,8 +121,8 @@ class _Layout:
         branches = [self._step_after(jump), self._step_after(self.arguments[jump] - 1)]
         others = [at for at in branches if not self._has_more_cleanup(at, than=call)]
         in_block = [at for at in others if self.is_same_block(call, at)]
-        # A branch that leaves the block at once would bypass an "except JobTimeout" around it.
-        if others == branches or (self.expects_timeout and in_block != others):
+        # A branch that leaves the block at once would bypass an except clause around the call.
+        if others == branches or (self.may_catch_timeout and in_block != others):
             return None
         return _Guard(call, jump, in_block)
 

@@ -248,6 +248,12 @@ def test_the_except_clause_of_a_tested_call_gets_the_timeout(run, otherwise):
     assert run(catching(source.replace("\n", "\n  "))) == ["answered", "caught"]
 
 
+def test_a_broad_except_clause_of_a_tested_call_gets_the_timeout(run):
+    source = f"if library.request(): return\nif True:\n  {GUARDED}".replace("\n", "\n  ")
+
+    assert run(catching(source).replace("JobTimeout", "Exception")) == ["answered", "caught"]
+
+
 def test_a_test_of_another_variable_does_not_run_after_the_call(run):
     source = f"is_on = True\nresponse = library.request()\nif is_on:\n  {GUARDED}"
 
