@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import threading
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, ItemsView, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, ItemsView, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from contextvars import Context
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
@@ -29,6 +29,9 @@ from .capacity import Load
 
 #: The maximum number of jobs to list in one log line.
 _JOBS_NAMED: Final = 20
+
+#: Seconds that the worker's cleanup after a handler may take before its attempt counts as stuck.
+_CLEANUP_WITHIN: Final = 60.0
 
 
 class Phase(IntEnum):
@@ -56,6 +59,7 @@ class Attempt:
         scope: The context variables of its Sentry scope, which scrubs encrypted arguments.
         end_leftovers: Stops what the handler has left running. It is set once the handler has
             returned, and called if the lease then turns out to be lost.
+        spared_until: Until when it is not abandoned, on the monotonic clock. See ``cleaning_up``.
         is_withdrawn: Whether its pool must requeue it instead of starting it, for example because
             its limit is exhausted.
         is_express: Whether it goes ahead of its pool's prefetched jobs.
@@ -80,6 +84,7 @@ class Attempt:
     report: Callable[[EndedJob], None] | None = None
     scope: Context | None = None
     end_leftovers: Callable[[JobContext], None] | None = None
+    spared_until: float = 0.0
     is_withdrawn: bool = False
     is_express: bool = False
     start_by: float | None = None
@@ -110,6 +115,21 @@ class Attempt:
         if is_first and self.record and self.outcome:
             self.record(self, self.outcome)
         return is_first
+
+    @contextmanager
+    def cleaning_up(self) -> Iterator[None]:
+        """Keep the attempt from being abandoned while the worker ends what its handler has left.
+
+        In a large or busy process, that can outlast the grace period of a handler that has
+        returned in time. Afterward, the signal receivers get back the time that it has taken.
+        """
+        began_at = monotonic()
+        self.spared_until = began_at + _CLEANUP_WITHIN
+        try:
+            yield
+        finally:
+            taken = monotonic() - began_at
+            self.spared_until = min(self.spared_until, monotonic() + taken)
 
     @property
     def may_start(self) -> bool:

@@ -62,7 +62,8 @@ def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup
     stuck = StuckHandlers(unkillable, needs.on_stuck_threads, needs.on_stuck_loop)
     pools: dict[str, Pool] = {}
     for name in loads.keys() & {THREADS, SPARE}:
-        pools[name] = unkillable[name] = thread_pool(loads[name], needs, watch, stuck.abandon)
+        threads = thread_pool(loads[name], needs, watch, stuck.abandon_overdue)
+        pools[name] = unkillable[name] = threads
     # Pools stop in this order, and commands must not keep running while idle processes exit.
     if COMMANDS in loads:
         pools[COMMANDS] = _processes(loads[COMMANDS], needs, watch)
@@ -145,7 +146,7 @@ def _loop(load: Load, needs: PoolDependencies, stuck: StuckHandlers) -> LoopPool
         grace=needs.settings.timeout_grace,
         # The same time that the jobs of a dead worker would have to wait.
         longest_block=needs.settings.lease_duration,
-        on_overdue=stuck.abandon,
+        on_overdue=stuck.abandon_overdue,
         on_stuck=stuck.note_stuck_loop,
         on_stuck_threads=needs.on_stuck_threads,
         may_start=needs.may_start,

@@ -334,6 +334,7 @@ class LoopWatch:
         self._longest_block = longest_block.total_seconds()
         self._on_overdue = on_overdue
         self._on_stuck = on_stuck
+        self._reported: set[Attempt] = set()
         self._pinged_at: float | None = None
         self._has_warned = False
         self._is_stuck = False
@@ -356,10 +357,14 @@ class LoopWatch:
         else:
             self._pinged_at = monotonic()
             self._loop.call(self._note_response)
-        for attempt in self._loop.running():
-            left = attempt.context.time_left
-            if left is not None and left < -self._grace:
-                run_aside(self._on_overdue, attempt)
+        overdue = set(filter(self._is_overdue, self._loop.running()))
+        for attempt in overdue - self._reported:
+            run_aside(self._on_overdue, attempt)
+        self._reported = overdue
+
+    def _is_overdue(self, attempt: Attempt) -> bool:
+        left = attempt.context.time_left
+        return left is not None and left < -self._grace
 
     def _run(self) -> None:
         while not self._stopped.wait(_CHECK_EVERY):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from concurrent.futures import wait
+from concurrent.futures import FIRST_COMPLETED, wait
 from datetime import timedelta
 from itertools import groupby
 from operator import attrgetter
@@ -27,8 +27,11 @@ from .threads import ThreadPool
 
 _pool_of: Final = attrgetter("pool")
 
-#: Seconds that a stopping worker waits for the programs and queries of its handlers to end.
-_FORCE_STOP_WITHIN: Final = 3.0
+#: Seconds that a stopping worker waits for the programs and queries of one more handler to end.
+_NEXT_CLEANUP_WITHIN: Final = 3.0
+
+#: Seconds that it waits for those of all handlers.
+_ALL_CLEANUPS_WITHIN: Final = 9.0
 
 
 class Pool(Protocol):
@@ -185,14 +188,21 @@ class PoolGroup:
             if attempt.takes_slot and not attempt.has_ended:
                 run_aside(self._force_stop, attempt)
         # This includes the cleanup of attempts that have just been abandoned.
-        deadline = monotonic() + _FORCE_STOP_WITHIN
-        while running_aside and monotonic() < deadline:
-            wait(running_aside.copy(), deadline - monotonic())
+        _wait_for_cleanups()
         stop_reusing()
         self._watch.stop()
 
     def __iter__(self) -> Iterator[Pool]:
         return iter(self._pools.values())
+
+
+def _wait_for_cleanups() -> None:
+    """Wait as long as cleanups keep finishing. A program that is missed runs beside the retry."""
+    deadline = monotonic() + _ALL_CLEANUPS_WITHIN
+    while (left := deadline - monotonic()) > 0:
+        timeout = min(left, _NEXT_CLEANUP_WITHIN)
+        if not wait(running_aside.copy(), timeout, FIRST_COMPLETED).done:
+            return
 
 
 def pools_wanted(registry: Registry, default: str, pools: Collection[str] = ()) -> set[str]:

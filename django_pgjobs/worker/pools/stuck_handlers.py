@@ -31,6 +31,9 @@ from ..watchdog import run_aside
 #: Seconds that a halted handler gets to return before it counts as stuck.
 _RETURN_WITHIN: Final = CLEANUP_WITHIN + 1.0
 
+#: Seconds between checks of an overdue attempt whose handler has returned.
+_RECHECK_EVERY: Final = 0.1
+
 
 class Unkillable(Protocol):
     """A pool whose handlers cannot be killed."""
@@ -57,6 +60,14 @@ class StuckHandlers:
     pools: Mapping[str, Unkillable]
     on_stuck_threads: Callable[[], None]
     on_stuck_loop: Callable[[], None]
+
+    def abandon_overdue(self, attempt: Attempt) -> None:
+        """Abandon an attempt whose grace period is over, but first wait for its cleanup."""
+        while monotonic() < attempt.spared_until:
+            sleep(_RECHECK_EVERY)
+            if attempt.has_ended:
+                return
+        self.abandon(attempt)
 
     def abandon(self, attempt: Attempt, reason: str = "kept running after its timeout") -> None:
         """End an attempt as timed out, unless its handler has finished in the meantime."""

@@ -250,7 +250,8 @@ class Execution(_Driver):
         first = chunk[0]
         if first.is_cut_short:
             release_logging_locks()
-            end_leftovers(first.handler_context)
+            with first.cleaning_up():
+                end_leftovers(first.handler_context)
             # The stopped job's queries are refused, so don't attribute those of receivers to it.
             set_running_job(None)
             clean_connections()
@@ -328,7 +329,8 @@ class AsyncExecution(_Driver):
 
     async def _end(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
         if chunk[0].is_cut_short:
-            await aend_leftovers(chunk[0].handler_context)
+            with chunk[0].cleaning_up():
+                await aend_leftovers(chunk[0].handler_context)
             set_running_job(None)
         if may_validate_result(chunk[0], result):
             decide_all = partial(self._decide, chunk, result, error)

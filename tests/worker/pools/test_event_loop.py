@@ -463,6 +463,11 @@ class TestWatchdog:
         assert loop.overdue.empty() is not is_overdue
         assert loop.stuck.empty()
 
+    def test_an_overdue_handler_is_reported_once(self, block):
+        loop, _ = block(hours=2.5, grace=3600)
+
+        assert loop.overdue.qsize() == 1
+
     def test_a_stuck_loop_is_reported_once(self, block, caplog):
         loop, attempt = block(patience=0)
 

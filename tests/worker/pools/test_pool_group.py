@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from datetime import timedelta
 from queue import SimpleQueue
@@ -14,7 +15,7 @@ from types import SimpleNamespace
 import pytest
 from django.utils.decorators import sync_and_async_middleware
 
-from django_pgjobs import Cancel, signals
+from django_pgjobs import Cancel, Snooze, signals
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.definitions.definition import JobDefinition
@@ -26,12 +27,14 @@ from django_pgjobs.worker.pools.stuck_handlers import StuckHandlers
 from django_pgjobs.worker.run.stopping.halts import Halted
 from django_pgjobs.worker.run.stopping.origins import is_fenced
 from django_pgjobs.worker.run.stopping.sharing import share_nothing
+from django_pgjobs.worker.watchdog import run_aside
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.attempts import chunk_of, new_attempt
 from tests.worker.registries import coroutine
 from tests.worker.watches import ManualWatch, settled
 
 GRACE = timedelta(minutes=20)
+POOL = "django_pgjobs.worker.pools.pool"
 
 
 class Pools:
@@ -173,6 +176,51 @@ def test_the_shutdown_timeout_does_not_look_like_a_failure_to_a_handler(pools):
     assert all(one.is_requeued for one in chunk)
 
 
+class TestCleanupsAtTheShutdownTimeout:
+    @pytest.fixture
+    def hang(self, pools):
+        """Return a function that starts a cleanup, which lasts until its event is set."""
+        gates = []
+
+        def hang():
+            gates.append(gate := threading.Event())
+            return gate, run_aside(gate.wait, PATIENCE)
+
+        yield hang
+        for gate in gates:
+            gate.set()
+
+    def test_each_one_that_finishes_extends_the_wait(self, pools, hang, monkeypatch):
+        cleanups, now = [hang() for _ in range(3)], [0.0]
+        unfinished = cleanups.copy()
+
+        def finish_one(futures, timeout, *args):
+            now[0] += 2
+            if unfinished:
+                gate, future = unfinished.pop()
+                gate.set()
+                future.result(PATIENCE)
+            return wait(futures, 0, *args)
+
+        monkeypatch.setattr(f"{POOL}.monotonic", lambda: now[0])
+        monkeypatch.setattr(f"{POOL}.wait", finish_one)
+
+        pools.group.stop()
+
+        assert all(future.done() for _, future in cleanups)
+
+    @pytest.mark.parametrize("limit", ["_NEXT_CLEANUP_WITHIN", "_ALL_CLEANUPS_WITHIN"])
+    def test_one_that_hangs_does_not_keep_the_worker(self, pools, hang, monkeypatch, limit):
+        monkeypatch.setattr(f"{POOL}._NEXT_CLEANUP_WITHIN", 2 * PATIENCE)
+        monkeypatch.setattr(f"{POOL}._ALL_CLEANUPS_WITHIN", 2 * PATIENCE)
+        monkeypatch.setattr(f"{POOL}.{limit}", 0.01)
+        _, future = hang()
+
+        pools.group.stop()
+
+        assert not future.done()
+
+
 def test_a_chunk_behind_a_slow_handler_is_removed_as_a_whole(pools):
     pools.start("threads")
     pools.group.submit((waiting := chunk_of({}, {}))[:1])
@@ -293,3 +341,79 @@ def test_a_thread_is_abandoned_after_its_timeout_and_the_grace_period(pools, on_
         return attempt.outcome
 
     assert wait_until(ring, "the attempt ends").outcome == "timeout"
+
+
+@pytest.mark.parametrize("pool", ["threads", "async"])
+class TestGracePeriodThatEndsDuringTheCleanup:
+    @pytest.fixture
+    def cleaned_up(self):
+        return threading.Event()
+
+    @pytest.fixture
+    def snooze(self, pools, pool, cleaned_up):
+        """Return a function that runs a job until its cleanup waits for ``cleaned_up``."""
+
+        def slow_callback(future):
+            pools.started.set()
+            cleaned_up.wait(PATIENCE)
+
+        async def handler():
+            executor.submit(int).add_done_callback(slow_callback)
+            try:
+                await asyncio.sleep(PATIENCE)
+            except asyncio.CancelledError:
+                raise Snooze(60) from None
+
+        def snooze():
+            pools.registry.add(JobDefinition(name="tests.job", function=handler, timeout=0.01))
+            share_nothing((attempt := new_attempt(pool=pool)).context)
+            pools.group.submit([attempt])
+            assert pools.started.wait(PATIENCE)
+            return attempt
+
+        with ThreadPoolExecutor(1) as executor:
+            executor.submit(pools.released.wait, PATIENCE)
+            yield snooze
+            cleaned_up.set()
+            pools.released.set()
+
+    def end_grace_period(self, pools, attempt):
+        attempt.context._deadline -= 2 * GRACE.total_seconds()
+        with settled():
+            pools.group._pools["async"]._watch.check()
+        # The first alarm is the timeout, which sets the others.
+        for _ in range(2):
+            pools.watch.ring(within=GRACE * 1.5)
+        wait_until(lambda: attempt.has_ended, "the attempt ends")
+
+    def test_the_handlers_outcome_stands(self, pools, snooze, cleaned_up, monkeypatch, caplog):
+        attempt = snooze()
+
+        def finish_cleanup(seconds):
+            cleaned_up.set()
+            wait_until(lambda: attempt.has_ended, "the attempt ends")
+
+        monkeypatch.setattr(stuck_handlers, "sleep", finish_cleanup)
+
+        self.end_grace_period(pools, attempt)
+
+        assert attempt.outcome.outcome == "snoozed"
+        assert "abandoned" not in caplog.text
+
+    def test_a_cleanup_that_hangs_is_abandoned(self, pools, snooze, monkeypatch):
+        monkeypatch.setattr("django_pgjobs.worker.attempts._CLEANUP_WITHIN", 0.01)
+
+        self.end_grace_period(pools, attempt := snooze())
+
+        assert attempt.outcome.outcome == "timeout"
+
+
+@pytest.mark.parametrize(("seconds", "spared_until"), [(0, 0), (12, 24), (50, 60)])
+def test_receivers_get_back_the_time_of_a_cleanup(monkeypatch, seconds, spared_until):
+    attempt, now = new_attempt(), [0]
+    monkeypatch.setattr("django_pgjobs.worker.attempts.monotonic", lambda: now[0])
+
+    with attempt.cleaning_up():
+        now[0] = seconds
+
+    assert attempt.spared_until == spared_until
