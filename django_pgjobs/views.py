@@ -6,6 +6,7 @@ Anyone with the URL can see that one bar or text until it expires. It cannot be 
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import asdict, dataclass
 from datetime import timedelta
 from math import inf
@@ -14,7 +15,7 @@ from typing import Any, Final, Literal
 from django.core import signing
 from django.core.exceptions import ImproperlyConfigured
 from django.http import Http404, HttpRequest, HttpResponse, JsonResponse, StreamingHttpResponse
-from django.shortcuts import render
+from django.template import TemplateDoesNotExist, engines, loader
 from django.urls import NoReverseMatch, reverse
 from django.utils.cache import patch_vary_headers
 from django.views.decorators.cache import never_cache
@@ -208,8 +209,7 @@ def _show_progress(request: HttpRequest, shown: ShownProgress) -> HttpResponse:
     else:
         reload = request.GET.get("reload")
         url = request.path + (f"?reload={reload}" if reload in {"0", "user"} else "")
-        context = {"progress": shown, "url": url}
-        response = render(request, "pgjobs/includes/progress.html", context)
+        response = HttpResponse(_render_bar(request, {"progress": shown, "url": url}))
         if shown.has_ended and reload == "0":
             response["HX-Trigger"] = "pgjobs:finished"
         elif shown.has_ended:
@@ -220,6 +220,19 @@ def _show_progress(request: HttpRequest, shown: ShownProgress) -> HttpResponse:
             response["Refresh"] = str(REFRESH_EVERY)
     patch_vary_headers(response, ["Accept"])
     return response
+
+
+def _render_bar(request: HttpRequest, context: dict[str, Any]) -> str:
+    """Render with the first engine that has the bar. A site's may be Jinja2, without our files."""
+    # The wrapper lets a site's copy of the bar find our translations.
+    names = ["pgjobs/includes/progress.html", "pgjobs/progress.html"]
+    for engine in engines.all():
+        with suppress(TemplateDoesNotExist):
+            template = loader.select_template(names, using=engine.name)
+            break
+    else:
+        raise TemplateDoesNotExist(names[-1])
+    return template.render(context, request)
 
 
 def _of_job(job: EnqueuedJob) -> ShownProgress:

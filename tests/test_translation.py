@@ -111,6 +111,31 @@ def test_a_sites_copy_of_the_progress_template_stays_translated(db, client, sett
     assert "Waiting" not in expected
 
 
+@pytest.mark.parametrize("is_only_engine", [False, True])
+@pytest.mark.parametrize("backend", ["django.DjangoTemplates", "jinja2.Jinja2"])
+def test_a_sites_progress_template_may_be_in_an_engine_without_our_files(
+    db, client, settings, tmp_path, *, backend, is_only_engine
+):
+    pytest.importorskip(backend.partition(".")[0])
+    (tmp_path / "pgjobs").mkdir()
+    (tmp_path / "pgjobs" / "progress.html").write_text("<b>{{ progress.state }}</b>")
+    own = {"BACKEND": f"django.template.backends.{backend}", "NAME": "own", "DIRS": [tmp_path]}
+    settings.TEMPLATES = [own] if is_only_engine else [own, *settings.TEMPLATES]
+
+    response = client.get(progress_url(factories.pending_job().pk))
+
+    assert response.text == "<b>waiting</b>"
+
+
+def test_an_engine_without_a_progress_template_is_skipped(db, client, settings):
+    empty = {"BACKEND": "django.template.backends.django.DjangoTemplates", "NAME": "empty"}
+    settings.TEMPLATES = [empty, *settings.TEMPLATES]
+
+    response = client.get(progress_url(factories.pending_job().pk))
+
+    assert 'class="pgjobs-progress"' in response.text
+
+
 @pytest.mark.parametrize(
     ("language", "entries", "label"),
     [
