@@ -53,6 +53,8 @@ def spinning_collector():
         spin()
 
     gc.disable()
+    # The timeout could arrive in a destructor of another test's garbage, and wait for the handler.
+    gc.collect()
     gc.callbacks.append(callback)
     yield
     gc.callbacks.remove(callback)
