@@ -108,6 +108,7 @@ def test_jobs_of_other_tenants_are_skipped():
     assert (done.moved, done.skipped) == ([own], [other])
 
 
+@pytest.mark.slow
 def test_a_locked_job_is_skipped(connect):
     locked, free = noop.enqueue().id, noop.enqueue().id
     holder = connect(autocommit=False)

@@ -26,8 +26,6 @@ from tests.store.rows import select
 from tests.worker.dependents import die, fate, held, ids
 from tests.worker.turns import Turns, worker
 
-pytestmark = pytest.mark.quick
-
 __all__ = ["worker"]
 
 HOUR = timedelta(hours=1)
@@ -43,6 +41,7 @@ def dead(worker, request=noop, **arguments):
     return job
 
 
+@pytest.mark.quick
 class TestTimes:
     @pytest.mark.parametrize("is_chosen", [False, True])
     def test_a_dependent_keeps_its_start_time_and_expiry(self, worker, is_chosen):
@@ -99,6 +98,7 @@ class TestTimes:
         assert ids(worker.drain()) == [job.id]
 
 
+@pytest.mark.quick
 def test_a_dependent_rejoins_its_group(worker):
     approval = noop.enqueue()
     payment = noop.using(after=approval, group="g").enqueue()
@@ -117,6 +117,7 @@ def test_the_callers_lock_timeout_is_restored(db):
     assert factories.query_value("SHOW lock_timeout") == "77s"
 
 
+@pytest.mark.quick
 class TestKeys:
     def test_an_uncommitted_duplicate_holds_back_only_its_own_job(self, connection, monkeypatch):
         monkeypatch.setattr(redrives, "_LOCK_TIMEOUT", "50ms")
@@ -143,6 +144,7 @@ class TestKeys:
         assert operations.redrive(jobs).redriven == ids(jobs)
 
 
+@pytest.mark.quick
 class TestUniqueFor:
     @pytest.fixture
     def monthly(self, declare):
@@ -229,6 +231,7 @@ class TestUnmetConditions:
         assert ids(worker.drain())[-1] == third.id
 
 
+@pytest.mark.quick
 class TestReports:
     def test_a_locked_dependent_is_skipped(self, connect, worker):
         approval = noop.enqueue()
@@ -325,6 +328,7 @@ class TestCancellingADependent:
 
 
 class TestJobsThatFollowAFailure:
+    @pytest.mark.quick
     @pytest.mark.parametrize("succeeds", [False, True])
     @pytest.mark.parametrize("delay", [None, HOUR])
     def test_a_fallback_that_has_not_started_waits_again(self, worker, delay, succeeds):

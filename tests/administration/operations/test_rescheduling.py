@@ -115,6 +115,7 @@ def test_a_dependent_job_waits_for_its_dependencies_and_its_time(db):
     assert len(run_jobs()) == 2
 
 
+@pytest.mark.slow
 def test_a_row_that_is_locked_is_skipped(tables, connect):
     job, other = factories.pending_job(), connect()
     with other.transaction():

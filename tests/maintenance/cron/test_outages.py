@@ -18,8 +18,6 @@ from django_pgjobs.testing import advance, run_jobs
 from tests.maintenance.schedules import DEFAULTS, HOUR, MIDNIGHT, MINUTE, hourly
 from tests.store.calls import claim_jobs, complete, end
 
-pytestmark = pytest.mark.quick
-
 CENTURY = 36_500 * 24 * HOUR
 
 
@@ -48,6 +46,7 @@ def fail(connection, **ending):
     return ActiveJob.objects.get()
 
 
+@pytest.mark.quick
 class TestBackoff:
     @pytest.mark.parametrize("overlap", ["skip", "queue_one"])
     def test_each_time_adds_a_try_that_changes_nothing_if_it_fails(self, connection, at, overlap):
@@ -157,6 +156,7 @@ def hours_of_next_job(connection):
     return [datetime.fromisoformat(text).hour for text in times]
 
 
+@pytest.mark.quick
 class TestCollapse:
     def test_skip_keeps_missed_times_but_not_one_that_was_skipped_on_time(self, connection, at):
         hourly(catch_up="collapse", overlap="skip")
