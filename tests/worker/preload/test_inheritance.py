@@ -112,10 +112,13 @@ def test_children_do_not_share_the_queues_of_a_process_executor(shop):
     assert "ProcessPoolExecutor" in worker.output()
     (result,) = shop.run()
     assert (result["is_forked"], result["value"]) == (False, 1)
+    # The executor's process would outlive a worker that the fixture kills.
+    worker.send(signal.SIGTERM)
+    assert worker.wait() == 0
 
 
 def test_an_executor_from_a_startup_hook_is_each_childs_own(shop):
-    shop.start("""
+    worker = shop.start("""
         from concurrent.futures import ProcessPoolExecutor
         executors = []
         @on_process_start
@@ -126,6 +129,8 @@ def test_an_executor_from_a_startup_hook_is_each_childs_own(shop):
     """)
 
     assert shop.observe(2) == [1, 1]
+    worker.send(signal.SIGTERM)
+    assert worker.wait() == 0
 
 
 def test_a_pipe_that_is_only_written_to_or_is_garbage_is_left_alone(shop):
