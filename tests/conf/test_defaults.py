@@ -171,8 +171,7 @@ def test_versions_compare_in_the_order_of_their_releases():
 
 def test_the_reference_lists_exactly_what_the_newest_version_changes():
     page = (DOCS / "reference/defaults.md").read_text()
-    table = page.split(f'| `"{NEWEST}"` sets |')[1].split("\n\n")[0]
-    keys = " ".join(row.split("|")[1] for row in table.splitlines()[2:])
+    keys = " ".join(re.findall(r"^\| (\[?`.+?) \|", page, re.MULTILINE))
 
     assert set(re.findall("`(.+?)`", keys)) == set(changes({}, {"DEFAULTS": NEWEST}))
 
