@@ -137,7 +137,7 @@ class Stranger(Reader):
 def quickstart_blocks(folder):
     """Return the code blocks of the README's quickstart, which is copied to a folder."""
     text = (DOCS.parent / "README.md").read_text(encoding="utf-8")
-    steps = re.search(r"^## Quickstart$.*", text, re.M | re.S)[0]
+    steps = re.search(r"^## Quickstart$.*?(?=^## )", text, re.M | re.S)[0]
     page = folder / "steps.md"
     page.write_text(steps, encoding="utf-8")
     return blocks_of(page)
