@@ -15,14 +15,12 @@ pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
 OWN_SCHEMA, MOVE_FORMAT_1 = (
     block.code
-    for page in ("reference/databases.md", "reference/database-formats.md")
+    for page in ("operate/databases.md", "reference/database-formats.md")
     for block in blocks_of(DOCS / page)
     if "= pgjobs, public" in block.code or "SET SCHEMA" in block.code
 )
 (RENAME,) = (
-    block.code
-    for block in blocks_of(DOCS / "reference/databases.md")
-    if "ALTER INDEX" in block.code
+    block.code for block in blocks_of(DOCS / "operate/databases.md") if "ALTER INDEX" in block.code
 )
 THEIRS = "CREATE TABLE limits (amount integer); CREATE TABLE job_status (name text)"
 
