@@ -62,7 +62,7 @@ def migrate(capsys):
 
 
 def run_recipe(job):
-    blocks = blocks_of(DOCS / "reference/tenants.md")
+    blocks = blocks_of(DOCS / "guide/tenants.md")
     (recipe,) = [block.code for block in blocks if "job_keys" in block.code]
     exec(recipe, {"remind": job})  # noqa: S102
 
