@@ -69,7 +69,8 @@ class EndReason(StrEnum):
     SUPERSEDED = "superseded"
     #: The job or batch in ``cause_id`` had to succeed first, and didn't.
     PARENT_FAILED = "parent_failed"
-    #: It is a fallback and nothing failed, or it follows the unneeded job in ``cause_id``.
+    #: It is a fallback and nothing failed, or it follows the unneeded job in ``cause_id``. Or it
+    #: is a successor, and the job in ``cause_id`` has done its work.
     UNNEEDED = "unneeded"
 
 

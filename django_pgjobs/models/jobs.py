@@ -13,7 +13,7 @@ from django.db.models.expressions import RawSQL
 from ..adapters.task_objects import Task, explain_other_backend, is_task, job_names_of, runs_as_job
 from ..fields import ComputedField, InstantField, JobStatusField, tenant_id_field
 from ..parsing.tenants import Tenant
-from ..states import WAITING, JobStatus, Outcome
+from ..states import WAITING, EndReason, JobStatus, Outcome
 from ..translation import gettext_lazy as _
 from .manager import AliasManager
 
@@ -203,6 +203,13 @@ class CompletedJob(BaseJob):
         db_table = "jobs_completed"
         verbose_name = _("finished job")
         verbose_name_plural = _("finished jobs")
+
+
+def completed_by(job: models.Model) -> int | None:
+    """Return the id of the job that did the work of a successor that completed without running."""
+    if isinstance(job, CompletedJob) and job.status == JobStatus.COMPLETED:
+        return job.cause_id if job.end_reason == EndReason.UNNEEDED else None
+    return None
 
 
 class JobAttempt(models.Model):

@@ -39,6 +39,7 @@ from .jobs.obstacles import (
 )
 from .jobs.redrives import advise_redrive, find_failed_parent
 from .jobs.repairs import describe_unreached
+from .jobs.restarts import describe_predecessor
 from .jobs.steps import explain_wait, find_failed_step, find_wait
 from .status.disruptions import find_write_problem
 from .status.problems import COUNT_AT_MOST, counted
@@ -266,7 +267,7 @@ def _explain_finished(snapshot: Snapshot, job: CompletedJob) -> str:
     }
     if job.status == JobStatus.COMPLETED:
         completed = _("Job #%(job)d completed at %(time)s.") % values
-        return " ".join([completed, *describe_unreached(job)])
+        return " ".join([completed, *describe_predecessor(job), *describe_unreached(job)])
     text = (
         _("Job #%(job)d failed permanently at %(time)s. %(error)s.")
         if job.status == JobStatus.DEAD

@@ -163,6 +163,8 @@ SELECT ARRAY(SELECT jsonb_path_query(payload, '$.*."$file"[0]') #>> '{}' FROM jo
 -- The job's name, timestamps, attempt count and status are kept. The payload is marked as erased, so that
 -- a redrive skips the job. So is a result, or it would read as None.
 --
+-- If a successor is unfinished, this runs after hold_cancellations, or it could miss that job's copy of a result.
+--
 -- Returns the number of `jobs`.
 -- Locks   their rows, until commit.
 -- Index   jobs_completed_pkey, in every partition
@@ -206,6 +208,25 @@ keys AS (@delete_for_jobs(job_keys, %(ids)s::bigint[])),
 gone_@PART AS (@delete_for_jobs(@PART, %(ids)s::bigint[])),
 places AS (@delete_for_jobs(job_places, %(ids)s::bigint[])),
 seats AS (@delete_for_jobs(job_seats, %(ids)s::bigint[])),
+-- A successor whose work one of these jobs has done loses only that result, because it may be someone else's job.
+spares AS MATERIALIZED (
+    SELECT job.id, job.completed_at, job.batch_id
+    FROM @finished_rows(ARRAY(
+        SELECT edge.job_id FROM job_dependencies AS edge WHERE edge.parent_id = ANY (%(ids)s::bigint[]) AND edge.wants = 'failure'
+    )) AS job
+    WHERE @is_spare(job)
+        AND @predecessor_of(job) = ANY (%(ids)s::bigint[])
+        AND job.id <> ALL (%(ids)s::bigint[])
+),
+copies AS (
+    UPDATE jobs_completed
+    SET result = @ERASED_RESULT
+    FROM spares
+    WHERE jobs_completed.id = ANY (ARRAY(SELECT spares.id FROM spares))
+        AND jobs_completed.id = spares.id
+        AND jobs_completed.completed_at = spares.completed_at
+        AND jobs_completed.result <> 'null'
+),
 -- The copies of a job's result that were saved for its dependents.
 results AS (
     UPDATE job_dependencies
@@ -228,11 +249,14 @@ waits AS (
                 SELECT jobs.batch_id
                 FROM jobs
                 UNION
+                SELECT unnest(ARRAY[spares.id, spares.batch_id])
+                FROM spares
+                UNION
                 SELECT job_batches.id
                 FROM job_batches
                 CROSS JOIN jsonb_array_elements_text(job_batches.outsiders) AS outsider (id)
                 WHERE job_batches.outsiders <> '[]'
-                    AND outsider.id::bigint = ANY (%(ids)s::bigint[])
+                    AND outsider.id::bigint = ANY (%(ids)s::bigint[] || ARRAY(SELECT spares.id FROM spares))
             )
         )
         AND step.job_id <> ALL (%(ids)s::bigint[])

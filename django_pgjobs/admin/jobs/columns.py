@@ -23,6 +23,7 @@ from ...definitions.arguments.payloads import decode_stored
 from ...definitions.attempts.progress import progress_of
 from ...exceptions import UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt
+from ...models.jobs import completed_by
 from ...observability.database.findings import grouped
 from ...observability.durations import duration
 from ...observability.jobs.steps import describe_wait
@@ -246,7 +247,8 @@ def _state_detail(job: ActiveJob | CompletedJob, facts: Facts) -> str:
     """Return the text below a job's state: a duration, a reason or an error."""
     if isinstance(job, CompletedJob):
         if job.status == JobStatus.COMPLETED:
-            return _("took %(time)s") % {"time": took(job)}
+            text = _("completed without running") if completed_by(job) else _("took %(time)s")
+            return text % {"time": took(job)}
         return error_text(job, shows_payloads=facts.shows_payloads)
     match job.status:
         case JobStatus.RUNNING:

@@ -29,10 +29,12 @@ from ...definitions.attempts.typed_results import unwrapped
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor, JobWorker
+from ...models.jobs import completed_by
 from ...observability.diagnosis import diagnose_row
 from ...observability.jobs.lock_waits import explain_lock_wait
 from ...observability.jobs.obstacles import attempts_of
 from ...observability.jobs.output import show_output
+from ...observability.jobs.restarts import describe_predecessor
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
 from ...observability.tenant_keys import names_of_jobs
 from ...schema.job_meta import DATA, TAGS
@@ -147,7 +149,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     is_running = status == JobStatus.RUNNING
     is_waiting = status not in FINAL and not is_running
     diagnosis = diagnose_row(job, shows_errors=shows, tenants=tenants) if is_waiting else None
-    reasons = diagnosis.reasons if diagnosis else []
+    reasons = diagnosis.reasons if diagnosis else describe_predecessor(job)
     if is_running:
         holder = find_lock_holder(connection, job.pk)
         reasons = explain_lock_wait(job.pk, holder, is_limited=tenants is not None)
@@ -314,6 +316,8 @@ def _last_events(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> Iter
         case ActiveJob(status=JobStatus.RUNNING):
             text = _("attempt %(attempt)d running") % known
             yield Event(job.locked_at, text, "running", worker=worker)
+        case CompletedJob() if completed_by(job):
+            yield Event(job.completed_at, _("completed without running"), "completed")
         case CompletedJob(status=JobStatus.COMPLETED):
             text = _("attempt %(attempt)d completed") % known
             took = job.completed_at - job.locked_at if job.locked_at else None

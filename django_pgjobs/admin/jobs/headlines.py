@@ -12,6 +12,7 @@ from ...definitions.attempts.errors import was_refused
 from ...definitions.attempts.progress import JobProgress, progress_of
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob, JobAttempt
+from ...models.jobs import completed_by
 from ...models.steps import JobStep
 from ...observability.database.findings import grouped
 from ...observability.durations import duration
@@ -50,12 +51,15 @@ def headline_of(
         job: The job.
         attempts: Its unsuccessful attempts, oldest first.
         usual: The typical run time of jobs with this name.
-        reasons: Why the job isn't running, or may only appear to be.
+        reasons: Why the job isn't running or didn't run, or may only appear to be running.
         shows_payloads: Whether to include the handler's progress message.
         fatal_step: The step whose failure has ended the job.
     """
     now = datetime.now(job.created_at.tzinfo)
     if isinstance(job, CompletedJob):
+        if completed_by(job):
+            text = _("Completed %(ago)s ago.") % {"ago": duration(now - job.completed_at)}
+            return Headline(text, [*reasons, _at(job.completed_at)])
         is_dead = job.status == JobStatus.DEAD
         return _dead(job, attempts, fatal_step, now) if is_dead else _finished(job, usual, now)
     match job.status:

@@ -147,15 +147,15 @@ def link_jobs(
 ) -> Callable[[str], SafeString]:
     """Return a function that turns "#23" in one of ``texts`` into a link to that job.
 
-    Only other unfinished jobs that the user may see are linked. A batch is written the same way,
-    but never has the id of a job.
+    Only other jobs in the same table are linked, and only those that the user may see. A batch is
+    written the same way, but never has the id of a job.
     """
     ids = {int(one[1:]) for text in texts for one in _REFERENCE.findall(text)} - {job.pk}
-    jobs = visible_jobs(site, request).get(ActiveJob)
+    jobs = visible_jobs(site, request).get(type(job))
     known = [] if jobs is None or not ids else jobs.filter(pk__in=ids).values_list("pk", flat=True)
     links = {
         f"#{pk}": format_html(
-            '<a href="{}">#{}</a>', admin_url(request, "activejob", "change", pk), pk
+            '<a href="{}">#{}</a>', admin_url(request, job._meta.model_name, "change", pk), pk
         )
         for pk in known
     }

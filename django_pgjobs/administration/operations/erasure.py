@@ -20,12 +20,14 @@ from ...definitions.arguments.files import delete_files, select_foreign
 from ...definitions.arguments.payloads import ERASED, encode_value
 from ...exceptions import InvalidPayload, OperationError, StorageUnavailable
 from ...models import ActiveJob, CompletedJob, CronSchedule
+from ...models.internal import JobDependency
 from ...schema.job_data import ERASED_RESULT
 from ...schema.job_meta import KEPT_FILES
 from ...states import EndReason
 from ...store.administer import Cause
 from ...store.erasure import erase_attempts, erase_jobs, erase_text
 from ...store.execute import JobId
+from ...store.gates.dependencies import hold_cancellations
 from ...store.gates.overrides import erase_overrides, may_override_keys
 from ...terminal import note_progress
 from ..access.actors import Actor, require
@@ -281,9 +283,18 @@ def _erase_finished(actor: Actor, ids: list[JobId], reason: str, done: Erasure) 
     connection = get_connection()
     tenants = dict(CompletedJob.objects.filter(pk__in=ids).values_list("pk", "tenant_id"))
     if finished := [job_id for job_id in ids if job_id in tenants]:
+        _hold_successors(finished)
         done.jobs += erase_jobs(connection, finished)
         done.attempts += erase_attempts(connection, finished)
         record(actor, "erase jobs", ids=finished, tenants={*tenants.values()}, reason=reason)
+
+
+def _hold_successors(ids: list[JobId]) -> None:
+    """Keep the successors of these jobs from copying their results before the erasure commits."""
+    # This delays every fallback, and the caller's transaction may be long, so look first.
+    fallbacks = JobDependency.objects.filter(parent_id__in=ids, wants="failure", status=None)
+    if ActiveJob.objects.filter(pk__in=fallbacks.values("job_id")).exists():
+        hold_cancellations(get_connection())
 
 
 def _delete_files(ids: list[JobId], *, all_files: bool) -> list[str]:

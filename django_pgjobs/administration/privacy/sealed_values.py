@@ -27,6 +27,7 @@ from ...definitions.attempts.typed_results import is_typed
 from ...definitions.steps.values import Owner
 from ...models import CompletedJob, JobAttempt, JobCursor
 from ...models.internal import BatchOutcome, JobDependency, OutputPiece
+from ...models.jobs import completed_by
 from ...models.steps import JobStep
 from .paging import page_rows
 
@@ -191,10 +192,11 @@ def read_typed_results(rows: QuerySet[Any]) -> Iterator[tuple[int, dict[int, Any
 
 def _read_typed(holder: Holder, row: Any) -> dict[int, Any] | None:
     results: dict[Any, Any] = {}
+    predecessor_id = completed_by(row)
 
     def collect(value: Value) -> Any:
         if value.seal is RESULT and is_typed(result := RESULT.unseal(value.job_id, value.stored)):
-            results[value.job_id] = result
+            results[predecessor_id or value.job_id] = result
         return value.stored
 
     try:

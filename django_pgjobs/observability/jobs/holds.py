@@ -37,6 +37,7 @@ from ...translation import ngettext
 from ..database.findings import grouped
 from ..durations import duration, local_time
 from ..status.problems import COUNT_AT_MOST
+from .restarts import explain_wait_for_hook
 
 _TOO_MANY_FAILURES: Final = re.compile(
     r"(?P<failures>\d+) of (?P<seen>\d+) attempts failed in (?P<seconds>\S+) s\."
@@ -232,8 +233,12 @@ def _find_group(connection: Executor, job: ActiveJob, gate: str, now: datetime) 
 
 
 def _find_job(connection: Executor, job: ActiveJob, parent: str, now: datetime) -> Hold:
-    if not ActiveJob.objects.filter(pk=int(parent)).exists():
+    awaited = ActiveJob.objects.filter(pk=int(parent)).only("job_name").first()
+    if awaited is None:
         return _parent_is_over(job, _("job #%(id)s") % {"id": parent})
+    # A hook is newer than the successor that waits for it, unlike most parents.
+    if awaited.pk > job.pk and (reason := explain_wait_for_hook(job, awaited)):
+        return Hold(reason, job_id=awaited.pk)
     text = _("Job #%(job)d depends on job #%(parent)s, which has not finished.")
     return Hold(text % {"job": job.pk, "parent": parent}, job_id=int(parent))
 

@@ -2,7 +2,8 @@
 
 That job, the predecessor, may still complete. So the enqueue writes a successor that waits for it
 to fail, as ``after_failed`` does. The successor takes the key in the unique index, which makes it
-the only one, and the job that all duplicates find.
+the only one, and the job that all duplicates find. If the predecessor completes, the successor is
+completed with a copy of its result: see ``producer/gates/dependents.py``.
 
 The predecessor's row stays locked until the commit. Otherwise it could end while the successor is
 invisible. Only a call with one key may wait for that lock, so a larger one is split.
@@ -36,7 +37,7 @@ def reopen_if_unneeded(
     """Free the key of a successor whose predecessor has completed. Return the requests to repeat.
 
     Raises:
-        ContendedKeyError: the call has to be split, or the successor has been cancelled meanwhile.
+        ContendedKeyError: the call has to be split, or the successor has ended meanwhile.
     """
     for request, state in _read_states(connection, requests).items():
         if state is Outgoing.UNNEEDED:

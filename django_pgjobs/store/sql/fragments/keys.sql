@@ -77,6 +77,19 @@ ARRAY(
         AND (SELECT @predecessor_of(waiter) FROM jobs_active AS waiter WHERE waiter.id = edge.job_id) = @id
 )
 
+-- awaited_hook(job): the id of the unfinished on_failure hook of `job.predecessor_id`, or null.
+-- Once the predecessor is deleted, its outcome is saved in all of its dependencies, so each would look like a hook.
+(
+    SELECT max(hook.job_id)
+    FROM job_dependencies AS own
+    JOIN job_dependencies AS hook ON hook.parent_id = own.parent_id AND hook.job_id > own.job_id
+    WHERE own.job_id = @job.id
+        AND own.parent_id = @job.predecessor_id
+        AND own.status IS NULL
+        AND @is_hook(hook)
+        AND @is_unfinished(hook.job_id)
+)
+
 -- standby_with_key(tenant, name, key, gate): the id of the newest job with a key that is_standing_by, or null.
 (
     SELECT max(twin.id)

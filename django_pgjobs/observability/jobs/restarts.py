@@ -1,0 +1,35 @@
+"""Explain a successor: the job that was enqueued while one with its key was being cancelled."""
+
+from __future__ import annotations
+
+from ...models import ActiveJob
+from ...models.internal import JobDependency
+from ...models.jobs import BaseJob, completed_by
+from ...translation import gettext as _
+
+
+def describe_predecessor(job: BaseJob) -> list[str]:
+    """Name the job that did the work, if this one was completed without running."""
+    text = _(
+        "It didn't need to run: job #%(job)d did the work despite its cancellation, and this is "
+        "that job's result."
+    )
+    predecessor_id = completed_by(job)
+    return [text % {"job": predecessor_id}] if predecessor_id else []
+
+
+def explain_wait_for_hook(job: ActiveJob, awaited: ActiveJob) -> str:
+    """Explain that a job waits for the hook of its predecessor. Return nothing if it doesn't."""
+    parents = JobDependency.objects.values_list("parent_id", flat=True)
+    own = set(parents.filter(job_id=job.pk))
+    if awaited.pk in own:
+        return ""
+    predecessor_id = parents.filter(job_id=awaited.pk, parent_id__in=own).first()
+    if predecessor_id is None:
+        return ""
+    text = _(
+        "Job #%(job)d restarts the cancelled job #%(old)d. It is waiting for that job's "
+        "on_failure hook, job #%(hook)d (%(name)s), which could otherwise undo the new work."
+    )
+    values = {"job": job.pk, "old": predecessor_id, "hook": awaited.pk, "name": awaited.job_name}
+    return text % values

@@ -1,0 +1,127 @@
+"""The on_failure hook of a cancelled job ends before its successor starts."""
+
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs import JobContext, get_job, operations
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.observability.diagnosis import diagnose_row
+from django_pgjobs.testing import run_jobs
+from tests.app.jobs import noop
+from tests.producer.attempts import running
+
+pytestmark = pytest.mark.usefixtures("tables")
+
+
+@pytest.fixture
+def done():
+    return []
+
+
+@pytest.fixture
+def export(declare, settings, done):
+    """A unique job that stops when it is cancelled. The queue of its hook is paused."""
+    settings.PGJOBS = {"EXACT_OUTCOMES": True, "FULL_REPLACE": True}
+    operations.pause("cleanup")
+
+    @declare(name="clean_up", queue="cleanup", max_attempts=1)
+    def clean_up(label: str):
+        done.append("cleaned")
+        if label == "stubborn":
+            raise PermissionError
+        if label == "again":
+            export.enqueue("from the hook")
+
+    @declare(name="export", unique_by=[], on_failure=clean_up)
+    def export(context: JobContext, label: str):
+        if not context.is_cancelled:
+            done.append(label)
+
+    return export
+
+
+def restart(export, label="old", **options):
+    """Return the successor and the hook of a job that has stopped for its cancellation."""
+    old = export.enqueue(label)
+    with running(**options):
+        old.cancel()
+        new = export.enqueue("new")
+    assert not run_jobs()
+    return new, ActiveJob.objects.get(job_name="clean_up")
+
+
+def run_hooks():
+    operations.resume("cleanup")
+    run_jobs(raise_errors=False)
+    assert not ActiveJob.objects.exists()
+
+
+@pytest.mark.parametrize("crashes", [False, True])
+@pytest.mark.parametrize("label", ["old", "stubborn", "again"])
+def test_the_hook_comes_first_however_it_ends(export, done, label, crashes):
+    restart(export, label, crashes=crashes)
+    run_hooks()
+
+    assert done == ["cleaned", "new"]
+
+
+@pytest.mark.parametrize("action", [operations.cancel, operations.purge])
+def test_removing_the_hook_releases_the_successor(export, done, action):
+    _, hook = restart(export)
+    action([hook.pk])
+    run_jobs()
+
+    assert done == ["new"]
+
+
+@pytest.mark.parametrize(("options", "label"), [({}, "new"), ({"replace": True}, "newest")])
+def test_the_waiting_successor_holds_the_key(export, done, options, label):
+    new, _ = restart(export)
+    assert export.using(**options).enqueue("newest").id == new.id
+    run_hooks()
+
+    assert done == ["cleaned", label]
+
+
+def test_the_diagnosis_names_the_hook(export):
+    new, hook = restart(export)
+
+    diagnosis = diagnose_row(ActiveJob.objects.get(pk=new.id), shows_errors=True, tenants=None)
+
+    assert f"on_failure hook, job #{hook.pk} (clean_up)" in diagnosis.reasons[0]
+
+
+def test_an_enqueue_after_the_end_does_not_wait(export, done):
+    old = export.enqueue("old")
+    with running():
+        old.cancel()
+    export.enqueue("new")
+    run_jobs()
+
+    assert done == ["new"]
+
+
+def test_a_fallback_does_not_wait_for_the_hook(export):
+    old = export.enqueue("old")
+    with running():
+        old.cancel()
+        fallback = noop.using(after_failed=old).enqueue()
+    run_jobs()
+
+    assert fallback.status == "completed"
+
+
+def test_a_fallback_of_a_deleted_job_is_not_taken_for_its_hook(export, done):
+    parent = noop.using(queue="later").enqueue()
+    operations.pause("later")
+    old = export.using(idempotency_key="k").enqueue("old")
+    with running():
+        old.cancel()
+        new = export.using(idempotency_key="k", after=parent).enqueue("new")
+        noop.using(after_failed=old, after=new).enqueue()
+    assert operations.purge(old).purged
+    operations.resume("later")
+    run_jobs()
+
+    assert get_job(new.id).status == "completed"
