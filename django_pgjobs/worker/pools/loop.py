@@ -388,7 +388,7 @@ class LoopWatch:
             log_aside(
                 logging.WARNING,
                 "The event loop is blocked: id=%s name=%s for_s=%.1f. All other async jobs are "
-                "waiting. Await slow calls, or declare the job with pool='threads'. Stack:\n%s",
+                "waiting. Await slow calls, or wrap them in asyncio.to_thread(). Stack:\n%s",
                 attempt and attempt.job.id,
                 attempt and attempt.job.job_name,
                 seconds,

@@ -400,6 +400,8 @@ def test_a_handler_that_blocks_the_loop_is_named(loop, caplog):
     assert len(loop.outcomes(1)) == 1
     assert "id=1 name=test_a_handler_that_blocks_the_loop_is_named" in caplog.text
     assert "gate.wait(PATIENCE)" in caplog.text
+    # Not another pool, whose new event loops would break a client that the jobs share.
+    assert "asyncio.to_thread()" in caplog.text
     assert len(loop.run(crowd_of(1))) == 1
 
 

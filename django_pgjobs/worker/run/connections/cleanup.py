@@ -371,7 +371,7 @@ def _warn_of_shared_session(job_name: str) -> None:
         logging.WARNING,
         "The async job %s sets a parameter on a database session that other async jobs share. "
         "They can read or change it, which defeats row-level security. Use SET LOCAL in a "
-        "transaction, or declare the job with pool='threads'.",
+        "transaction, or make the handler a plain def.",
         job_name,
     )
 
