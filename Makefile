@@ -198,7 +198,7 @@ brokers: $(READY) ## kill relay, broker and database in turn: make brokers EVENT
 anymail-suite: $(READY) ## run Anymail's mocked tests through the queue; needs git
 	$(BIN)/python tools/postgres.py run -- $(BIN)/python -m tests.mail.anymail_suite
 
-tour: $(READY) ## use the main features beside other Django packages; needs redis-server
+tour: $(READY) ## use the main features beside other Django packages; needs redis-server and memcached
 	$(BIN)/tox run -e tour
 
 other-queues: $(READY) ## run the page for other queues on Django Q2, RQ, huey and Dramatiq; needs redis-server

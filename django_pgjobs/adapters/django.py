@@ -5,10 +5,12 @@ Python lets us set a name that Django no longer reads, so most renames would rai
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from operator import attrgetter
-from typing import Final
+from typing import Any, Final
 
+from django.core.cache.backends.redis import RedisCache, RedisCacheClient
 from django.db import transaction
 from django.db.backends.postgresql.base import DatabaseWrapper
 
@@ -53,6 +55,32 @@ ASSUMPTIONS: Final = (
         partial(_connection_has, *_SESSION_NAMES),
     ),
 )
+
+
+def take_redis_pools_from(
+    backend: RedisCache, find_pools: Callable[[object], dict[int, Any]]
+) -> None:
+    """Make a new backend keep its connection pools in the dict that ``find_pools`` returns.
+
+    That is called at the backend's first use, with a value that describes its servers and options.
+    """
+    create = backend._class  # type: ignore[attr-defined]
+
+    def create_client(servers: list[str], **options: Any) -> Any:
+        client = create(servers, **options)
+        client._pools = find_pools((list(servers), options))
+        return client
+
+    backend._class = create_client  # type: ignore[attr-defined]
+
+
+def _probe_redis_pools() -> bool:
+    # Without creating a client, which would import redis-py.
+    is_class_known = vars(RedisCache("", {}))["_class"] is RedisCacheClient
+    return is_class_known and "_pools" in RedisCacheClient.__init__.__code__.co_names
+
+
+REDIS_POOLS: Final = Assumption("Django", "each job reconnects to Redis", _probe_redis_pools)
 
 
 def explain_changed_internals() -> list[str]:

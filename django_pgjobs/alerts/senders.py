@@ -14,6 +14,7 @@ from typing import Final
 
 from django.db import connections
 
+from ..script_prefix import apply_script_prefix
 from ..shards import on_shard
 from .alert import Alert
 from .channels import Channel
@@ -34,6 +35,7 @@ def start_call(function: Callable[[], None], database: str) -> Future[None]:
 
     def run() -> None:
         try:
+            apply_script_prefix()
             with on_shard(database):
                 function()
         except BaseException as error:

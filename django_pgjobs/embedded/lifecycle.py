@@ -35,6 +35,7 @@ from ..definitions.registry import registry
 from ..observability.database.schema import explain_unusable
 from ..observability.log_relay import relayed_logging
 from ..producer.guards.mistakes import is_test_run
+from ..script_prefix import apply_script_prefix
 from ..sentry import empty_scope
 from ..store.outages import outages_as_operational
 from ..terminal import has_log_handlers, log_to_stderr
@@ -344,7 +345,11 @@ def _explain_unusable_tables(alias: str) -> str | None:
 
 
 def _new_thread(name: str, run: Callable[[], object]) -> threading.Thread:
-    return threading.Thread(target=run, name=name, daemon=True, **empty_context())
+    def run_with_prefix() -> None:
+        apply_script_prefix()
+        run()
+
+    return threading.Thread(target=run_with_prefix, name=name, daemon=True, **empty_context())
 
 
 def _before_exit(function: Callable[[], None]) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import sys
 from contextlib import AbstractContextManager, nullcontext
+from contextvars import Context
 from functools import cache
 from importlib import import_module
 from typing import TYPE_CHECKING, Final
@@ -72,6 +73,13 @@ def protect_process() -> None:
     """
     if reporter := find_reporter():
         reporter.protect_process()
+
+
+def pass_scope_to(variables: Context) -> None:
+    """Give a new context this thread's tags and other data. Each attempt then gets a copy."""
+    if reporter := find_reporter():
+        with observing("Sentry"):
+            reporter.pass_scope_to(variables)
 
 
 def empty_scope() -> AbstractContextManager[None]:

@@ -69,6 +69,11 @@ class Reporter:
         with use_isolation_scope(Scope()), use_scope(Scope()):
             yield
 
+    def pass_scope_to(self, variables: Context) -> None:
+        """Set this thread's scopes in another context."""
+        variables.run(Scope.set_isolation_scope, Scope.get_isolation_scope().fork())
+        variables.run(Scope.set_current_scope, Scope.get_current_scope().fork())
+
     @contextmanager
     def attempt(self, contexts: Sequence[JobContext], *, is_private: bool) -> Iterator[None]:
         """Give an attempt, or the attempts of a chunk, their own scope and transaction.

@@ -37,6 +37,7 @@ from ..maintenance.unblocking.breakers import BreakerKeeper
 from ..maintenance.unblocking.pauses import PauseKeeper
 from ..maintenance.unblocking.steps import Resumer, WaitSweeper
 from ..models import ActiveJob
+from ..script_prefix import apply_script_prefix
 from ..states import JobStatus, Outcome
 from ..store.breakers import list_holders
 from ..store.claim import list_queues, stage_jobs
@@ -51,6 +52,7 @@ from ..worker.options import WorkerOptions
 from ..worker.pools.factory import new_async_execution, new_execution
 from ..worker.pools.pool import PoolGroup
 from ..worker.run.connections.cleanup import clean_connections
+from ..worker.run.connections.redis_pools import RedisPools
 from ..worker.run.execution import AsyncExecution, Execution
 from ..worker.run.log_capture import LogCapture
 from ..worker.run.stopping.deadlines import DeadlineWatch
@@ -140,6 +142,7 @@ class InlineWorker(Worker):
         self._feed = cast(_InlineFeed, self._feeds[0])
         self._session = self._feed.session
         self._registry = registry
+        self._async_redis_pools = RedisPools()
         self._log_capture = LogCapture.start(settings, registry)
 
     def maintain(self) -> None:
@@ -311,7 +314,9 @@ class InlineWorker(Worker):
         return new_async_execution(self._capacity.loads[ASYNC], needs)
 
     def _execute(self, attempt: Attempt) -> None:
+        apply_script_prefix()
         if attempt.pool == ASYNC:
+            self._async_redis_pools.activate()
             async_to_sync(_run_in_loop)(self._async_execution, attempt)
         else:
             self._execution.run(attempt)

@@ -12,6 +12,7 @@ from typing import Final
 from django.db import connections
 
 from ..definitions.process_hooks import call_hooks, pending_hooks
+from ..script_prefix import apply_script_prefix
 from .frames import stack_of_thread
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -51,6 +52,7 @@ def prepare_process(is_stopped: Callable[[], bool] = bool, timeout: float = _TIM
 
 def _call() -> None:
     try:
+        apply_script_prefix()
         call_hooks()
     except BaseException:
         logger.exception("An on_process_start hook failed, so this process can't run jobs.")

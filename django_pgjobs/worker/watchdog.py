@@ -23,6 +23,8 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
 
+from ..script_prefix import apply_script_prefix
+
 logger = logging.getLogger("django_pgjobs.worker")
 
 #: Seconds between checks for a stalled thread.
@@ -59,12 +61,13 @@ class VitalThread(threading.Thread):
         super().__init__(target=target, name=name, args=args, daemon=True, **empty_context())
 
     def run(self) -> None:
-        """Call the target, and report any error that escapes it.
+        """Call the target with the site's script prefix, and report any error that escapes it.
 
         ``threading.excepthook`` would not do: a handler or a library can replace it, and it
         ignores SystemExit.
         """
         try:
+            apply_script_prefix()
             super().run()
         except BaseException:
             if not _on_death:

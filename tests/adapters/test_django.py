@@ -5,12 +5,13 @@ from __future__ import annotations
 from functools import partial
 
 import pytest
+from django.core.cache.backends.redis import RedisCacheClient
 from django.db import DataError, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import Atomic, atomic, on_commit
 from django.db.utils import DatabaseErrorWrapper
 
-from django_pgjobs.adapters.django import ASSUMPTIONS
+from django_pgjobs.adapters.django import ASSUMPTIONS, REDIS_POOLS
 from django_pgjobs.store.outages import connection_of
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.startup_checks import StartupChecks
@@ -96,3 +97,14 @@ def test_a_commit_hook_is_found_in_any_local_variable(db, declare, monkeypatch, 
     run_jobs()
 
     assert pages == [1, 2, 3]
+
+
+def test_redis_pools_are_shared_only_while_django_keeps_them(probe_again, monkeypatch, caplog):
+    probe_again(REDIS_POOLS)
+    assert REDIS_POOLS.holds
+
+    monkeypatch.setattr(RedisCacheClient, "__init__", lambda client, servers: None)
+    probe_again(REDIS_POOLS)
+
+    assert not REDIS_POOLS.holds
+    assert "reconnects to Redis" in caplog.text

@@ -189,6 +189,17 @@ def test_an_alert_names_the_site_and_links_to_it(web, mailoutbox, settings, give
     assert web.texts[0].split()[-1] == mailoutbox[0].body.split()[-1] == f"{admin}django_pgjobs/"
 
 
+@pytest.mark.parametrize("given", [None, "https://shop.example/shop/admin"])
+def test_a_link_has_the_script_prefix_once(watch, web, settings, given):
+    settings.ALLOWED_HOSTS = ["shop.example"]
+    settings.FORCE_SCRIPT_NAME = "/shop"
+    settings.PGJOBS = settings.PGJOBS | {"ALERT_ADMIN_URL": given}
+
+    call_command("pgjobs_test_alert", stdout=StringIO())
+
+    assert web.texts[0].split()[-1] == "https://shop.example/shop/admin/django_pgjobs/"
+
+
 def test_an_alert_is_sent_without_a_link_if_the_urlconf_is_broken(watch, web, settings):
     settings.ALLOWED_HOSTS, settings.ROOT_URLCONF = ["shop.example"], "no.such.module"
     warnings = StringIO()

@@ -64,6 +64,12 @@ def _declare(pool):
 POOLS = {pool: _declare(pool) for pool in ("threads", "processes", "async")}
 
 
+@job(name="greet")
+async def greet(customer):
+    sentry_sdk.set_tag(customer, "served")
+    sentry_sdk.capture_message(customer)
+
+
 @job(name="crash", pool="processes", max_attempts=1)
 def crash():
     os._exit(3)

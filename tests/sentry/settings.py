@@ -40,3 +40,4 @@ sentry_sdk.init(
     integrations=[LoggingIntegration(event_level=logging.ERROR)],
     **json.loads(os.environ.get("PGJOBS_TEST_SENTRY_OPTIONS", "{}")),
 )
+sentry_sdk.set_tag("region", "eu")

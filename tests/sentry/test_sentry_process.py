@@ -73,6 +73,7 @@ def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(process
     for pool in POOLS:
         (death,) = of_job(f"fail.{pool}")
         (exception,) = death["exception"]["values"]
+        assert death["tags"]["region"] == "eu"
         assert exception["type"] == "ZeroDivisionError"
         assert exception["mechanism"]["type"] == "django_pgjobs"
         assert exception["mechanism"]["handled"] is False
@@ -96,6 +97,21 @@ def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(process
     assert begun["monitor_config"]["schedule"] == {"type": "crontab", "value": "0 6 * * *"}
     assert begun["monitor_config"]["timezone"] == "Europe/Berlin"
     assert begun["monitor_config"]["max_runtime"] == 24 * 60 + 1
+
+
+@pytest.mark.parametrize("is_integrated", [True, False])
+def test_the_tags_of_an_async_job_do_not_reach_the_next(processes, sent, is_integrated):
+    values = {"SENTRY": is_integrated, "ASYNC_THREADS": 1}
+    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(values)
+    customers = {"ann", "bob"}
+    for customer in customers:
+        factories.pending_job(job_name="greet", payload={"customer": customer})
+
+    processes.worker(*ONE_AT_A_TIME, durations=LONG_LEASE)
+    wait_until(lambda: len(sent("event")) == 2, "both jobs have sent their message")
+
+    for event in sent("event"):
+        assert customers.intersection(event["tags"]) == {event["message"]}
 
 
 @pytest.mark.skipif(not sentry_sdk.VERSION.startswith("2."), reason="An option of version 2.")

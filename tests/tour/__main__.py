@@ -1,11 +1,13 @@
 """Tour the main features in a project with many other packages. Arguments go to pytest.
 
-Run it with ``make tour``, which installs them. It needs redis-server. To add GeoDjango, use a
-PostgreSQL that has PostGIS, and set ``GDAL_LIBRARY_PATH`` and ``GEOS_LIBRARY_PATH``.
+Run it with ``make tour``, which installs them. It needs redis-server and memcached. To add
+GeoDjango, use a PostgreSQL that has PostGIS, and set ``GDAL_LIBRARY_PATH`` and
+``GEOS_LIBRARY_PATH``.
 """
 
 from __future__ import annotations
 
+import getpass
 import os
 import signal
 import subprocess
@@ -13,6 +15,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.tour.comparison import redis_server
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import find_binaries
 
@@ -23,11 +26,12 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     scenarios = Path(__file__).with_name("scenarios.py")
     pytest = [sys.executable, "-m", "pytest", "-c", os.devnull, "--rootdir=.", "--noconftest"]
-    redis_server = ["redis-server", "--port", "0", "--unixsocket", "redis.sock", "--save", ""]
+    memcached_server = ["memcached", "--user", getpass.getuser(), "--unix-socket=memcached.sock"]
     with (
         PostgresServer.ephemeral(settings={"fsync": False}) as server,
         tempfile.TemporaryDirectory() as folder,
-        subprocess.Popen(redis_server, cwd=folder, stdout=subprocess.DEVNULL) as redis,
+        redis_server(folder),
+        subprocess.Popen(memcached_server, cwd=folder) as memcached,
     ):
         try:
             environment = {
@@ -41,7 +45,7 @@ def main() -> int:
             command = [*pytest, "-p", "no:django", scenarios, *sys.argv[1:]]
             return subprocess.run(command, env=environment, check=False).returncode
         finally:
-            redis.kill()
+            memcached.kill()
 
 
 if __name__ == "__main__":

@@ -30,6 +30,7 @@ from reversion.models import Version
 from django_pgjobs import enqueue_batch, enqueue_many, get_job, monitoring, operations
 from django_pgjobs.models import ActiveJob, CronSchedule, TenantConfig
 from django_pgjobs.views import progress_url
+from tests.tour.comparison import HOSTS, compare
 from tests.tour.shop import jobs
 from tests.tour.shop.models import Order
 
@@ -82,6 +83,13 @@ def worker():
     assert process.returncode == 0, text
     assert "Logging error" not in text
     assert [line for line in re.findall(r"\[error.*", text) if jobs.hang.name not in line] == []
+
+
+@pytest.mark.parametrize("host", HOSTS)
+def test_code_behaves_in_a_job_as_in_a_command(host):
+    settings_module = "tests.tour.everyday.settings_with_packages"
+
+    assert compare(host, os.environ | {"DJANGO_SETTINGS_MODULE": settings_module}) == {}
 
 
 def test_a_form_in_a_job_module_has_its_translated_fields():

@@ -27,6 +27,8 @@ from asgiref.sync import sync_to_async
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...adapters.asgiref import LANES, context_for
+from ...script_prefix import apply_script_prefix
+from ...sentry import pass_scope_to
 from ..attempts import Attempt
 from ..frames import stack_of_thread
 from ..run.connections.cleanup import (
@@ -35,6 +37,7 @@ from ..run.connections.cleanup import (
     needs_cleaning,
     share_connections,
 )
+from ..run.connections.redis_pools import RedisPools
 from ..run.outcomes.reporting import errors_logged, log_aside
 from ..run.slots import repair_slot, return_connections
 from ..run.stopping.halts import haltable
@@ -82,11 +85,14 @@ class Lane(Executor):
     async def open(self) -> None:
         """Start the thread, without connecting to a database."""
         self._context, self._pid = await context_for(self), os.getpid()
+        self._context.run(apply_script_prefix)
+        self._context.run(RedisPools().activate)
+        pass_scope_to(self._context)
         with self._replacing:
             self._add_thread()
 
     def context_of_job(self, attempt: Attempt) -> Context:
-        """Return a fresh context whose variables only send an attempt's calls to this lane."""
+        """Return a fresh context for an attempt, which sends its calls to this lane."""
         context = self._context.copy()
         context.run(_caller.set, attempt)
         return context

@@ -66,6 +66,7 @@ from ..project_code import installed_project_packages
 from .atomic import run_atomically
 from .connections.cleanup import clean_connections, refresh_connections
 from .connections.other_threads import note_job
+from .connections.redis_pools import RedisPools, share_redis_pools
 from .executors import track_calls
 from .handler_call import acall, call
 from .handler_threads import keep_context_from_threads
@@ -117,6 +118,7 @@ class _Driver:
         track_programs()
         track_calls()
         keep_context_from_threads()
+        share_redis_pools()
         installed_project_packages()
         warn_of_unsafe_reads()
         _track_commit_hooks()
@@ -171,6 +173,7 @@ class Execution(_Driver):
     grace: timedelta
     on_overdue: Callable[[Attempt], None] = lambda attempt: None
     _idle_timers: list[SlotTimer] = field(default_factory=list, init=False)
+    _redis_pools: RedisPools = field(default_factory=RedisPools, init=False)
 
     def run(self, first: Attempt) -> None:
         """Run an attempt, with the rest of its chunk, and submit the outcomes. Never raises."""
@@ -184,6 +187,7 @@ class Execution(_Driver):
         if len(variables):
             # Copy the decimal context too, because a handler changes that object in place.
             variables.run(decimal.setcontext, variables.run(decimal.getcontext).copy())
+        variables.run(self._redis_pools.activate)
         if timeout is None:
             variables.run(self._run, definition, chunk, None)
         else:
@@ -250,6 +254,8 @@ class Execution(_Driver):
         first = chunk[0]
         if first.is_cut_short:
             release_logging_locks()
+            # A reply may still be on its way, which the next job would take for its own.
+            self._redis_pools.discard()
             with first.cleaning_up():
                 end_leftovers(first.handler_context)
             # The stopped job's queries are refused, so don't attribute those of receivers to it.

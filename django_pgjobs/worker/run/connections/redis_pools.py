@@ -1,0 +1,74 @@
+"""Let the jobs of a thread or lane share the connections of Django's ``RedisCache``.
+
+Django keeps cache backends in a context variable, so each job gets new ones. A new ``RedisCache``
+would open a connection, which only the garbage collector closes.
+
+Only its connection pools are shared, because they are thread-safe. The backend stays the job's
+own, with whatever the job sets on it. Other backends share nothing: async jobs would read each
+other's Memcached replies.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from contextvars import ContextVar
+from functools import partial, wraps
+from typing import Any, Final, NamedTuple
+
+from django.core.cache import BaseCache, CacheHandler
+from django.core.cache.backends.redis import RedisCache
+
+from ....adapters.django import REDIS_POOLS, take_redis_pools_from
+from ...process_changes import once, patch
+
+
+class _Shared(NamedTuple):
+    """The pools of one alias, and the servers and options that they were created with."""
+
+    configuration: object
+    pools: dict[int, Any]
+
+
+_active: Final[ContextVar[dict[str, _Shared]]] = ContextVar("pgjobs_redis_pools")
+
+
+class RedisPools(threading.local):
+    """The connection pools that jobs share. Each thread that uses this object has its own."""
+
+    def __init__(self) -> None:
+        self._by_alias: dict[str, _Shared] = {}
+
+    def activate(self) -> None:
+        """Give these pools to the backends that the current context and its copies create."""
+        _active.set(self._by_alias)
+
+    def discard(self) -> None:
+        """Give later jobs new pools."""
+        self._by_alias.clear()
+
+
+@once
+def share_redis_pools() -> None:
+    """Make Django's new Redis backends use the active pools. Elsewhere, nothing changes."""
+    patch(CacheHandler, "create_connection", _with_active_pools(CacheHandler.create_connection))
+
+
+def _with_active_pools(create: Callable[..., BaseCache]) -> Callable[..., BaseCache]:
+    @wraps(create)
+    def create_connection(handler: CacheHandler, alias: str) -> BaseCache:
+        backend = create(handler, alias)
+        by_alias = _active.get(None)
+        if by_alias is not None and type(backend) is RedisCache and REDIS_POOLS.holds:
+            take_redis_pools_from(backend, partial(_find_pools, by_alias, alias))
+        return backend
+
+    return create_connection
+
+
+def _find_pools(by_alias: dict[str, _Shared], alias: str, configuration: object) -> dict[int, Any]:
+    shared = by_alias.get(alias)
+    if shared is None or shared.configuration != configuration:
+        shared = _Shared(configuration, {})
+        by_alias[alias] = shared
+    return shared.pools
