@@ -161,6 +161,11 @@ class Attempt:
         return self.context._stop_reason > StopReason.CANCELLED
 
     @property
+    def is_loss_confirmed(self) -> bool:
+        """Whether the server has said that the lease is lost. In an outage, it only may be."""
+        return self.context._stop_reason > StopReason.ISOLATED
+
+    @property
     def is_exclusive(self) -> bool:
         """Whether the site's code limits what may run beside this handler call.
 

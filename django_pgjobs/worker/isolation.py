@@ -10,6 +10,9 @@ former, except for exclusive jobs, which must not run beside their successors:
                         └─ exclusive handlers are told to stop
                            └─ shutdown timeout: they are force stopped
                               └─ one is still running: the worker exits
+
+If the worker reconnects and finds that such a job was taken, it stops the handler like that of any
+other lost attempt, without waiting for the shutdown timeout.
 """
 
 from __future__ import annotations

@@ -8,8 +8,9 @@ import signal
 from pathlib import Path
 
 from django.contrib.auth.models import Group
+from django.dispatch import receiver
 
-from django_pgjobs import ChunkedJob, JobContext, job
+from django_pgjobs import ChunkedJob, JobContext, job, signals
 from tests.acceptance.jobs import wait_for_gate, wait_until_true
 from tests.ledger import note
 
@@ -72,3 +73,20 @@ def stop_when_told(context: JobContext) -> int:
     note(context, "start")
     wait_until_true(lambda: context.is_cancelled or context.claims > 1, "it was never told")
     return context.claims
+
+
+@job(max_attempts=3)
+def rename_group(context: JobContext, name: str, gate: str | None = None) -> None:
+    """Wait for ``gate`` on the first claim only, and don't look for a request to stop."""
+    note(context, "start")
+    try:
+        if gate and context.claims == 1:
+            wait_for_gate(gate)
+        Group.objects.update(name=name)
+    finally:
+        note(context, "end")
+
+
+@receiver(signals.lease_lost)
+def _print_lost_lease(job_id: int, **kwargs: object) -> None:
+    print(f"lease_lost was sent for {job_id}")

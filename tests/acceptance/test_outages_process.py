@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+from datetime import timedelta
 
 import pytest
+from django.contrib.auth.models import Group
 from django.db import transaction
 from psycopg import sql
 
@@ -107,3 +109,56 @@ def test_outcomes_outlast_a_read_only_period_of_more_than_a_lease(
         "pending",
         0,
     )
+
+
+@pytest.fixture
+def cut_off_worker(processes, alter_role, role, gate):
+    """Return a worker that is cut off during the first of two jobs of a group, past its lease."""
+    Group.objects.create(name="old")
+    in_order = jobs.rename_group.using(group="customer 7")
+    first = in_order.enqueue(name="first", gate=str(gate))
+    in_order.enqueue(name="second")
+    # Only a prompt stop can end the handler while the test waits.
+    durations = {"SHUTDOWN_TIMEOUT": 300, "OUTAGE_TOLERANCE": 300, "TIMEOUT_GRACE": 0.2}
+    worker = processes.worker(durations=durations)
+    processes.wait_for_start(first.id)
+    alter_role("NOLOGIN")
+    processes.value(
+        "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE usename = %s", role
+    )
+    wait_until(lambda: "lease_lost was sent" in worker.output(), "its lease runs out")
+    return worker
+
+
+def test_a_worker_that_reconnects_stops_an_exclusive_job_that_was_taken(
+    processes, connection, alter_role, cut_off_worker, gate
+):
+    processes.database_url = url_of(connection)
+    processes.worker("--maintain")
+    processes.wait_until_empty()
+
+    alter_role("LOGIN")
+
+    wait_until(lambda: "job force stopped" in cut_off_worker.output(), "it stops the handler")
+    gate.touch()
+    wait_until(lambda: len(processes.events("end")) == 3, "the old handler ends")
+    assert Group.objects.get().name == "second"
+    assert cut_off_worker.output().count("lease_lost was sent") == 1
+    assert cut_off_worker.popen.poll() is None
+
+
+def test_a_worker_that_reconnects_finishes_an_exclusive_job_that_is_still_its_own(
+    processes, alter_role, cut_off_worker, gate
+):
+    alter_role("LOGIN")
+
+    def read_renewed_lease():
+        return processes.value("SELECT lease_expires FROM jobs_active WHERE lease_expires > now()")
+
+    past_grace = wait_until(read_renewed_lease, "it reconnects") + timedelta(seconds=1)
+    wait_until(ActiveJob.objects.filter(lease_expires__gt=past_grace).exists, "it goes on")
+    gate.touch()
+    processes.wait_until_empty()
+
+    assert [event.claim for event in processes.events("start")] == [1, 1]
+    assert Group.objects.get().name == "second"

@@ -269,7 +269,7 @@ class Heartbeat(ServiceThread):
         lost = [
             attempt
             for attempt, renewal in answers
-            if not (renewal.is_owned or attempt.has_ended or attempt.is_lost)
+            if not (renewal.is_owned or attempt.has_ended or attempt.is_loss_confirmed)
         ]
         resolve_rejected(connection, lost, self._worker_id)
         for attempt, renewal in answers:

@@ -184,9 +184,11 @@ def cancel_lost(attempt: Attempt, reason: StopReason) -> None:
     if (end_leftovers := attempt.end_leftovers) is not None:
         attempt.end_leftovers = None
         run_aside(end_leftovers, attempt.handler_context)
-    if attempt.is_lost:
-        return
+    was_lost = attempt.is_lost
+    # After an outage, the server's answer replaces ISOLATED, so that the handler stops sooner.
     tell_to_stop(attempt.context, reason)
+    if was_lost:
+        return
     send(signals.lease_lost, Attempt, job_id=attempt.job.id, fence_token=attempt.job.fence_token)
 
 
