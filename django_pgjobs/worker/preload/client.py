@@ -27,6 +27,7 @@ from .inheritance import (
     explain_open_pipes,
     explain_open_sockets,
     find_lost_threads,
+    list_native_threads,
     list_threads,
 )
 from .messages import Descriptor, Reply, Request, encode, receive, socket_pair
@@ -69,9 +70,9 @@ class TemplateClient:
             if lost:
                 logger.warning(
                     "With --preload, child processes lack the threads that the project has "
-                    "started at import: %s. If jobs need them, start them in an on_process_start "
-                    "hook.",
-                    ", ".join(lost),
+                    "started at import: %s. A job that needs them can hang. In that case, move "
+                    "what starts them, such as loading a model, into an on_process_start hook.",
+                    ", ".join(dict.fromkeys(lost)),
                 )
             yield
 
@@ -144,7 +145,10 @@ class TemplateClient:
         watcher.start()
         cleanup.callback(self._stop, watcher)
         with self._killing_if_hung():
-            return find_lost_threads(threads, receive(channel, _REPLY_WITHIN))
+            restarted = receive(channel, _REPLY_WITHIN)
+        # Only now: OpenBLAS ends its threads before a fork, and starts them again on demand.
+        threads += list_native_threads()
+        return find_lost_threads(threads, restarted)
 
     def _connect(self, channel: socket.socket) -> None:
         self._channel = channel

@@ -20,6 +20,7 @@ from django.core.cache import caches
 from django.db import connections
 
 _DESCRIPTORS: Final = Path("/proc/self/fd")
+_THREADS: Final = Path("/proc/self/task")
 _STANDARD_STREAMS: Final = (0, 1, 2)
 
 
@@ -134,6 +135,29 @@ def list_threads() -> list[str]:
     """Return the names of the other Python threads."""
     current = threading.current_thread()
     return [thread.name for thread in threading.enumerate() if thread is not current]
+
+
+def list_native_threads() -> list[str]:
+    """Return the names of the threads that C libraries have started, without their numbers."""
+    # After a fork, this thread's native_id attribute may still be the parent's.
+    in_python = {threading.get_native_id()}
+    in_python.update(thread.native_id or 0 for thread in threading.enumerate())
+    # A thread that isn't given a name, such as one of OpenMP, has that of its process.
+    process_name = _read_thread_name(os.getpid())
+    names = []
+    for folder in _THREADS.iterdir():
+        thread_id = int(folder.name)
+        if thread_id not in in_python and (name := _read_thread_name(thread_id)):
+            shown = "unnamed" if name == process_name else name.rstrip("-_0123456789")
+            names.append(f"{shown} (in a C library)")
+    return names
+
+
+def _read_thread_name(thread_id: int) -> str | None:
+    # The thread may have ended.
+    with suppress(OSError):
+        return (_THREADS / str(thread_id) / "comm").read_text("utf-8", "replace").strip()
+    return None
 
 
 def find_lost_threads(before: list[str], after: list[str]) -> list[str]:

@@ -35,6 +35,7 @@ from ..startup import note_preloaded
 from .inheritance import (
     OpenFiles,
     explain_open_sockets,
+    list_native_threads,
     list_threads,
     reseed,
 )
@@ -117,7 +118,7 @@ class Template:
         end_stacks_here()
         self._watch_for_exits()
         self._events.register(self._requests, select.POLLIN)
-        _send(self._requests, list_threads())
+        _send(self._requests, list_threads() + list_native_threads())
         while self._is_accepting or self._children:
             # One at a time, because handling an event may close the descriptor of the next.
             descriptor, _ = self._events.poll()[0]

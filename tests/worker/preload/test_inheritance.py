@@ -177,6 +177,46 @@ def test_only_a_thread_that_the_fork_loses_is_named(shop):
     assert "multi-threaded" not in worker.output()
 
 
+#: Starts a thread that Python doesn't know of, as a C library does.
+NATIVE_THREADS = """
+        import ctypes
+        libc = ctypes.CDLL(None)
+        def start(name=None):
+            thread = ctypes.c_ulong()
+            assert libc.pthread_create(ctypes.byref(thread), None, libc.pause, None) == 0
+            if name:
+                assert libc.pthread_setname_np(thread, name) == 0
+"""
+
+
+def test_the_lost_threads_of_a_c_library_are_named_and_preloading_goes_on(shop):
+    code = """
+        for name in (b"careless-0", b"careless-1", b"careful", None):
+            start(name)
+        os.register_at_fork(after_in_child=lambda: start(b"careful"))
+    """
+    worker = shop.start(NATIVE_THREADS + code)
+
+    assert shop.observe() == [None]
+    assert worker.output().count("careless") == 1
+    assert "unnamed (in a C library)" in worker.output()
+    assert "careful" not in worker.output()
+
+
+def test_numpy_gets_no_warning_because_its_threads_survive_a_fork(shop):
+    pytest.importorskip("numpy")
+    shop.processes.environment["OPENBLAS_NUM_THREADS"] = "2"
+    worker = shop.start("""
+        import numpy
+        MODEL = numpy.ones((500, 500)) @ numpy.ones((500, 500))
+        def observe():
+            return int((MODEL @ MODEL)[0, 0])
+    """)
+
+    assert shop.observe() == [500**3]
+    assert "--preload" not in worker.output()
+
+
 def test_a_restarted_thread_may_have_another_number():
     before = ["Thread-1 (send)", "Thread-2 (send)"]
 
