@@ -56,11 +56,12 @@ def handle_stop_signals(
 ) -> None:
     """Shut down gracefully on the first SIGTERM, SIGINT or SIGHUP, and immediately on a later one.
 
-    Under nohup, SIGHUP stays ignored. Outside the main thread, no signal is handled.
+    Under nohup, SIGHUP stays ignored. Outside the main thread, no signal is handled. On Heroku, a
+    later SIGTERM is ignored, because the platform may send several for one shutdown.
 
     Args:
         stop: called once with the number of the first signal. It runs in a signal handler.
-        force: called for any signal that comes at least ``DUPLICATE_WINDOW`` after the first.
+        force: called for a signal that comes at least ``DUPLICATE_WINDOW`` after the first.
 
     Raises:
         CommandError: the system has no POSIX signals.
@@ -70,7 +71,9 @@ def handle_stop_signals(
             "This command needs a POSIX system, such as Linux or macOS, to shut down gracefully. "
             "On Windows, run it in WSL or in a container."
         )
-    signals, first_at = count(), inf
+    signals = count()
+    first_at = inf
+    may_repeat = {signal.SIGTERM} if os.environ.get("DYNO") else set()
 
     def handle(number: int, frame: object) -> None:
         # next() is atomic, which matters because another signal may interrupt this function.
@@ -78,7 +81,7 @@ def handle_stop_signals(
         if next(signals) == 0:
             first_at = monotonic()
             stop(number)
-        elif monotonic() - first_at >= DUPLICATE_WINDOW:
+        elif number not in may_repeat and monotonic() - first_at >= DUPLICATE_WINDOW:
             force(number)
 
     _set_handlers(handle)
