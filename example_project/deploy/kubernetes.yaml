@@ -26,7 +26,8 @@ spec:
       containers:
         - name: worker
           image: shop
-          command: ["python", "example_project/manage.py", "pgjobs_worker", "--alive-file", "/tmp/alive"]
+          # Not "command", which would replace the image's init.
+          args: ["python", "example_project/manage.py", "pgjobs_worker", "--alive-file", "/tmp/alive"]
           envFrom:
             - secretRef:
                 name: shop
@@ -91,7 +92,8 @@ spec:
       containers:
         - name: maintenance
           image: shop
-          command: ["python", "example_project/manage.py", "pgjobs_maintain", "--alive-file", "/tmp/alive"]
+          # Not "command", which would replace the image's init.
+          args: ["python", "example_project/manage.py", "pgjobs_maintain", "--alive-file", "/tmp/alive"]
           envFrom:
             - secretRef:
                 name: shop

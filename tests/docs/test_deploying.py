@@ -32,7 +32,8 @@ def commands():
     """Return what the containers and units run with manage.py."""
     text = "\n".join(file.read_text(encoding="utf-8") for file in sorted(DEPLOY.iterdir()))
     lists = [
-        json.loads(found) for found in re.findall(r'(?:CMD |command: )(\["python".+\])', text)
+        json.loads(found)
+        for found in re.findall(r'(?:CMD |command: |args: )(\["python".+\])', text)
     ]
     lines = [line.split() for line in re.findall(r"ExecStart=(.+)", text)]
     commands = [command for command in [*lists, *lines] if command[1].endswith("manage.py")]
@@ -60,6 +61,17 @@ def test_compose_names_only_the_image_that_it_does_not_build():
     text = (DEPLOY / "compose.yaml").read_text(encoding="utf-8")
 
     assert re.findall(r"image: (\w+)", text) == ["postgres"]
+
+
+def test_every_container_starts_under_the_init_of_the_image():
+    dockerfile = (DEPLOY / "Dockerfile").read_text(encoding="utf-8")
+    manifest = (DEPLOY / "kubernetes.yaml").read_text(encoding="utf-8")
+    compose = (DEPLOY / "compose.yaml").read_text(encoding="utf-8")
+
+    assert 'ENTRYPOINT ["tini", "--"]' in dockerfile
+    # Each of these would replace it.
+    assert 'command: ["python"' not in manifest
+    assert "entrypoint:" not in compose
 
 
 def read_unit(name):
@@ -107,6 +119,7 @@ class Image:
     def __init__(self, folder: Path, context: Path) -> None:
         self.folder, self.context = folder, context
         self.stages: dict[str, Path] = {}
+        self.entrypoint: list[str] = []
         self.command: list[str] = []
         self.environment = {k: v for k, v in os.environ.items() if not k.startswith("DJANGO_")}
 
@@ -155,7 +168,10 @@ class Image:
             subprocess.run(["cp", "-r", copied, self.inside(target)], check=True)
 
     def do_run(self, rest: str) -> None:
-        """Run a line of shell."""
+        """Run a line of shell. Instead of installing a system package, require its program."""
+        if package := re.search(r"apt-get install (?:--\S+ )*(\S+)", rest):
+            require_program(package[1])
+            return
         line = rest.replace(" /wheels", f" {self.root}/wheels")
         subprocess.run(line, shell=True, check=True, cwd=self.workdir, env=self.environment)  # noqa: S602
 
@@ -165,6 +181,10 @@ class Image:
 
     def do_user(self, rest: str) -> None:
         """Nothing: a test cannot become another user."""
+
+    def do_entrypoint(self, rest: str) -> None:
+        """Note the program that runs the command."""
+        self.entrypoint = json.loads(rest)
 
     def do_cmd(self, rest: str) -> None:
         """Note the command."""
@@ -181,7 +201,9 @@ def test_the_steps_of_the_image_make_a_worker(processes, tmp_path):
 
     command = [part.replace("/tmp/alive", str(alive)) for part in image.command]  # noqa: S108
     environment = image.environment | {"DATABASE_URL": processes.database_url}
-    with subprocess.Popen(command, cwd=image.workdir, env=environment) as worker:
+    with subprocess.Popen(
+        [*image.entrypoint, *command], cwd=image.workdir, env=environment, start_new_session=True
+    ) as worker:
         try:
             started = "SELECT EXISTS (SELECT FROM job_workers)"
             wait_until(lambda: processes.value(started), "the worker works")
@@ -189,4 +211,6 @@ def test_the_steps_of_the_image_make_a_worker(processes, tmp_path):
             worker.send_signal(signal.SIGTERM)
             assert worker.wait(PATIENCE) == 0
         finally:
-            worker.kill()
+            # Killing only the init would leave the worker running.
+            if worker.poll() is None:
+                os.killpg(worker.pid, signal.SIGKILL)
