@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from django.db import OperationalError, connections, transaction
 
 from ...store.outages import is_unavailable
+from .stray_writes import warning_of_stray_writes
 
 if TYPE_CHECKING:
     from .context import JobContext
@@ -32,7 +33,8 @@ class HandlerTransaction:
         alias = self.context.database
         # Inside a test's transaction, the hooks run later or never.
         is_outermost = not connections[alias].in_atomic_block
-        with transaction.atomic(using=alias):
+        # In this order, because a commit hook may write wherever it likes.
+        with transaction.atomic(using=alias), warning_of_stray_writes(self.context.name, alias):
             if is_outermost:
                 transaction.on_commit(lambda: setattr(self, "is_committed", True), using=alias)
                 # A hook that raises skips those after it, and django-cacheops has added one.
