@@ -39,8 +39,10 @@ def check_mail_shards(**kwargs: Any) -> list[CheckMessage]:
         Warning(
             f"DATABASES[{atomic[0]!r}] has ATOMIC_REQUESTS, but email goes to the shard "
             f"{alias!r}. Sending it from a view raises EnqueueError, so a password reset is lost.",
-            hint=f"Set ATOMIC_REQUESTS on {alias!r} too, or send mail through a queue that is in "
-            "the QUEUES of a shard that has it.",
+            hint="Pin the mail queue: list it in the QUEUES of a shard that has ATOMIC_REQUESTS. "
+            "Mail is then refused in a transaction that is only on another shard, such as that of "
+            f"an atomic job. Or set ATOMIC_REQUESTS on {alias!r} too, but then an outage of that "
+            "shard takes down every page.",
             id="pgjobs.W050",
         )
         for alias in _shards_of_mail()

@@ -188,6 +188,14 @@ def test_a_check_warns_if_mail_cannot_join_the_request(warnings_with, pgjobs, at
     assert repr(shard) in hint
 
 
+def test_the_check_states_the_cost_of_both_remedies(warnings_with):
+    (hint,) = warnings_with(layout(ABROAD, **BY_REQUEST), "home")
+
+    pinning, atomic_requests = hint.split(" Or ")
+    assert "refused" in pinning
+    assert "outage" in atomic_requests
+
+
 @pytest.mark.parametrize(
     ("pgjobs", "atomic"),
     [
