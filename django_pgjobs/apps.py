@@ -181,7 +181,6 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     from .store.enqueue import store_declarations  # noqa: PLC0415
     from .store.gates.hooks import declare_hooks  # noqa: PLC0415
     from .store.maintenance.restores import advance_sequences  # noqa: PLC0415
-    from .store.shards.ids import number_shard, read_shard_number  # noqa: PLC0415
 
     for alias in get_shards():
         if advise_on_error in (wrappers := connections[alias].execute_wrappers):
@@ -196,8 +195,7 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
             "are in a separate schema, set the search_path again: pg_dump does not copy it. "
             "See 'A separate schema' in the django-pgjobs documentation."
         )
-    if settings.shards and read_shard_number(connection) is None:
-        number_shard(connection, get_shards()[using].number)
+    _number_new_shard(using, verbosity)
     _mark_environment(using, verbosity)
     # A flush leaves no rows for a sequence to lag behind.
     advanced = advance_sequences(connection) if "plan" in kwargs else []
@@ -213,6 +211,22 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     if verbosity and changes:
         print(f"  Schedules declared in code: {changes}")
     _warn_of_changed_meanings(using, is_flush="plan" not in kwargs)
+
+
+def _number_new_shard(alias: str, verbosity: int) -> None:
+    # This needs the app registry.
+    from .store.shards.ids import FIRST_ID, number_shard, read_shard_number  # noqa: PLC0415
+
+    connection = connections[alias]
+    if not get_settings().shards or read_shard_number(connection) is not None:
+        return
+    number = get_shards()[alias].number
+    number_shard(connection, number)
+    if verbosity:
+        print(
+            f"  Database {alias!r} is now shard {number}, so its job ids jump to "
+            f"{FIRST_ID + number}. A model that stores one needs a BigIntegerField."
+        )
 
 
 def _warn_of_changed_meanings(alias: str, *, is_flush: bool) -> None:

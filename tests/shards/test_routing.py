@@ -244,7 +244,7 @@ def test_a_job_on_a_shard_that_is_down_is_not_reported_as_missing():
 
 
 @pytest.mark.slow
-def test_migrate_turns_a_database_with_jobs_into_a_shard(settings, conninfo):
+def test_migrate_turns_a_database_with_jobs_into_a_shard(settings, conninfo, capsys):
     with database(conninfo, "old", empty=True) as address, alias_for("old", address):
         settings.PGJOBS = {"DATABASE": "old"}
         call_command("migrate", "django_pgjobs", database="old", verbosity=0)
@@ -253,9 +253,12 @@ def test_migrate_turns_a_database_with_jobs_into_a_shard(settings, conninfo):
         assert "manage.py migrate --database old" in explain_unusable("old")
 
         for _ in range(2):
-            call_command("migrate", "django_pgjobs", database="old", verbosity=0)
+            call_command("migrate", "django_pgjobs", database="old")
             where.enqueue()
 
+        output = capsys.readouterr().out
+        (notice,) = [line for line in output.splitlines() if "BigIntegerField" in line]
+        assert str(10**12) in notice
         assert explain_unusable("old") is None
         assert sorted(ActiveJob.objects.values_list("pk", flat=True)) == [
             *before,
