@@ -13,11 +13,12 @@ from typing import Any, TypeVar, cast
 
 from django.db.models import Model
 
-from ..conf import get_settings
-from ..exceptions import OperationError
+from ..conf import get_settings, get_shards
+from ..exceptions import OperationError, ShardUnavailable
 from ..shards import ask_each, ask_for, shards_in_reach, split_by_shard
 from .access.actors import Actor
 
+T = TypeVar("T")
 Operation = TypeVar("Operation", bound=Callable[..., Any])
 
 
@@ -68,6 +69,19 @@ def on_shards_of_jobs(operation: Operation) -> Operation:
         return reduce(_add, done.values())
 
     return cast(Operation, fan_out)
+
+
+def read_all_shards(read: Callable[[], T]) -> dict[str, T]:
+    """Read what an operation must know from every shard, even inside ``on_shard``.
+
+    Raises:
+        ShardUnavailable: a shard is down. The error has no ``answers``, which would say that the
+            operation has succeeded on the others.
+    """
+    try:
+        return ask_each(read, get_shards())
+    except ShardUnavailable as error:
+        raise ShardUnavailable(error.errors) from None
 
 
 def shard_of_row(model: type[Model], key: Any) -> str:

@@ -10,7 +10,7 @@ from typing import Any
 from django.db import connections
 from django.db.models import QuerySet
 
-from ...conf import get_settings, get_shards
+from ...conf import get_settings
 from ...definitions.arguments.encryption import decrypt_arguments, encrypted_names
 from ...definitions.arguments.payloads import encode
 from ...definitions.registry import registry
@@ -25,8 +25,9 @@ from ...exceptions import (
 )
 from ...models import CronSchedule
 from ...producer.guards.secrets import safeguard, warn_of_arguments
-from ...shards import ask_each, shard_for
+from ...shards import shard_for
 from ...store.schedules import has_one_at_a_time
+from ..all_shards import read_all_shards
 
 
 def encrypted_columns(columns: Mapping[str, Any], tenant_id: int) -> dict[str, Any]:
@@ -101,7 +102,7 @@ def find_schedule(name: str, tenant: int) -> dict[str, CronSchedule]:
     Raises:
         ShardUnavailable: a shard that may have the schedule is down.
     """
-    found = ask_each(lambda: _in_use(name, tenant).first(), get_shards())
+    found = read_all_shards(lambda: _in_use(name, tenant).first())
     return {alias: row for alias, row in found.items() if row is not None}
 
 

@@ -44,7 +44,7 @@ from ...store.shards.ids import list_held_tenants
 from ..access.actors import Actor, name_of, require
 from ..access.audit import record
 from ..access.tenants import find_foreign_tenant, is_own, tenants_of, within
-from ..all_shards import shard_of_row
+from ..all_shards import read_all_shards, shard_of_row
 from ..cron.saving_mistakes import check_current_tenant, warn_of_passed_start
 from ..cron.schedule_columns import (
     changed_columns,
@@ -293,7 +293,7 @@ def delete_schedule(
     _require_own(actor, tenant_id, DELETE_SCHEDULE)
     if get_settings().shards:
         # The move could carry the row to a shard that has already been searched.
-        held = ask_each(lambda: list_held_tenants(get_connection()), get_shards())
+        held = read_all_shards(lambda: list_held_tenants(get_connection()))
         if any(tenant_id in tenants for tenants in held.values()):
             raise OperationError(f"Tenant {tenant_id} is moving between shards. Try again later.")
     deleted = ask_each(lambda: _delete_on_shard(actor, name, tenant_id, reason), get_shards())
@@ -310,7 +310,7 @@ def _refuse_name_of_tenants(actor: Actor, name: str) -> None:
         rows = CronSchedule.objects.using(get_settings().database).exclude(tenant_id=0)
         return within(rows, tenants).filter(name=name, removed_at=None).exists()
 
-    if any(ask_each(is_in_use, get_shards()).values()):
+    if any(read_all_shards(is_in_use).values()):
         raise OperationError(
             f"Schedule {name!r} belongs to a tenant, so nothing was deleted. Pass that tenant, "
             "or tenant=0 if you mean only a schedule without one."
