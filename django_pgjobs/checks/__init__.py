@@ -34,7 +34,7 @@ from ..producer.guards.mistakes import is_test_run
 from ..producer.guards.wrappers import is_wrapped
 from ..routers import PgJobsRouter
 from ..shards import on_shard
-from . import commands, job_settings, libraries, mail  # noqa: F401
+from . import commands, decimals, job_settings, libraries, mail  # noqa: F401
 
 _ROUTER_HINT = "Put 'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTERS."
 
