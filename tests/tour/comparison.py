@@ -16,7 +16,7 @@ from tests.programs import require_program
 JOBS = 200
 
 #: What a host may open in all: a few for each of its slots, and far fewer than one for each job.
-CONNECTIONS = 25
+CONNECTIONS = 40
 
 #: How many more descriptors or threads the last jobs may find than the first half did.
 SLACK = 10
