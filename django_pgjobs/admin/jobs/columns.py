@@ -13,6 +13,7 @@ from typing import Any, Final
 from django.utils.html import format_html
 from django.utils.safestring import SafeString
 
+from ...administration.access.actors import display_message
 from ...celery.display import summarize, without_secrets
 from ...celery.messages import read_call
 from ...definitions.arguments.encryption import encrypted_names
@@ -115,8 +116,8 @@ def _literal(value: Any) -> str:
 
 def error_text(source: CompletedJob | JobAttempt, *, shows_payloads: bool) -> str:
     """Return the error class, plus the first line of the message if the user may see it."""
-    message = source.error_message if shows_payloads else None
-    first = (message or "").strip().partition("\n")[0]
+    message = display_message(source.error_message) if shows_payloads else ""
+    first = message.strip().partition("\n")[0]
     return ": ".join(filter(None, (short_class(source.error_class), first)))
 
 

@@ -11,7 +11,7 @@ from django.core.exceptions import PermissionDenied
 from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponse
 
-from ...administration.access.actors import may
+from ...administration.access.actors import display_message, may
 from ...administration.access.tenants import tenants_of
 from ...administration.operations.cloning import options_of_copy
 from ...celery.display import as_text, show_call
@@ -260,7 +260,7 @@ def _read_failure(
     # Filter by the table's real key, because the model's primary key has no index.
     this = attempts_of([workflow.job]).filter(claim=attempt.claim)
     text = this.values_list("traceback", flat=True)[0] or ""
-    message = attempt.error_message if shows_payloads else None
+    message = display_message(attempt.error_message) if shows_payloads else None
     return Failure(
         text=": ".join(filter(None, (short_class(attempt.error_class), message))),
         frames=own_frames(text),
@@ -376,7 +376,7 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
         "task_id": task_id_of(meta),
     }
     if isinstance(job, CompletedJob):
-        context["message"] = job.error_message
+        context["message"] = display_message(job.error_message)
         context["unkept"] = unkept_reason(job.result)
         context["result"] = show_result(job)
     try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final, Protocol, TypeAlias
 
 from ...exceptions import OperationError, PermissionRequired
@@ -41,6 +42,9 @@ _PER_TENANT: Final = frozenset(
 
 #: The name that is stored when there is no user.
 _SYSTEM: Final = "the system"
+
+#: That name in the error message of a job that code has cancelled or force stopped.
+_SYSTEM_IN_MESSAGE: Final = re.compile(rf"^(Cancelled|Force stopped) by {_SYSTEM}(?=[.:])")
 
 
 def may(actor: Actor, permission: str) -> bool:
@@ -86,3 +90,8 @@ def shown(name: str) -> str:
     """Return a stored actor name for display. Usernames are returned unchanged."""
     # Translators: stands in for a username, as in "Paused by application code".
     return _("application code") if name == _SYSTEM else name
+
+
+def display_message(message: str | None) -> str:
+    """Return a job's stored error message for display. Like any such message, it is in English."""
+    return _SYSTEM_IN_MESSAGE.sub(r"\1 by application code", message or "")
