@@ -9,6 +9,7 @@ from math import inf
 import pytest
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
+from django.urls import reverse
 
 from django_pgjobs import JobContext, Snooze, get_job, operations
 from django_pgjobs.exceptions import JobTimeout, StepError
@@ -207,6 +208,53 @@ def test_a_redrive_that_ends_early_on_purpose_clears_the_mark(checkout, strict):
     run_jobs()
 
     assert (get_job(job.id).status, unreached()) == ("completed", [])
+
+
+class TestHook:
+    @pytest.fixture
+    def onboard(self, declare, strict):
+        """Return a function that runs a workflow, which a deploy replaces after its first step."""
+        self.effects = []
+
+        @declare
+        def close_account():
+            self.effects.append("closed")
+
+        def run(replay):
+            @declare(on_failure=close_account, max_attempts=2)
+            def onboard(context: JobContext):
+                if context.claims > 1:
+                    return replay(context)
+                context.step("account", partial(begin_deploy, context))
+                return context.step("laptop", pytest.fail)
+
+            job = onboard.enqueue()
+            run_to_end()
+            assert job.status == "dead"
+            return job
+
+        return run
+
+    @pytest.mark.parametrize("has_steps", [True, False])
+    def test_it_does_not_undo_the_work_of_a_handler_that_has_returned(
+        self, onboard, admin_client, has_steps
+    ):
+        job = onboard(lambda context: has_steps and context.step("order laptop", int))
+
+        assert self.effects == []
+        assert "No on_failure hook runs" in last_error(job)
+        overview = admin_client.get(reverse("admin:app_list", args=["django_pgjobs"]))
+        assert ".onboard" in str(overview.context["problems"])
+
+    def test_it_runs_after_a_failure_that_leaves_a_step_unreached(self, onboard):
+        onboard(lambda context: context.step("order laptop", lambda: 1 / 0))
+
+        assert self.effects == ["closed"]
+
+    def test_it_runs_after_another_step_error(self, onboard):
+        onboard(lambda context: context.step("laptop", object))
+
+        assert self.effects == ["closed"]
 
 
 def test_only_names_can_be_skipped():

@@ -124,6 +124,8 @@ class JobContext(BaseWriter, BaseJobContext):
     _has_steps: bool = field(default=False, repr=False)
     _skips_all_steps: bool = field(default=False, repr=False)
     _skipped_steps: tuple[str, ...] = field(default=(), repr=False)
+    # The handler has returned, and only an unreached step keeps the job from completing.
+    _has_unreached_step: bool = field(default=False, repr=False)
     # Ends the attempt, whatever the handler and the middleware catch.
     _step_error: StepError | None = field(default=None, repr=False)
     if not TYPE_CHECKING:
@@ -288,7 +290,8 @@ class JobContext(BaseWriter, BaseJobContext):
         """Whether the job's cancellation was requested, or this attempt lost its lease.
 
         If so, the handler should clean up and return. Its result is discarded. A step that sees
-        this is marked as stopped early, and runs again after a redrive.
+        this is marked as stopped early, and runs again after a redrive. Without ``STRICT_STEPS``,
+        one that returns a value other than None counts as finished.
         """
         if self._relay:
             self._relay()

@@ -70,6 +70,9 @@ class Lifecycle:
 
     def amend(self, ending: Ending, context: JobContext, error: BaseException) -> Ending:
         """Return the ending to record after ``error``."""
+        if context._has_unreached_step:  # noqa: SLF001
+            # The hook would undo the work that the handler has finished.
+            ending = replace(ending, runs_hook=False)
         if (journal := context._journal) is None:
             return ending
         is_pause = ending.outcome is Outcome.SNOOZED and suspension_in(error) is not None

@@ -66,6 +66,7 @@ def check_reached(context: JobContext) -> None:
     if not names:
         return
     if get_settings().strict_steps:
+        context._has_unreached_step = True  # noqa: SLF001
         context._step_error = StepError(_explain(context.id, names))
         raise context._step_error
     # The names may hold personal data.
@@ -91,7 +92,8 @@ def _explain(job_id: int, names: list[str]) -> str:
         listed += f" and {len(names) - _NAMES_SHOWN} more"
     return (
         f"The handler of job {job_id} returned without reaching its unfinished step {listed}. "
-        "Change the code or the data so that the handler reaches it, and retry the job. To "
-        "prevent this, read rows that can change in a step. To end early on purpose, first call "
+        "No on_failure hook runs, because it could undo finished work. Change the code or the "
+        "data so that the handler reaches the step, and retry the job. To prevent this, read rows "
+        "that can change in a step. To end early on purpose, first call "
         "context.skip_unfinished_steps()."
     )
