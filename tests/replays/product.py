@@ -264,7 +264,9 @@ class JobScript(Script):
             self.play.reach("inside", key)
             is_child = name.startswith("start ")
             if not is_child and self.play.reach("work", key) and self.context.is_cancelled:
-                return f"result of {key}"
+                # Without the setting, a step that returns a value counts as finished.
+                is_strict = getattr(get_settings(), "strict_steps", False)
+                return f"result of {key}" if is_strict else None
             if atomic:
                 write_effect(key)
             tries = range(max_attempts if max_attempts > 1 else 0)

@@ -11,6 +11,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs import Cancel, JobContext, Retry, Snooze, get_job, operations
+from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.store import step_marks, steps
@@ -138,7 +139,7 @@ class TestStoppingEarly:
         """Return a function that runs an upload, which is cancelled after its first file."""
         self.uploaded, self.deleted = [], []
 
-        def run(kind="plain", should_stop=lambda context: context.is_cancelled):
+        def run(kind="plain", should_stop=lambda context: context.is_cancelled, returns=True):
             def copy(context):
                 for name in "abc"[len(self.uploaded) :]:
                     self.uploaded.append(name)
@@ -146,7 +147,7 @@ class TestStoppingEarly:
                         get_job(context.id).cancel()
                     if should_stop(context):
                         break
-                return self.uploaded
+                return self.uploaded if returns else None
 
             def delete():
                 self.deleted.append("".join(self.uploaded))
@@ -173,7 +174,7 @@ class TestStoppingEarly:
         return get_job(job.id).steps()["copy"]
 
     @pytest.mark.parametrize("kind", ["plain", "atomic", "async"])
-    def test_the_result_stays_until_a_redrive_runs_the_step_again(self, upload, kind):
+    def test_the_result_stays_until_a_redrive_runs_the_step_again(self, upload, strict, kind):
         job = upload(kind)
         step = job.steps()["copy"]
         assert (step.status, step.result, step.stopped_early) == ("finished", ["a"], True)
@@ -183,7 +184,51 @@ class TestStoppingEarly:
         assert (step.result, step.stopped_early) == (["a", "b", "c"], False)
         assert self.deleted == ["abc"]
 
-    def test_a_step_that_raises_instead_runs_again_too(self, upload):
+    @pytest.mark.parametrize("kind", ["plain", "atomic", "async"])
+    @pytest.mark.parametrize("encrypts", [False, True])
+    def test_without_strict_steps_one_that_returns_none_runs_again(
+        self, upload, settings, kind, encrypts
+    ):
+        keys = [new_key()]
+        settings.PGJOBS = {"STRICT_STEPS": False, "ENCRYPT": encrypts, "ENCRYPTION_KEYS": keys}
+
+        self.redrive(upload(kind, returns=False))
+
+        assert self.deleted == ["abc"]
+
+    @pytest.mark.parametrize("atomic", [False, True])
+    @pytest.mark.parametrize("stops_at", [0, 2])
+    def test_without_strict_steps_one_that_returns_a_cursor_runs_once(
+        self, declare, lenient, atomic, stops_at
+    ):
+        credited = []
+
+        def credit_from(context, first):
+            for account in range(first, 4):
+                if account == stops_at and context.claims == 1:
+                    get_job(context.id).cancel()
+                if context.is_cancelled:
+                    return account
+                credited.append(account)
+            return None
+
+        @declare
+        def pay_bonus(context: JobContext):
+            cursor = context.step("first", partial(credit_from, context, 0), atomic=atomic)
+            context.step("rest", partial(credit_from, context, cursor), atomic=atomic)
+
+        job = pay_bonus.enqueue()
+        run_jobs()
+        operations.redrive(job.id)
+        run_jobs()
+
+        assert credited == [0, 1, 2, 3]
+        assert get_job(job.id).steps()["first"].result == stops_at
+
+    @pytest.mark.parametrize("is_strict", [False, True])
+    def test_a_step_that_raises_instead_runs_again_too(self, upload, settings, is_strict):
+        settings.PGJOBS = {"STRICT_STEPS": is_strict}
+
         def should_stop(context):
             if context.is_cancelled:
                 raise Cancel
@@ -192,7 +237,7 @@ class TestStoppingEarly:
 
         assert self.deleted == ["abc"]
 
-    def test_a_thread_of_the_step_may_ask(self, upload):
+    def test_a_thread_of_the_step_may_ask(self, upload, strict):
         def should_stop(context):
             context._relay()
             context._relay = lambda: None

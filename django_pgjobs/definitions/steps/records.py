@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
 from django.db import Error, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
+from ...conf import get_settings
 from ...exceptions import LeaseLost
 from ...outcomes import Suspended
 from ...store.cursors import take_cursor
@@ -277,7 +278,7 @@ class Records:
             # A recorded step doesn't run again, so its text must survive a crash too.
             output.close_sections(but_after=step.position)
             output.flush()
-        if step.result is not None and step.name in self.stopped_steps:
+        if self._has_stopped_early(step):
             # The mark comes first, so that a crash can't leave the outcome without it.
             self._open(replace(step, stopped_early=True))
         # After a failure, the step and the reset of the attempts must survive a crash together.
@@ -293,6 +294,13 @@ class Records:
                     return
                 reset = partial(self.persist, self._reset_attempts)
                 transaction.on_commit(reset, using=connection.alias)
+
+    def _has_stopped_early(self, step: Step) -> bool:
+        """Return whether a redrive must run a step again, although it has an outcome."""
+        if step.result is None or step.name not in self.stopped_steps:
+            return False
+        # A returned value may be the cursor at which the next step continues. A failure has none.
+        return get_settings().strict_steps or self.unseal(step.name, step.result) is None
 
     def _reset_attempts(self) -> None:
         # This transaction holds other locks, so it must not wait. Else the next step tries again.
