@@ -39,7 +39,7 @@ TIMEZONE: Final = "timezone"
 MISSED: Final = "missed"
 #: The id of its schedule, if it must not run beside another run of that.
 EXCLUSIVE: Final = "exclusive"
-#: The claim after which this run of a schedule got the default backoff.
+#: The claim after which this run of a schedule, or this job with a key, got the default backoff.
 DEFAULT_BACKOFF: Final = "default_backoff"
 #: The seconds that were left of that backoff, if a scheduled time has interrupted it.
 BACKOFF_LEFT: Final = "backoff_left"

@@ -84,7 +84,7 @@ owned AS MATERIALIZED (
         given.backoff_base,
         given.backoff_cap,
         given.spread,
-        job.is_scheduled AND given.fence_token = ANY (%(default_backoffs)s::bigint[]) AS has_default_backoff,
+        job.may_hold_back_schedule AND given.fence_token = ANY (%(default_backoffs)s::bigint[]) AS has_default_backoff,
         job.backoff_until,
         CASE WHEN cause.is_interrupted THEN 'django_pgjobs.exceptions.JobInterrupted' ELSE given.error_class END AS error_class,
         CASE
@@ -125,7 +125,7 @@ owned AS MATERIALIZED (
             jobs_active.max_attempts,
             jobs_active.losses,
             @saved_retry_at(jobs_active) AS retry_due_at,
-            jobs_active.meta -> 'schedule' IS NOT NULL AS is_scheduled,
+            jobs_active.meta -> 'schedule' IS NOT NULL OR jobs_active.idempotency_key IS NOT NULL AS may_hold_back_schedule,
             CASE
                 WHEN jobs_active.meta -> 'default_backoff' = to_jsonb(jobs_active.claims - 1)
                 THEN jobs_active.scheduled_at + make_interval(secs => (jobs_active.meta ->> 'backoff_left')::float8)

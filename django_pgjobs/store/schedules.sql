@@ -207,7 +207,7 @@ FROM unnest(
 ON CONFLICT (schedule_id, slot_at) DO NOTHING
 
 
--- schedules/interrupt_backoffs: give the runs that hold back scheduled times an extra try, if they wait out a default backoff.
+-- schedules/interrupt_backoffs: give the jobs that hold back scheduled times an extra try, if they wait out a default backoff.
 --
 -- ids      bigint[]
 -- due_ats  timestamptz[]  for each, the scheduled time plus its jitter

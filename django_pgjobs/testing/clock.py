@@ -198,8 +198,9 @@ def fire_schedules(
 
 @contextmanager
 def _backoffs_ahead(rows: QuerySet[CronSchedule], ahead: timedelta) -> Iterator[None]:
-    """Put the runs whose backoff a scheduled time may interrupt on the schedules' clock."""
-    runs = ActiveJob.objects.filter(pk__in=rows.values("last_job_id"))
+    """Put the jobs whose backoff a scheduled time may interrupt on the schedules' clock."""
+    may_hold_key = Q(job_name__in=rows.values("job_name"), idempotency_key__isnull=False)
+    runs = ActiveJob.objects.filter(Q(pk__in=rows.values("last_job_id")) | may_hold_key)
     ids = list(runs.filter(meta__has_key=DEFAULT_BACKOFF).values_list("pk", flat=True))
     make_older(ActiveJob.objects.filter(pk__in=ids), -ahead)
     yield

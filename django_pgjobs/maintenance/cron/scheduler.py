@@ -144,7 +144,7 @@ class Scheduler:
         ]
         advance_schedules(connection, advances, now=now)
         pending = Counter(slot.queue_name for slot in fired if slot.is_pending)
-        if get_settings().strict_schedules and (tries := _extra_tries(decisions)):
+        if get_settings().strict_schedules and (tries := _extra_tries(decisions, holders)):
             pending.update(interrupt_backoffs(connection, tries, now=now))
         if self.listen:
             for queue, count in pending.items():
@@ -243,14 +243,16 @@ def _decide(schedule: DueSchedule, unfinished: set[JobId]) -> Decision | Invalid
     return decision
 
 
-def _extra_tries(decisions: _Decisions) -> dict[JobId, datetime]:
-    """Map each unfinished run that holds back a new scheduled time to when that would have run."""
-    return {
-        schedule.last_job_id: slot + jitter_of(schedule, slot)
-        for schedule, decision in decisions
-        if isinstance(decision, Decision) and not decision.fire
-        if (slot := decision.handled_until) and schedule.last_job_id
-    }
+def _extra_tries(decisions: _Decisions, holders: Mapping[int, JobId]) -> dict[JobId, datetime]:
+    """Map each job that holds back a new scheduled time to when that would have run."""
+    tries = {}
+    for schedule, decision in decisions:
+        if isinstance(decision, Decision) and (slot := decision.handled_until):
+            # A time that the overlap policy lets through may still meet a unique key.
+            job_id = holders.get(schedule.id) if decision.fire else schedule.last_job_id
+            if job_id is not None:
+                tries[job_id] = slot + jitter_of(schedule, slot)
+    return tries
 
 
 def _advance(

@@ -211,3 +211,44 @@ class TestCollapse:
         at(4)
 
         assert hours_of_next_job(connection) == [4]
+
+
+@pytest.mark.django_db
+class TestUniqueJob:
+    @pytest.fixture
+    def periods(self, declare, settings):
+        """Return a function that says in which of four periods a failing unique job is called."""
+        settings.PGJOBS = {**settings.PGJOBS, "BACKOFF_BASE": 2 * HOUR, "BACKOFF_CAP": 2 * HOUR}
+
+        def periods(error, *, is_enqueued=False, **options):
+            @declare(name="supplier", every=5 * MINUTE, unique_by=(), max_attempts=3, **options)
+            def supplier():
+                raise error
+
+            synchronize(registry)
+            if is_enqueued:
+                supplier.enqueue()
+            called = []
+            for number in range(4):
+                advance(5 * MINUTE, schedules=[supplier])
+                called += [number] * len(run_jobs(raise_errors=False))
+            return called
+
+        return periods
+
+    @pytest.mark.parametrize("is_enqueued", [False, True])
+    @pytest.mark.parametrize("overlap", [None, "allow", "skip", "queue_one"])
+    def test_the_holder_of_the_key_is_tried_in_every_period(self, periods, overlap, is_enqueued):
+        options = {"overlap": overlap} if overlap else {}
+
+        assert periods(OSError(), is_enqueued=is_enqueued, **options) == [0, 1, 2, 3]
+        assert ActiveJob.objects.get().attempt == 1
+
+    @pytest.mark.parametrize("is_enqueued", [False, True])
+    def test_it_waits_for_its_own_delay(self, periods, is_enqueued):
+        assert periods(Retry(delay=HOUR), is_enqueued=is_enqueued) == [0]
+
+    def test_it_keeps_its_backoff_without_strict_schedules(self, periods, settings):
+        settings.PGJOBS = {**settings.PGJOBS, "STRICT_SCHEDULES": False}
+
+        assert periods(OSError()) == [0]
