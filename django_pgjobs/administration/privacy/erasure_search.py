@@ -39,7 +39,7 @@ from ...store.connections.hidden_values import bound_on_server
 from ...store.output import search_output
 from ..access.tenants import within
 from .blanks import is_blank, is_blank_tag
-from .paging import page_keys, page_rows
+from .paging import page_keys, page_window
 from .sealed_values import read_sealed, read_sealed_copies, read_typed_results
 from .spellings import Spellings, spell_uuids
 from .task_formats import read_message, walk
@@ -276,7 +276,7 @@ class Search:
             wanted |= Q(meta__has_key=TASK_ID)
         if self.arguments:
             wanted |= Q(_text__contains=TYPED) | Q(_text__regex=_HAS_POSITIONAL)
-        for row in page_rows(rows.filter(wanted), PAGE):
+        for row in page_window(rows.filter(wanted), PAGE):
             values = {name: getattr(row, name) for name in _columns(rows.model)}
             subject, meta = (kind, row.pk), values.get("meta") or {}
             del values["payload"]

@@ -27,3 +27,14 @@ def page_rows(rows: QuerySet[Any], size: int, key: str = "pk") -> Iterator[Any]:
     """Like ``page_keys``, but yield each row."""
     for page in page_keys(rows, size, key):
         yield from rows.filter(**{f"{key}__in": page})
+
+
+def page_window(rows: QuerySet[Any], size: int) -> Iterator[Any]:
+    """Like ``page_rows``, for a bounded range of rows with a costly filter, which runs once.
+
+    With a LIMIT, the server may filter all remaining rows of the range again for each page.
+    """
+    keys = sorted(rows.values_list("pk", flat=True))
+    table = rows.model.objects.using(rows.db)
+    for start in range(0, len(keys), size):
+        yield from table.filter(pk__in=keys[start : start + size])
