@@ -88,7 +88,7 @@ def _is_uneven(field: Field, step: int) -> bool:
 
 def _of_minutes(fields: Sequence[str]) -> Iterator[str]:
     minute, hour = fields[:2]
-    if minute == "*" and len(fields) < len(FIELDS) and re.fullmatch(r"\d+|\*/(?!1$)\d+", hour):
+    if minute == "*" and len(fields) < len(FIELDS) and re.fullmatch(r"\d+|\*/\d+", hour):
         yield _(
             "This runs every minute of those hours. To run once in each, write '%(expression)s'."
         ) % {"expression": " ".join(["0", *fields[1:]])}
