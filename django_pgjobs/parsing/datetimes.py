@@ -40,11 +40,13 @@ _TIME: Final = re.compile(
     r"(?: ?(?P<half>[ap])\.?m\b\.?)?(?![\d.,:])",
     re.I,
 )
+_BEFORE_TIME: Final = re.compile(r"^(?:,? at |,? |[T_])", re.I)
 _OFFSET: Final = re.compile(
     r"(?:utc|gmt)? ?([+-])([01]?\d|2[0-3])(?::?([0-5]\d)(?::([0-5]\d))?)?", re.I
 )
 _RELATIVE: Final = re.compile(r"(?:(in |\+|now ?\+ ?)|(-|now ?- ?))?(.+?)(?:( ago)|( from now))?")
 
+_NO_DATE: Final = gettext_noop("%(value)s is not a date such as 2027-02-28.")
 _NO_DATETIME: Final = gettext_noop(
     "%(value)s is not a date and time such as 2027-02-28 03:00, 2 hours ago or in 30 min."
 )
@@ -78,10 +80,25 @@ def parse_datetime(
         if not rest:
             # Where a clock change skips or repeats midnight, fold 0 is still the day's start.
             return datetime.combine(day, time(), zone).astimezone(UTC).astimezone(zone)
-        clock, suffix = _split_time(re.sub(r"^(?:,? at |,? |[T_])", "", rest, flags=re.I), value)
+        clock, suffix = _split_time(_BEFORE_TIME.sub("", rest), value)
         return _localize(datetime.combine(day, clock), zone, suffix, value)
     except OverflowError:
         raise ParseError(gettext_noop("%(value)s is out of range."), value) from None
+
+
+def parse_absolute_time(value: str, zone: tzinfo) -> date | datetime:
+    """Read a date or a time as ``parse_datetime`` does, unless it depends on today's date.
+
+    A time without a zone stays naive. ``zone`` only explains an abbreviation such as CET.
+    """
+    day, rest = _split_date(clean_text(value), None, value)
+    if day is None:
+        raise ParseError(_NO_DATE, value)
+    if not rest:
+        return day
+    clock, suffix = _split_time(_BEFORE_TIME.sub("", rest), value)
+    wall = datetime.combine(day, clock)
+    return _localize(wall, zone, suffix, value) if suffix else wall
 
 
 def from_project_time(value: Any) -> Any:
@@ -96,7 +113,7 @@ def parse_date(value: object) -> date:
     text = value.isoformat() if isinstance(value, date) else clean_text(value)
     day, rest = _split_date(text, datetime.now(get_current_timezone()).date(), value)
     if day is None or rest:
-        raise ParseError(gettext_noop("%(value)s is not a date such as 2027-02-28."), value)
+        raise ParseError(_NO_DATE, value)
     return day
 
 
@@ -142,9 +159,12 @@ def _list_zones() -> dict[str, str]:
     return {name.lower(): name for name in sorted(available_timezones())}
 
 
-def _split_date(text: str, today: date, value: object) -> tuple[date | None, str]:
-    """Return the date at the start of the text, if there is one, and the rest."""
-    if word := re.match("|".join(_DAYS), text.lower()):
+def _split_date(text: str, today: date | None, value: object) -> tuple[date | None, str]:
+    """Return the date at the start of the text, if there is one, and the rest.
+
+    Without ``today``, a word such as "tomorrow" is no date.
+    """
+    if today and (word := re.match("|".join(_DAYS), text.lower())):
         return today + timedelta(days=_DAYS[word[0]]), text[word.end() :]
     if re.match(r"\d\d?[/-]\d\d?[/-]\d|\d\d?\.\d\d?\.\d\d(?!\d)", text):
         template = gettext_noop(

@@ -27,7 +27,7 @@ def read_typed_date(name: str, text: str, timezone: str) -> datetime | None:
     if not text:
         return None
     try:
-        return in_utc(read_date(name, _parse(text, timezone)), timezone)
+        return in_utc(read_date(name, _parse(text, timezone), timezone), timezone)
     except ParseError as error:
         raise ValidationError({name: error.translated}) from None
     except InvalidSchedule as error:

@@ -21,6 +21,7 @@ from ...administration.access.actors import User, may
 from ...administration.cron.schedule_warnings import warnings_of
 from ...administration.cron.upcoming import is_active, list_upcoming, local_dates
 from ...conf import get_connection
+from ...definitions.schedules.dates import warn_of_past_end
 from ...exceptions import InvalidSchedule, OperationError, PermissionRequired
 from ...models import CronSchedule
 from ...observability.durations import duration, local_time
@@ -227,7 +228,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         super().save_model(request, obj, form, change)
         if mistake := find_capital_m(form.data.get("cron_expression", "")):
             self.message_user(request, mistake.translated, messages.WARNING)
-        for warning in warnings_of(obj):
+        for warning in [*warnings_of(obj), *warn_of_past_end(obj.dates[1])]:
             self.message_user(request, warning, messages.WARNING)
         if is_pause:
             views.waiting_runs.warn_of_waiting_runs(self, request, [obj])

@@ -9,7 +9,12 @@ from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from itertools import takewhile
 from typing import Final
 
+from django.conf import settings
+
 from ...exceptions import InvalidSchedule
+from ...parsing import ParseError
+from ...parsing.datetimes import parse_absolute_time
+from ...translation import gettext as _
 from .fields import CronError
 from .intervals import START_YEARS, read_start
 from .timetables import Slot, Timetable, instant_of, read_timetable, zone_of
@@ -68,14 +73,14 @@ def in_utc(value: datetime | None, timezone: str | tzinfo) -> datetime | None:
     return value.astimezone(UTC) if value.tzinfo else instant_of(value, zone_of(timezone))
 
 
-def read_date(name: str, value: object) -> datetime | None:
+def read_date(name: str, value: object, timezone: str | None) -> datetime | None:
     """Read the option ``start_at`` or ``end_at``. A day without a time is included as a whole.
 
     Raises:
-        InvalidSchedule: it is no time, or out of range.
+        InvalidSchedule: it is no time, a relative one, or out of range.
     """
     if isinstance(value, str):
-        value = _parse(name, value)
+        value = _parse(name, value, timezone) if value.strip() else None
     if isinstance(value, date) and not isinstance(value, datetime):
         value = datetime.combine(value, _END_OF_DAY if name == "end_at" else time())
     if value is None:
@@ -87,8 +92,21 @@ def read_date(name: str, value: object) -> datetime | None:
     return value
 
 
-def _parse(name: str, text: str) -> date:
+def warn_of_past_end(end_at: datetime | None) -> list[str]:
+    """Return a warning for a person who has entered an aware end that has passed."""
+    if end_at is None or end_at >= datetime.now(UTC):
+        return []
+    return [_("The end date is in the past, so the schedule has no upcoming runs.")]
+
+
+def _parse(name: str, text: str, timezone: str | None) -> date:
     with suppress(CronError):
         parsed = read_start(text)
         return parsed if ":" in text else parsed.date()
-    raise InvalidSchedule(f"{name} must be a time such as 2027-01-04 09:00, not {text!r}.")
+    try:
+        # A relative time would move with each deploy, so a schedule might never start or end.
+        return parse_absolute_time(text, zone_of(timezone or settings.TIME_ZONE))
+    except ParseError as error:
+        raise InvalidSchedule(
+            f"{name} must be an absolute time such as 2027-01-04 09:00: {error}"
+        ) from None

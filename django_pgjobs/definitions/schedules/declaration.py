@@ -90,8 +90,10 @@ class ScheduleOptions:
         object.__setattr__(self, "tenant", tenant)
         for problem in convert_durations(self, "every", "jitter", "expires"):
             raise InvalidSchedule(problem)
+        # A cron expression may name the zone, and that of an interval contains the start.
+        zone = self.timezone if self.cron is None else read_timing(self.cron, self.timezone)[1]
         for name in ("start_at", "end_at"):
-            object.__setattr__(self, name, read_date(name, getattr(self, name)))
+            object.__setattr__(self, name, read_date(name, getattr(self, name), zone))
         expression, timezone = read_timing(expression_of(self), self.timezone)
         object.__setattr__(self, "timezone", timezone)
         if self.cron is not None:

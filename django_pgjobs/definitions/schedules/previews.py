@@ -53,7 +53,7 @@ def preview(
         InvalidSchedule: a value is invalid, or the expression is never due.
     """
     normalized, zone = read_timing(expression, timezone)
-    dates = read_date("start_at", start_at), read_date("end_at", end_at)
+    dates = read_date("start_at", start_at, zone), read_date("end_at", end_at, zone)
     times = times_of(normalized, zone or settings.TIME_ZONE, *dates)
     timetable = times.timetable
     warning = " ".join(find_mistakes(normalized))

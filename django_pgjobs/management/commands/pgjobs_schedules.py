@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from itertools import chain
 from typing import Any, Final
 
+from django.conf import settings
 from django.core.management.base import CommandError
 from django.db.models import QuerySet
 
@@ -18,8 +19,10 @@ from ...administration.cron.upcoming import is_active, list_upcoming, local_date
 from ...administration.cron.waiting_runs import list_waiting_runs
 from ...administration.operations.schedules import pause_schedule, resume_schedule, run_schedule
 from ...definitions.registry import registry
+from ...definitions.schedules.dates import in_utc, read_date, warn_of_past_end
 from ...definitions.schedules.mistakes import find_mistakes
 from ...definitions.schedules.previews import preview
+from ...definitions.schedules.timetables import read_timing
 from ...exceptions import InvalidSchedule, ShardUnavailable
 from ...models import CronSchedule
 from ...observability.database.schema import require_schema
@@ -122,6 +125,8 @@ class Command(ShardCommand):
         self._warn_of_unused(options)
         if options["cron"] is not None:
             times = _preview(options)
+            for warning in warn_of_past_end(_read_end(options)):
+                self.warn(warning)
             warnings = _lines_of_warnings(find_mistakes(options["cron"]))
             self.write(times, chain(warnings, _lines_of_times(times)), options)
             return
@@ -254,6 +259,11 @@ def _preview(options: dict[str, Any]) -> list[dict[str, Any]]:
     dates = {name: options[name] for name in ("start_at", "end_at")}
     times = preview(options["cron"], options["timezone"], count=options["next"], **dates)
     return [asdict(due) for due in times]
+
+
+def _read_end(options: dict[str, Any]) -> datetime | None:
+    zone = read_timing(options["cron"], options["timezone"])[1] or settings.TIME_ZONE
+    return in_utc(read_date("end_at", options["end_at"], zone), zone)
 
 
 def _lines_of(facts: dict[str, Any], names: dict[int, str]) -> Iterator[str]:

@@ -82,6 +82,18 @@ def test_invalid_dates_are_refused(operator, changes, field, value):
     assert value in errors_of(response)[field][0]
 
 
+@pytest.mark.parametrize(
+    ("end_at", "is_past"), [("2020-03-31", True), ("2100-03-31", False), ("", False)]
+)
+def test_an_end_in_the_past_is_saved_with_a_warning(operator, end_at, is_past):
+    data = SCHEDULE | {"end_at": end_at}
+
+    page = operator.post(url("cronschedule", "add"), data, follow=True).text
+
+    assert CronSchedule.objects.exists()
+    assert ("end date is in the past" in page) is is_past
+
+
 def test_an_ended_schedule_shows_no_next_run(operator):
     schedule = factories.CronScheduleFactory(
         name="campaign", end_at=datetime(2026, 5, 5, tzinfo=UTC), next_run_at=NEVER

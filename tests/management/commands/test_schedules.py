@@ -233,6 +233,17 @@ def test_a_pause_lists_the_runs_that_still_wait(tell):
     assert (idle.get("waiting"), nightly["waiting"]) == (None, ids)
 
 
+@pytest.mark.parametrize(
+    ("end_at", "is_past"), [("2020-03-31", True), ("2100-03-31", False), ("31.3.2100 9:00", False)]
+)
+def test_a_preview_warns_of_an_end_in_the_past(capsys, end_at, is_past):
+    call_command("pgjobs_schedules", "--cron", "@daily", "--end-at", end_at)
+
+    times, warnings = capsys.readouterr()
+    assert bool(times) is not is_past
+    assert ("end date is in the past" in warnings) is is_past
+
+
 def test_times_are_shown_only_within_the_dates(tell):
     dates = {"start_at": "2100-01-01", "end_at": "2100-01-02"}
     timing = {"cron": "0 9 * * *", "timezone": "Asia/Tokyo"}
