@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from django.conf import settings
+
 from ...exceptions import InvalidPayload
 from .errors import message_of
 
@@ -19,6 +21,13 @@ _START_IN_0_9: Final = "The argument "
 def describe_unbuilt(error: BaseException) -> str:
     """Return the message to store for arguments that could not be rebuilt."""
     return f"{_UNBUILT} {message_of(error)}" if isinstance(error, InvalidPayload) else _UNBUILT
+
+
+def with_restart_advice(problem: str) -> str:
+    """With ``DEBUG``, add the likeliest cause: the worker has started before the last edit."""
+    if not settings.DEBUG:
+        return problem
+    return f"{problem} If you have edited the code, restart the worker, or run it with --reload."
 
 
 def public_reason(error_class: str | None, message: str) -> str:

@@ -31,7 +31,7 @@ from ....definitions.attempts.errors import (
 )
 from ....definitions.attempts.faults import extended_attempts, fault_of
 from ....definitions.attempts.free_retries import UNBUILT, count_retry, slowdown
-from ....definitions.attempts.refusals import describe_unbuilt
+from ....definitions.attempts.refusals import describe_unbuilt, with_restart_advice
 from ....definitions.attempts.shutdowns import is_caused_by_shutdown, wait_for_shutdown
 from ....definitions.attempts.stderr import message_without_arguments, with_stderr
 from ....definitions.definition import JobDefinition
@@ -251,6 +251,7 @@ def _until_storage_works(attempt: Attempt, error: StorageUnavailable) -> Ending:
 
 def _until_upcast(attempt: Attempt, error_class: str, problem: str) -> Ending:
     """Requeue a job whose arguments don't match its handler. None of the handler has run."""
+    problem = with_restart_advice(problem)
     message = "%s The job is requeued. If the arguments have changed, add upcast. id=%s"
     log(logging.WARNING, message, problem.replace("\n", " "), attempt.job.id)
     return replace(_postponed(attempt, error_class, problem), has_started=False)
@@ -375,6 +376,7 @@ def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Ending:
 
     The attempt is not counted. ``problem`` is a sentence that says what this process lacks.
     """
+    problem = with_restart_advice(problem)
     message = "%s The job is requeued for a worker with newer code. id=%s"
     log(logging.WARNING, message, problem.replace("\n", " "), attempt.job.id)
     return _postponed(attempt, error_class, problem)
