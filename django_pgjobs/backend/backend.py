@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping, Sequence
 from functools import cached_property, partial
-from typing import Any, cast
+from typing import Any, Final, cast
+from weakref import WeakSet
 
 from django.apps import apps
 from django.core.checks import CheckMessage, Error
@@ -21,6 +23,7 @@ from ..adapters.compat import (
 )
 from ..conf import get_connection
 from ..definitions.definition import JobDefinition, queue_problems
+from ..definitions.django_tasks import DjangoTaskDefinition
 from ..definitions.registry import registry
 from ..exceptions import DeclarationError
 from ..producer.enqueueing import enqueue_one, new_job
@@ -32,10 +35,15 @@ from ..schema.job_meta import RUN_AFTER
 from ..store.enqueue import InsertedJob, NewJob
 from .backport import send_signal, shared_exceptions
 from .jobs import define_job
-from .options import check_paths, find_problems
+from .options import check_keys, check_paths, find_problems
 from .results import as_json, find_result, new_result
 from .tasks import PgJobsTask, find_task
 from .unique import brief_result, existing_result
+
+logger = logging.getLogger("django_pgjobs.backend")
+
+#: The tasks that this process has enqueued with arguments that don't fit.
+_warned: Final[WeakSet[JobDefinition]] = WeakSet()
 
 
 class PgJobsBackend(BaseTaskBackend):
@@ -153,6 +161,7 @@ class PgJobsBackend(BaseTaskBackend):
 
     def _row(self, task: Task[..., Any], arguments: dict[str, Any]) -> NewJob:
         definition = self.job_definition(task)
+        _warn_of_arguments(definition, arguments)
         options = EnqueueOptions(
             queue=task.queue_name, priority=int(task.priority), at=task.run_after
         )
@@ -188,13 +197,22 @@ class PgJobsBackend(BaseTaskBackend):
                     id="pgjobs.E006",
                 )
             )
-        return problems or list(check_paths(self.alias, self.options))
+        return problems or [*check_keys(self.alias), *check_paths(self.alias, self.options)]
 
     @cached_property
     def _problems(self) -> list[str]:
         problems = find_problems(self.options)
         problems += [problem for queue in self.queues for problem in queue_problems(queue)]
         return [f"TASKS[{self.alias!r}]: {problem}" for problem in problems]
+
+
+def _warn_of_arguments(definition: JobDefinition, arguments: dict[str, Any]) -> None:
+    """Log a call that doesn't fit, once per task. Django accepts it, and a deploy may fix it."""
+    if not isinstance(definition, DjangoTaskDefinition) or definition in _warned:
+        return
+    if error := definition.find_call_error(**arguments):
+        _warned.add(definition)
+        logger.warning("%s The task will fail in a worker that has this code.", error)
 
 
 def find_definition(job_name: str) -> JobDefinition | None:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import threading
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from datetime import timedelta
 from inspect import iscoroutinefunction
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 from asgiref.sync import sync_to_async
+from django.conf import settings
 from django.core.signals import setting_changed
 from django.db import close_old_connections
 
@@ -20,18 +23,22 @@ from ..conf import get_settings
 from ..definitions.arguments.payloads import encode_result
 from ..definitions.attempts.context import JobContext, mark_final_error
 from ..definitions.attempts.errors import class_path, traceback_of
+from ..definitions.attempts.refusals import with_restart_advice
 from ..definitions.definition import JobDefinition
 from ..definitions.django_tasks import DjangoTaskDefinition
 from ..definitions.registry import registry
 from ..exceptions import ProcessDied
 from ..outcomes import Cancel, raise_if_outcome
-from ..states import FINAL, Outcome
+from ..states import FINAL, JobStatus, Outcome
 from ..store.maintenance.upkeep import ReapedAttempt
 from .backport import send_signal
 from .context import PgJobsTaskContext
+from .logs import logged_as_cancelled
 from .options import options_of
 from .results import as_json, find_result, running_result
 from .tasks import job_name_of
+
+logger = logging.getLogger("django_pgjobs.backend")
 
 #: The TaskResult of each attempt running in this process, for the task's context and signals.
 _results: Final[WeakKeyDictionary[JobContext, TaskResult[..., Any]]] = WeakKeyDictionary()
@@ -100,9 +107,12 @@ async def arun(
     return _keep(context, value)
 
 
-def send_started(*, context: JobContext, **named: Any) -> None:
+def send_started(*, sender: DjangoTaskDefinition, context: JobContext, **named: Any) -> None:
     """Send ``task_started`` at the start of an attempt."""
-    _send("task_started", _result_of(context))
+    result = _result_of(context)
+    _send("task_started", result)
+    if settings.DEBUG and (error := sender.find_call_error(result.args, result.kwargs)):
+        logger.warning("%s id=%s", with_restart_advice(str(error)), context.id)
 
 
 def send_finished(
@@ -137,7 +147,7 @@ def send_finished(
         # Receivers read sys.exc_info(), which is empty in the thread that an event loop uses.
         raise error
     except BaseException:
-        _send("task_finished", result)
+        _send_failure(result, is_cancelled=outcome is Outcome.CANCELLED)
 
 
 def send_lost(*, attempt: ReapedAttempt, **named: Any) -> None:
@@ -145,7 +155,8 @@ def send_lost(*, attempt: ReapedAttempt, **named: Any) -> None:
     definition = registry.load(attempt.job_name) if attempt.status in FINAL else None
     if isinstance(definition, DjangoTaskDefinition):
         try:
-            _send("task_finished", find_result(attempt.id))
+            is_cancelled = attempt.status == JobStatus.CANCELLED
+            _send_failure(find_result(attempt.id), is_cancelled=is_cancelled)
         finally:
             # Nothing else closes this thread's connections.
             close_old_connections()
@@ -188,6 +199,11 @@ def _set(result: TaskResult[..., Any], **values: Any) -> None:
 
 def _send(signal: str, result: TaskResult[..., Any]) -> None:
     send_signal(signal, type(result.task.get_backend()), result)
+
+
+def _send_failure(result: TaskResult[..., Any], *, is_cancelled: bool) -> None:
+    with logged_as_cancelled(result.id) if is_cancelled else nullcontext():
+        _send("task_finished", result)
 
 
 def _unregister_definitions(*, setting: str, **kwargs: Any) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from django.conf import settings
 from django.core.checks import Warning
 
 from ..adapters.compat import Task
@@ -78,6 +79,17 @@ def _find_invalid(options: Mapping[str, Any]) -> Iterator[str]:
 
 def _any_task(**arguments: Any) -> None:
     """Stand in for a task whose parameters aren't known yet."""
+
+
+def check_keys(alias: str) -> Iterator[Warning]:
+    """Warn of each option that is beside ``OPTIONS``, where nothing reads it."""
+    for key in getattr(settings, "TASKS", {}).get(alias, ()):
+        if (option := str(key).lower()) in {_TASKS, *_DEFAULTS}:
+            yield Warning(
+                f"TASKS[{alias!r}] has {key!r} beside 'OPTIONS', where it has no effect.",
+                hint=f"Move it to TASKS[{alias!r}]['OPTIONS'][{option!r}].",
+                id="pgjobs.W060",
+            )
 
 
 def check_paths(alias: str, options: Mapping[str, Any]) -> Iterator[Warning]:

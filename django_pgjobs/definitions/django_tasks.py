@@ -38,6 +38,11 @@ class DjangoTaskDefinition(JobDefinition):
         return signature.replace(parameters=parameters)
 
     @property
+    def _is_decorated(self) -> bool:
+        """Whether the signature is that of a wrapped function. The wrapper may take others."""
+        return hasattr(self.task_function, "__wrapped__")
+
+    @property
     def call_function(self) -> Callable[..., Any]:
         """The task's function."""
         return self.task_function
@@ -74,8 +79,7 @@ class DjangoTaskDefinition(JobDefinition):
 
     def is_editable_by_name(self, stored: Mapping[str, Any]) -> bool:
         """Return whether a field for each parameter can express this call, and any other."""
-        # A decorator shows the signature of its function, but may take other arguments.
-        if hasattr(self.task_function, "__wrapped__"):
+        if self._is_decorated:
             return False
         parameters = self.call_signature.parameters
         kinds = {one.kind for one in parameters.values()}
@@ -106,6 +110,17 @@ class DjangoTaskDefinition(JobDefinition):
         except TypeError as error:
             raise self.misfit(kwargs, error, self.call_signature) from None
         return {ARGS: values, KWARGS: named}
+
+    def find_call_error(self, args: Any = (), kwargs: Any = None) -> InvalidPayload | None:
+        """Return the error for arguments, as they are stored, with which the task must fail."""
+        if self._is_decorated:
+            return None
+        try:
+            self.call_signature.bind(*args, **(kwargs or {}))
+        except TypeError as error:
+            names = kwargs if isinstance(kwargs, Mapping) else ()
+            return self.misfit(names, error, self.call_signature)
+        return None
 
     def _as_json(self, name: str, value: Any) -> Any:
         try:

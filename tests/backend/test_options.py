@@ -226,3 +226,15 @@ def test_a_path_that_names_no_task_gets_a_warning(settings, monkeypatch):
     assert [one.id for one in warnings] == ["pgjobs.W060"] * len(paths)
     assert all(repr(path) in one.msg for path, one in zip(paths, warnings, strict=True))
     assert export.module_path in warnings[-1].hint
+
+
+@pytest.mark.parametrize(
+    ("key", "warnings"), [("tasks", 1), ("TASKS", 1), ("max_attempts", 1), ("COMMENT", 0)]
+)
+def test_an_option_beside_options_gets_a_warning(settings, key, warnings):
+    settings.TASKS = {**settings.TASKS, "default": {**settings.TASKS["default"], key: {}}}
+
+    found = task_backends["default"].check()
+
+    assert [warning.id for warning in found] == ["pgjobs.W060"] * warnings
+    assert all(repr(key) in warning.msg and "OPTIONS" in warning.hint for warning in found)

@@ -14,8 +14,10 @@ from ...administration.enqueue_notes import describe_input, warn_of_options
 from ...administration.job_names import load_job
 from ...administration.operations.enqueueing import enqueue_job
 from ...definitions.arguments.payloads import decode_stored
+from ...definitions.arguments.task_arguments import is_wrapped
 from ...definitions.arguments.typed_text import read_argument, read_arguments, read_json
 from ...definitions.definition import JobDefinition
+from ...definitions.django_tasks import DjangoTaskDefinition
 from ...exceptions import InvalidPayload, UndecodablePayload
 from ...parsing import ParseError, short_repr
 from ...parsing.tenants import HashedTenant, keyed_tenant, with_entered_key
@@ -68,6 +70,7 @@ class Command(DatabaseCommand):
         definition = load_job(resolve_job(options["job"]))
         items = [one for item in options["arguments"] for one in _expand(item)]
         arguments = _read_all(definition, items)
+        _check_task_call(definition, arguments)
         queues = [] if options["queue"] is None else [options["queue"]]
         for name, known in find_unknown_queues(queues).items():
             self.warn(explain_queue(name, known))
@@ -125,6 +128,15 @@ def _read_all(definition: JobDefinition, given: list[Any]) -> dict[str, Any]:
             raise CommandError(f"The argument {name!r} was given more than once.")
         arguments |= read
     return arguments
+
+
+def _check_task_call(definition: JobDefinition, arguments: dict[str, Any]) -> None:
+    """Refuse a task that can only fail. The enqueue checks only arguments that have names."""
+    is_stored_form = not arguments or is_wrapped(arguments)
+    if not (isinstance(definition, DjangoTaskDefinition) and is_stored_form):
+        return
+    if error := definition.find_call_error(**arguments):
+        raise CommandError(str(error))
 
 
 def _read(definition: JobDefinition, item: Any) -> dict[str, Any]:

@@ -1,0 +1,111 @@
+"""A cancelled task is no crash, although Django's status for it is FAILED."""
+
+from __future__ import annotations
+
+import logging
+from threading import Event
+
+import django
+import pytest
+from django.db import connection
+from django.utils.log import AdminEmailHandler
+
+from django_pgjobs import Cancel, operations, signals
+from django_pgjobs.adapters.compat import task_finished
+from django_pgjobs.backend.jobs import send_finished
+from django_pgjobs.exceptions import ProcessDied
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.states import Outcome
+from django_pgjobs.testing import run_jobs
+from django_pgjobs.worker.attempts import context_of
+from tests.app import tasks
+from tests.app.tasks import task
+from tests.backend.options import set_options
+from tests.store.calls import WORKER, claim_jobs, reap
+from tests.store.rows import PAST
+
+pytestmark = pytest.mark.django_db
+
+LOGGER = "django.tasks" if django.VERSION >= (6, 0) else "django_tasks"
+
+
+@task(takes_context=True)
+def export(context, ending):
+    if ending != "crash":
+        operations.cancel(context.job.id)
+    if context.job.is_cancelled and ending == "return":
+        return
+    raise Cancel("The order was refunded.") if ending == "raise" else KeyError(ending)
+
+
+@pytest.fixture(autouse=True)
+def heard(settings, on_signal):
+    """Mail errors as Django's default logging does, and return the statuses that were signaled."""
+    address = "owner@example.com"
+    settings.ADMINS = [address if django.VERSION >= (6, 0) else ("Owner", address)]
+    set_options(settings, {}, max_attempts=1)
+    statuses = []
+    on_signal(task_finished, lambda task_result, **kwargs: statuses.append(task_result.status))
+    with pytest.MonkeyPatch.context() as patch:
+        logger = logging.getLogger(LOGGER)
+        handler = AdminEmailHandler()
+        handler.setLevel(logging.ERROR)
+        patch.setattr(logger, "handlers", [handler])
+        patch.setattr(logging.getLogger("django"), "handlers", [])
+        yield statuses
+
+
+@pytest.mark.parametrize("ending", ["return", "raise", "abort"])
+def test_a_cancellation_is_signaled_but_not_mailed(heard, mailoutbox, ending):
+    export.enqueue(ending)
+
+    run_jobs(raise_errors=False)
+
+    assert (heard, mailoutbox) == (["FAILED"], [])
+
+
+def test_a_real_failure_is_mailed(heard, mailoutbox):
+    export.enqueue("crash")
+
+    run_jobs(raise_errors=False)
+
+    assert heard == ["FAILED"]
+    assert ["KeyError" in message.body for message in mailoutbox] == [True]
+
+
+@pytest.mark.parametrize(("level", "logged"), [("INFO", ["INFO"]), ("WARNING", [])])
+def test_a_cancellation_is_logged_as_information(caplog, level, logged):
+    caplog.set_level(level, LOGGER)
+    caplog.handler.setLevel(logging.NOTSET)
+    tasks.cancel.enqueue()
+
+    run_jobs()
+
+    records = [record for record in caplog.records if "state=FAILED" in record.getMessage()]
+    assert [record.levelname for record in records] == logged
+
+
+def test_a_process_that_is_killed_for_a_cancellation_is_not_mailed(heard, mailoutbox):
+    tasks.echo.enqueue()
+    context = context_of(claim_jobs(connection).jobs[0], WORKER, Event())
+    ending = {"outcome": Outcome.CANCELLED, "error": ProcessDied("Killed.", exit_code=-9)}
+
+    send_finished(context=context, duration=2, will_retry=False, **ending)
+
+    assert (heard, mailoutbox) == (["FAILED"], [])
+
+
+@pytest.mark.parametrize(("is_cancelled", "mails"), [(True, 0), (False, 1)])
+def test_a_lost_attempt_is_mailed_unless_it_was_cancelled(
+    tables, heard, mailoutbox, is_cancelled, mails
+):
+    result = tasks.echo.using(backend="reports").enqueue()
+    claim_jobs(connection)
+    if is_cancelled:
+        operations.cancel(result)
+    ActiveJob.objects.update(lease_expires=PAST)
+
+    for attempt in reap(connection):
+        signals.attempt_lost.send(None, attempt=attempt)
+
+    assert (heard, len(mailoutbox)) == (["FAILED"], mails)
