@@ -38,39 +38,53 @@ def export(context, ending):
     raise Cancel("The order was refunded.") if ending == "raise" else KeyError(ending)
 
 
-@pytest.fixture(autouse=True)
-def heard(settings, on_signal):
-    """Mail errors as Django's default logging does, and return the statuses that were signaled."""
+class Mailbox(AdminEmailHandler):
+    """Collects the reports that Django's default logging would mail to ``ADMINS``."""
+
+    def __init__(self):
+        super().__init__()
+        self.setLevel(logging.ERROR)
+        self.reports = []
+
+    def send_mail(self, subject, message, *args, **kwargs):
+        self.reports.append(message)
+
+
+@pytest.fixture
+def mailed(settings, monkeypatch):
     address = "owner@example.com"
     settings.ADMINS = [address if django.VERSION >= (6, 0) else ("Owner", address)]
+    mailbox = Mailbox()
+    monkeypatch.setattr(logging.getLogger(LOGGER), "handlers", [mailbox])
+    monkeypatch.setattr(logging.getLogger(LOGGER), "propagate", False)
+    return mailbox.reports
+
+
+@pytest.fixture
+def heard(settings, on_signal):
+    """Give tasks one attempt, and return the statuses that ``task_finished`` reports."""
     set_options(settings, {}, max_attempts=1)
     statuses = []
     on_signal(task_finished, lambda task_result, **kwargs: statuses.append(task_result.status))
-    with pytest.MonkeyPatch.context() as patch:
-        logger = logging.getLogger(LOGGER)
-        handler = AdminEmailHandler()
-        handler.setLevel(logging.ERROR)
-        patch.setattr(logger, "handlers", [handler])
-        patch.setattr(logging.getLogger("django"), "handlers", [])
-        yield statuses
+    return statuses
 
 
 @pytest.mark.parametrize("ending", ["return", "raise", "abort"])
-def test_a_cancellation_is_signaled_but_not_mailed(heard, mailoutbox, ending):
+def test_a_cancellation_is_signaled_but_not_mailed(heard, mailed, ending):
     export.enqueue(ending)
 
     run_jobs(raise_errors=False)
 
-    assert (heard, mailoutbox) == (["FAILED"], [])
+    assert (heard, mailed) == (["FAILED"], [])
 
 
-def test_a_real_failure_is_mailed(heard, mailoutbox):
+def test_a_real_failure_is_mailed(heard, mailed):
     export.enqueue("crash")
 
     run_jobs(raise_errors=False)
 
     assert heard == ["FAILED"]
-    assert ["KeyError" in message.body for message in mailoutbox] == [True]
+    assert ["KeyError" in report for report in mailed] == [True]
 
 
 @pytest.mark.parametrize(("level", "logged"), [("INFO", ["INFO"]), ("WARNING", [])])
@@ -85,19 +99,19 @@ def test_a_cancellation_is_logged_as_information(caplog, level, logged):
     assert [record.levelname for record in records] == logged
 
 
-def test_a_process_that_is_killed_for_a_cancellation_is_not_mailed(heard, mailoutbox):
+def test_a_process_that_is_killed_for_a_cancellation_is_not_mailed(heard, mailed):
     tasks.echo.enqueue()
     context = context_of(claim_jobs(connection).jobs[0], WORKER, Event())
     ending = {"outcome": Outcome.CANCELLED, "error": ProcessDied("Killed.", exit_code=-9)}
 
     send_finished(context=context, duration=2, will_retry=False, **ending)
 
-    assert (heard, mailoutbox) == (["FAILED"], [])
+    assert (heard, mailed) == (["FAILED"], [])
 
 
 @pytest.mark.parametrize(("is_cancelled", "mails"), [(True, 0), (False, 1)])
 def test_a_lost_attempt_is_mailed_unless_it_was_cancelled(
-    tables, heard, mailoutbox, is_cancelled, mails
+    tables, heard, mailed, is_cancelled, mails
 ):
     result = tasks.echo.using(backend="reports").enqueue()
     claim_jobs(connection)
@@ -108,4 +122,4 @@ def test_a_lost_attempt_is_mailed_unless_it_was_cancelled(
     for attempt in reap(connection):
         signals.attempt_lost.send(None, attempt=attempt)
 
-    assert (heard, len(mailoutbox)) == (["FAILED"], mails)
+    assert (heard, len(mailed)) == (["FAILED"], mails)
