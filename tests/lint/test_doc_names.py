@@ -39,6 +39,7 @@ OTHER_NAMES = {
     "PROMETHEUS_MULTIPROC_DIR",
     "PUBLIC_SCHEMA_NAME",
     "Q_CLUSTER",
+    "SCRIPT_NAME",
     "SHARED_APPS",
     "TENANT_APPS",
     # Options of an outbox target, which the source has in lowercase.
