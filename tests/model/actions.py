@@ -47,7 +47,8 @@ class OperatedQueue(UpdatedQueue):
         if not job.is_cancelled_by_parents and job.due_at == self.now:
             job.expires_at = None
         job.status, job.attempts, job.is_cancelled_by_parents = "waiting", 0, False
-        job.is_unneeded, job.is_released = False, job.has_run
+        job.is_unneeded = job.is_spare = False
+        job.is_released = job.has_run
         job.has_run = job.has_turn = job.is_asked_to_stop = job.has_erased_successor = False
         job.is_retry = job.is_next_run = job.has_yielded_key = job.has_lost_key = False
         job.is_redriven = True

@@ -333,19 +333,11 @@ class Game:
     # Comparison
 
     def _compare(self):
-        self.model.settle()
-        self.product.settle()
-        rows = self.product.read_jobs()
-        hooks = [job_id for job_id, row in rows.items() if row["kind"] == "hook"]
-        rows = {job_id: row for job_id, row in rows.items() if job_id not in hooks}
-        self._learn_ids(rows)
-        rows = self._by_name(rows)
+        rows, hooked = self._settle_and_end_hooks()
         agree("the jobs that exist", {job.name for job in self.model.existing()}, set(rows))
         for job in self.model.existing():
             self._compare_job(job, rows[job.name])
-        hooked = self._by_name(Counter(self.product.take_hooks(hooks)))
-        agree("the on_failure hooks", dict(Counter(self.model.hooks)), hooked)
-        self.model.hooks.clear()
+        agree("the on_failure hooks", *hooked)
         for name, batch in self.model.batches.items():
             if not batch.is_deleted:
                 progress = self._handle(name).progress()
@@ -355,6 +347,29 @@ class Game:
                     {name: Counter(self.model.progress(name))},
                     {name: counts},
                 )
+
+    def _settle_and_end_hooks(self):
+        """Return the package's rows, and the hooks that the model and the package enqueued."""
+        expected, actual = Counter(), Counter()
+        while True:
+            self.model.settle()
+            self.product.settle()
+            rows = self.product.read_jobs()
+            hooks = [job_id for job_id, row in rows.items() if row["kind"] == "hook"]
+            rows = {job_id: row for job_id, row in rows.items() if job_id not in hooks}
+            self._learn_ids(rows)
+            rows = self._by_name(rows)
+            gates = {f"job {hook}" for hook in hooks}
+            held = {name for name, row in rows.items() if row["gate"] in gates}
+            due = {job.name for job in self.model.unfinished() if self.model.awaits_hook(job)}
+            # A successor that another parent has doomed may be cancelled before or after the hook.
+            agree("the successors that wait for a hook", due, due & held)
+            self.events.update("restart after a hook" for _ in due)
+            expected.update(self.model.hooks)
+            actual.update(self.product.take_hooks(hooks))
+            self.model.hooks.clear()
+            if not held:
+                return rows, (dict(expected), self._by_name(actual))
 
     def _compare_job(self, job, row):
         # A job with a paused name gets its group's turn when a worker happens to reach it.

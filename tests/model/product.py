@@ -129,6 +129,11 @@ class Product:
             return []
         for table in ("jobs_active", "jobs_completed"):
             query(f"DELETE FROM {table} WHERE id = ANY (%s)", [ids])
+        query(
+            "INSERT INTO pgjobs_gate_changes (gate) "
+            "SELECT held_by FROM jobs_active WHERE held_by = ANY (%s)",
+            [[f"job {hook}" for hook in ids]],
+        )
         edges = query(
             "DELETE FROM job_dependencies WHERE job_id = ANY (%s) RETURNING parent_id", [ids]
         )

@@ -270,20 +270,19 @@ class Queue:
         reported = [
             self.stand_in(one) or one
             for one in parents
-            if one.name in named or not one.is_unneeded or self.stand_in(one)
+            if one.name in named or not one.is_unneeded
         ]
         return {one.name: one.status for one in reported}
 
     def stand_in(self, job):
         """Return the job that is reported for a successor whose work its predecessor has done."""
-        is_spare = job.predecessor and job.is_unneeded and not job.superseded_by
-        if not is_spare or job.is_deleted or job.has_erased_successor:
+        if not job.is_spare or job.is_deleted or job.is_erased:
             return None
         old = self.jobs[job.predecessor]
         return job if old.is_unfinished else old
 
     def verdict(self, job):
-        """Return what a job's parents mean for it: "wait", "run", "unmet" or "unneeded"."""
+        """Return what a job's parents mean: "wait", "run", "unmet", "unneeded" or "done"."""
         if any(parent.is_unfinished for parent in self.expand(job.parents)):
             return "wait"
         if any(parent.has_failed for parent in self.expand(job.after)):
@@ -294,11 +293,17 @@ class Queue:
         if any(one.is_unneeded and one.status == "cancelled" for one in parents):
             return "unneeded"
         if job.after_failed and not any(one.has_failed for one in self.expand(job.after_failed)):
-            return "unneeded"
+            old = self.jobs[job.predecessor] if job.predecessor in job.after_failed else None
+            return "done" if old and old.status == "completed" else "unneeded"
         return "run"
 
+    def awaits_hook(self, job):
+        """A successor starts only when the hook of its predecessor has ended."""
+        is_due = not job.is_released and self.verdict(job) == "run"
+        return is_due and job.predecessor in self.hooks
+
     def is_doomed(self, job):
-        return self.verdict(job) in {"unmet", "unneeded"}
+        return self.verdict(job) in {"unmet", "unneeded", "done"}
 
     def dependents(self, parents):
         return [job for job in self.existing() if {*parents} & {*self.expand(job.parents)}]
@@ -317,11 +322,15 @@ class Queue:
         while decided := [
             (job, verdict)
             for job in self.unfinished()
-            if not job.is_released and (verdict := self.verdict(job)) != "wait"
+            if not (job.is_released or self.awaits_hook(job))
+            and (verdict := self.verdict(job)) != "wait"
         ]:
             for job, verdict in decided:
                 if verdict == "run":
                     job.is_released = True
+                elif verdict == "done":
+                    job.is_spare = True
+                    self.end(job, "completed")
                 else:
                     self.end(job, "cancelled", is_unneeded=verdict == "unneeded")
                     job.is_cancelled_by_parents = True
@@ -427,7 +436,8 @@ class Queue:
         """Finished work isn't repeated, even if its job is recorded as cancelled."""
         for other in self.unfinished():
             if other.predecessor == job.name:
-                self.end(other, "cancelled", is_unneeded=True)
+                other.is_spare = True
+                self.end(other, "cancelled")
 
     def complete(self, job):
         """Finished work stands, but a replace or a cancellation still reaches what follows."""
@@ -441,5 +451,5 @@ class Queue:
 
     def end(self, job, status, *, is_unneeded=False):
         job.status, job.is_unneeded, job.finished_at = status, is_unneeded, self.now
-        if job.has_failed:
+        if job.has_failed and not job.is_spare:
             self.hooks.append(job.name)

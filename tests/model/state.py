@@ -155,6 +155,8 @@ class Job(Request):
     previous_run: int | None = None
     #: The job with its key that was being cancelled. It is also in ``after_failed``.
     predecessor: int | None = None
+    #: Whether it shares the outcome of its predecessor, which has done the work.
+    is_spare: bool = False
     #: Whether a job that was enqueued during its cancellation has taken its key.
     has_yielded_key: bool = False
     #: Whether an enqueue has taken its key because its predecessor had completed.
