@@ -143,6 +143,8 @@ class Life:
     inherited: set = field(default_factory=set)
     #: The lives with its key that may have been running and cancelled when it was enqueued.
     predecessors: list = field(default_factory=list)
+    #: The predecessor that has done its work, and whose outcome it shares without running.
+    done_by: int | None = None
     #: Without RETRY_AFTER_EXPIRY: whether it was cancelled while an expiry would have applied.
     retry_may_expire: bool = False
 
@@ -407,6 +409,8 @@ class History:
         for line in self.events("finished", **same):
             life.status, life.result, life.gone = line.status, line.result, line.at
             life.message, life.fingerprint = line.message or "", line.fingerprint
+            if line.end_reason == "unneeded" and line.fingerprint != "unneeded":
+                life.done_by = line.cause
             life.ended = max([line.ended_at, *(run.owned_until for run in life.runs)])
         # A job that was claimed and never ran may have counted as started, unless it was still
         # waiting when the scenario cancelled it.

@@ -111,6 +111,9 @@ class ScenarioPlayer:
                 result=row.result,
                 message=row.error_message,
                 fingerprint=row.fingerprint,
+                # Older releases have no such columns.
+                end_reason=getattr(row, "end_reason", None),
+                cause=getattr(row, "cause_id", None),
                 claimed_at=row.locked_at and row.locked_at.timestamp(),
                 ended_at=row.completed_at.timestamp(),
             )

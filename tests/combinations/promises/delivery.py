@@ -12,7 +12,9 @@ def committed_job_finishes(history):
     have been used up, or it was cancelled or expired."""
     for life in history.lives:
         has_returned = any(run.ending == "return" for run in life.runs)
-        if life.status is None or (life.status == "completed" and not has_returned):
+        if life.status is None or (
+            life.status == "completed" and not (has_returned or life.done_by)
+        ):
             yield (life,)
     for line in history.events("stuck"):
         if line.job not in history.jobs:
@@ -25,6 +27,8 @@ def output_is_whole_and_not_repeated(history):
         for life in history.jobs.get(line.job, [])[-1:]:
             kind = life.creator.kind
             has_effect = kind.mode == "atomic" or (kind.has_steps and not kind.mode)
+            if life.done_by:
+                continue
             if line.text != f"start {'effect ' * has_effect}end {life.runs[-1].claim}":
                 yield life, repr(line.text)
 
@@ -91,7 +95,8 @@ def atomic_job_takes_effect_once(history):
     """An atomic handler runs exactly once for what it does in the job's database."""
     for job, (*_, life) in history.jobs.items():
         effects = len(history.events("effect", job=job))
-        if life.creator.kind.mode == "atomic" and effects != int(life.status == "completed"):
+        has_worked = life.status == "completed" and not life.done_by
+        if life.creator.kind.mode == "atomic" and effects != int(has_worked):
             yield (life,)
 
 
@@ -159,9 +164,7 @@ def job_is_cancelled_only_for_a_reason(history):
         may_change = any(one.began < life.gone for one in history.events("redrive"))
         wants = {life.creator.wants, *(life.inherited if may_change else ())}
         is_unwanted = not life.runs and bool(wants & {"after", "after_failed"})
-        # A predecessor may also complete after a redrive.
-        predecessors = [one for old in life.predecessors for one in history.jobs[old.job]]
-        is_unwanted |= life.is_unneeded and any(old.has_returned for old in predecessors)
+        is_unwanted |= life.done_by is not None
         # Between two attempts, a fallback waits again for a parent that is redriven.
         if "after_failed" in wants and life.is_unneeded:
             is_unwanted |= any(one.at > life.started for one in history.events("redrive"))
@@ -205,7 +208,9 @@ def one_hook_for_each_unsuccessful_end(history):
     }
     counts = Counter(hooks.values())
     for job, lives in history.jobs.items():
-        failures = sum(life.has_failed and not life.is_unneeded for life in lives)
+        failures = sum(
+            life.has_failed and not (life.is_unneeded or life.done_by) for life in lives
+        )
         ends = failures if lives[0].creator.kind.has_hook else 0
         if counts[job] != ends:
             yield lives[-1], f"{ends} unsuccessful ends, {counts[job]} hooks"

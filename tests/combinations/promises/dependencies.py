@@ -121,9 +121,8 @@ def running_batch_takes_more_jobs(history):
 
 
 def _reported_for(history, parent):
-    """Return the lives that may stand for a parent: for an unneeded one, also its predecessors."""
-    predecessors = parent.predecessors if parent.is_unneeded else []
-    return [parent, *(life for old in predecessors for life in history.jobs[old.job])]
+    """Return the lives that may stand for a parent: itself, and the job that did its work."""
+    return [parent, *history.jobs.get(parent.done_by, ())]
 
 
 def _started_dependents(history):

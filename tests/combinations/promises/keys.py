@@ -47,6 +47,39 @@ def successor_runs_only_if_the_cancelled_job_does_not_complete(history):
                 yield old, new
 
 
+def successor_gets_the_result_of_the_cancelled_job(history):
+    """If the cancelled job completes, so does its successor, unless that is cancelled too."""
+    for enqueue, old in _restarts(history):
+        new = history.jobs[enqueue.job][0]
+        is_wanted = enqueue.created and not (new.cancels or new.has_expiry)
+        if is_wanted and old.status == "completed" and new.status != "completed":
+            yield old, new
+
+
+def job_that_does_not_run_shares_the_outcome_of_finished_work(history):
+    """Only a successor whose predecessor has returned is spared, and it has that job's outcome."""
+    for life in history.lives:
+        if life.done_by:
+            ends = [
+                (old.status, old.result) for old in history.jobs[life.done_by] if old.has_returned
+            ]
+            is_successor = any(old.job == life.done_by for old in life.predecessors)
+            if life.runs or not is_successor or (life.status, life.result) not in ends:
+                yield *history.jobs[life.done_by], life
+
+
+def successor_waits_for_the_hook(history):
+    """The on_failure hook of the cancelled job ends before its successor starts."""
+    for enqueue, old in _restarts(history):
+        new = history.jobs[enqueue.job][0]
+        is_kept = history.backdated.get(old.job, inf) > new.started
+        if enqueue.created and is_kept and not old.next and len(new.predecessors) == 1:
+            for run in history.runs:
+                is_its_hook = run.kind == "hook" and run.parents and run.parents[0][0] == old.job
+                if is_its_hook and new.started < run.owned_until:
+                    yield old, run, new
+
+
 def finished_job_frees_its_key(history):
     """A job counts until it has finished; with unique_for, unless it is cancelled or dead."""
     for enqueue in history.enqueues:
@@ -65,7 +98,8 @@ def completed_job_counts_for_its_period(history):
                 is_kept = history.backdated.get(life.job, inf) > enqueue.returned
                 counts = life.creator.takes_key and life.generation == 0 and is_kept
                 new = history.jobs[enqueue.job][0]
-                counts &= life not in new.predecessors or bool(new.runs)
+                # The period stays with the job that did the work.
+                counts &= not life.done_by and (life not in new.predecessors or bool(new.runs))
                 if counts and life.status == "completed" and life.precedes(enqueue):
                     yield life, enqueue
 
@@ -78,7 +112,7 @@ def completed_job_keeps_duplicates_from_being_redriven(history):
             for other in history.lives_with_key(enqueue):
                 is_kept = history.backdated.get(other.job, inf) > life.committed
                 counts = other.creator.takes_key and other.status == "completed" and is_kept
-                if counts and other.gone < life.began:
+                if counts and not other.done_by and other.gone < life.began:
                     yield other, life
 
 
