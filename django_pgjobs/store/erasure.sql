@@ -210,13 +210,9 @@ places AS (@delete_for_jobs(job_places, %(ids)s::bigint[])),
 seats AS (@delete_for_jobs(job_seats, %(ids)s::bigint[])),
 -- A successor whose work one of these jobs has done loses only that result, because it may be someone else's job.
 spares AS MATERIALIZED (
-    SELECT job.id, job.completed_at, job.batch_id
-    FROM @finished_rows(ARRAY(
-        SELECT edge.job_id FROM job_dependencies AS edge WHERE edge.parent_id = ANY (%(ids)s::bigint[]) AND edge.wants = 'failure'
-    )) AS job
-    WHERE @is_spare(job)
-        AND @predecessor_of(job) = ANY (%(ids)s::bigint[])
-        AND job.id <> ALL (%(ids)s::bigint[])
+    SELECT spare.id, spare.completed_at, spare.batch_id
+    FROM @spare_successors(%(ids)s::bigint[]) AS spare
+    WHERE spare.id <> ALL (%(ids)s::bigint[])
 ),
 copies AS (
     UPDATE jobs_completed

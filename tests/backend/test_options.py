@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from django.db import connection, transaction
 
-from django_pgjobs import Limit
+from django_pgjobs import Limit, get_job
 from django_pgjobs.adapters.compat import InvalidTask, task_backends, task_enqueued
 from django_pgjobs.backend import PgJobsBackend, PgJobsTask
 from django_pgjobs.definitions.arguments.encryption import new_key
@@ -21,6 +21,7 @@ from tests.backend.options import set_options
 from tests.backend.shop_tasks import export, nudge, poll
 from tests.fixtures.workers import wait_until
 from tests.management.calls import run
+from tests.producer.attempts import running
 
 pytestmark = pytest.mark.django_db
 
@@ -57,6 +58,21 @@ def test_a_duplicate_returns_the_existing_result_and_sends_no_signal(settings, s
     run_jobs()
     assert CompletedJob.objects.count() == 3
     assert export.enqueue(7).id not in announced[:3]
+
+
+def test_a_restarted_task_gets_the_result_of_the_cancelled_one(settings):
+    settings.PGJOBS = {"EXACT_OUTCOMES": True}
+    set_options(settings, {export: {"unique_by": "user_id"}})
+    old = export.enqueue(7)
+    with running():
+        get_job(int(old.id)).cancel()
+        new = export.enqueue(7)
+    run_jobs()
+
+    old.refresh()
+    new.refresh()
+    assert new.id != old.id
+    assert (new.status, new.return_value) == ("SUCCESSFUL", old.return_value)
 
 
 def test_other_tasks_get_none_of_a_tasks_options(settings):

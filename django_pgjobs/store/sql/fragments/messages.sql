@@ -30,6 +30,15 @@ CASE WHEN @job.result IS NULL THEN 'null' WHEN @has_reader THEN @job.result END
 -- is_spare(job): whether a row of jobs_completed was not needed because its predecessor has done the work.
 ((@job.end_reason = @UNNEEDED_END AND coalesce(@job.cause_id, @predecessor_of(@job)) = @predecessor_of(@job)) IS TRUE)
 
+-- spare_successors(ids): `id`, `completed_at` and `batch_id` of the finished jobs whose work those in an array have done.
+(
+    SELECT job.id, job.completed_at, job.batch_id
+    FROM @finished_rows(ARRAY(
+        SELECT edge.job_id FROM job_dependencies AS edge WHERE edge.parent_id = ANY (@ids) AND edge.wants = 'failure'
+    )) AS job
+    WHERE @is_spare(job) AND @predecessor_of(job) = ANY (@ids)
+)
+
 -- is_reported_member(job): whether a handler is told of a batch's member. An unneeded or superseded one has not failed.
 (NOT @is_unneeded(@job) OR @is_spare(@job))
 
