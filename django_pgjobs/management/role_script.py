@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from django.core.management.base import CommandError
@@ -15,6 +15,7 @@ from psycopg import sql
 from ..administration.access.grants import ROW_RULES, read_grants
 from ..migrations._sql import callable_functions
 from ..store.monitoring.server import SchemaOwner, read_schema_owner
+from ..store.roles import list_policy_roles
 
 #: What the processes of each role do.
 ROLES: Final = {
@@ -38,12 +39,15 @@ END $$;"""
 
 
 def role_script(
-    connection: BaseDatabaseWrapper, names: Mapping[str, str], *, has_row_security: bool
+    connection: BaseDatabaseWrapper,
+    names: Mapping[str, str | Sequence[str]],
+    *,
+    has_row_security: bool,
 ) -> str:
     """Return the script, which is safe to run again and after each upgrade.
 
     Args:
-        names: the names of existing database roles, by their key in ``ROLES``.
+        names: one or more existing database roles for each kind, which is a key of ``ROLES``.
         has_row_security: whether to add the per-tenant policies.
 
     Raises:
@@ -52,8 +56,9 @@ def role_script(
     owner = read_schema_owner(connection)
     if owner is None:
         raise CommandError("The table jobs_active is missing, or not in the search_path.")
-    _check_names(names, owner, has_row_security=has_row_security)
-    quoted = {role: quote(name) for role, name in names.items()}
+    lists = {role: [given] if isinstance(given, str) else given for role, given in names.items()}
+    _check_names(lists, owner, has_row_security=has_row_security)
+    quoted = {role: ", ".join(map(quote, given)) for role, given in lists.items()}
     # Our schema comes first. Workers also read django_migrations, which may be in another one.
     both = dict.fromkeys([owner.schema, owner.migrations_schema or owner.schema])
     schemas = ", ".join(map(quote, both))
@@ -71,19 +76,37 @@ def role_script(
     return "\n".join([*lines, "COMMIT;"])
 
 
+def explain_dropped_roles(
+    connection: BaseDatabaseWrapper, names: Mapping[str, Sequence[str]]
+) -> Iterator[str]:
+    """Yield a warning for each policy that the script would take away from some of its roles."""
+    for role, given in names.items():
+        policy = _policy_name(role)
+        current = list_policy_roles(connection, policy, ROW_RULES)
+        if dropped := [name for name in current if name not in given]:
+            yield (
+                f"This script removes {', '.join(dropped)} from the policy {policy}, and a role "
+                "without a policy can't see or enqueue jobs. Unless you are replacing a role, "
+                f"pass --{role} {','.join([*given, *dropped])}."
+            )
+
+
 def quote(name: str) -> str:
     """Quote an identifier for PostgreSQL."""
     return sql.Identifier(name).as_string(None)
 
 
-def _check_names(names: Mapping[str, str], owner: SchemaOwner, *, has_row_security: bool) -> None:
+def _check_names(
+    names: Mapping[str, Sequence[str]], owner: SchemaOwner, *, has_row_security: bool
+) -> None:
     if "maintenance" in names and owner.is_superuser:
         raise CommandError(
             f"The tables are owned by the superuser {owner.owner}, so the maintenance role would "
             "become a superuser too. Transfer them to a regular role: ALTER TABLE … OWNER TO …"
         )
-    unrestricted = {name for role, name in names.items() if role not in _TENANT_ROLES}
-    for role, name in names.items():
+    pairs = [(role, name) for role, given in names.items() for name in given]
+    unrestricted = {name for role, name in pairs if role not in _TENANT_ROLES}
+    for role, name in pairs:
         if name == "public":
             problem = "stands for every role"
         elif name == owner.owner:
@@ -110,6 +133,10 @@ def _membership(owner: SchemaOwner, name: str) -> list[str]:
     ]
 
 
+def _policy_name(role: str) -> str:
+    return f"pgjobs_{role}"
+
+
 def _policies(quoted: Mapping[str, str]) -> list[str]:
     """Return policies that show one tenant's rows to the tenant roles, and all rows to others."""
     lines = []
@@ -119,7 +146,7 @@ def _policies(quoted: Mapping[str, str]) -> list[str]:
             if role == "maintenance":
                 # It is a member of the owner role, to which no policy applies.
                 continue
-            policy = quote(f"pgjobs_{role}")
+            policy = quote(_policy_name(role))
             rule = of_tenant if role in _TENANT_ROLES else "true"
             lines.append(f"DROP POLICY IF EXISTS {policy} ON {table};")
             lines.append(f"CREATE POLICY {policy} ON {table} TO {name} USING ({rule});")

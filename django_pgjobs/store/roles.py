@@ -82,6 +82,12 @@ def list_unprotected_tables(connection: Executor, tables: Iterable[str]) -> list
     return fetch_values(connection, "roles/list_unprotected_tables", {"tables": list(tables)})
 
 
+def list_policy_roles(connection: Executor, policy: str, tables: Iterable[str]) -> list[str]:
+    """Return the roles that a policy applies to."""
+    params = {"policy": policy, "tables": list(tables)}
+    return fetch_values(connection, "roles/list_policy_roles", params)
+
+
 def may_maintain(connection: Executor, *, with_ddl: bool) -> bool:
     """Return whether this role may run maintenance."""
     return any(fetch_values(connection, "roles/may_maintain", {"with_ddl": with_ddl}))

@@ -124,6 +124,20 @@ WHERE NOT class.relrowsecurity
 ORDER BY given.name
 
 
+-- roles/list_policy_roles: list the roles that a policy applies to, on any of some tables.
+--
+-- policy  text    its name
+-- tables  text[]  the names of the tables
+--
+-- Returns the `name` of each role.
+-- Locks   nothing.
+SELECT DISTINCT role.rolname::text AS name
+FROM unnest(%(tables)s::text[]) AS given (name)
+JOIN pg_policy AS policy ON policy.polrelid = to_regclass(given.name) AND policy.polname = %(policy)s::name
+JOIN pg_roles AS role ON role.oid = ANY (policy.polroles)
+ORDER BY name
+
+
 -- roles/may_maintain: tell whether this role may run maintenance.
 --
 -- with_ddl  boolean  whether that includes creating partitions, which only the owner of the tables may

@@ -81,14 +81,9 @@ def test_no_option_drops_a_second_value_silently(name, capsys):
         assert parse(name, **{dest: first})[dest] == one
 
 
-@pytest.mark.parametrize(
-    "command",
-    [["pgjobs_explain", "--queue=a,b"], ["pgjobs_roles", "--worker=a,b"]],
-    ids=str,
-)
-def test_a_list_is_refused_where_one_name_is_expected(command):
+def test_a_list_is_refused_where_one_name_is_expected():
     with pytest.raises(CommandError, match="'a,b'"):
-        call_command(*command)
+        call_command("pgjobs_explain", "--queue=a,b")
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,8 @@ from django.core.management.base import CommandError
 
 from ...conf import get_connection
 from ...observability.database.schema import require_schema
-from ..role_script import ROLES, role_script
+from ..options import Many
+from ..role_script import ROLES, explain_dropped_roles, role_script
 from ..shard_command import ShardCommand
 
 
@@ -22,7 +23,14 @@ class Command(ShardCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         for role, purpose in ROLES.items():
-            parser.add_argument(f"--{role}", metavar="NAME", help=f"The role that {purpose}.")
+            parser.add_argument(
+                f"--{role}",
+                action=Many,
+                may_be_empty=True,
+                may_be_blank=True,
+                metavar="NAME",
+                help=f"A role that {purpose}. Separate several with commas.",
+            )
         parser.add_argument(
             "--row-security",
             action="store_true",
@@ -34,9 +42,10 @@ class Command(ShardCommand):
         names = {role: options[role] for role in ROLES if options[role]}
         if not names:
             raise CommandError(f"Specify at least one of {', '.join(f'--{r}' for r in ROLES)}.")
-        for role, name in names.items():
-            if "," in name:
-                raise CommandError(f"--{role} takes one role, not {name!r}. Run it for each.")
         require_schema()
-        script = role_script(get_connection(), names, has_row_security=options["row_security"])
+        connection = get_connection()
+        script = role_script(connection, names, has_row_security=options["row_security"])
+        if options["row_security"]:
+            for warning in explain_dropped_roles(connection, names):
+                self.warn(warning)
         self.stdout.write(script)
