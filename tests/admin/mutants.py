@@ -38,6 +38,7 @@ BATCHES = "admin/test_cancelled_batches.py::test_"
 BULK = "admin/confirmations/test_bulk.py::test_"
 DIRECT = "admin/confirmations/test_direct_actions.py::test_"
 HOLDS = "admin/overview/test_holds.py::test_"
+LINKS = "admin/test_links.py::test_"
 NAMES = "admin/job_names/test_pages.py::test_"
 NOTICES = "admin/steps/test_notices.py::test_"
 PAUSES = "admin/overview/test_pause_notices.py::test_"
@@ -54,6 +55,30 @@ MUTANTS = {
         "if not super().may_view(page, request):",
         "if False:",
         BATCHES + "the_page_needs_each_permission",
+    ),
+    "the button that cancels a batch, without the permission to view its jobs": Mutant(
+        "admin/gates/batch_pages.py",
+        "CANCEL.may_view(page, request) and ",
+        "",
+        BATCHES + "the_button_needs_the_permissions_of_its_page",
+    ),
+    "the button that cancels a batch, without the permission to cancel": Mutant(
+        "admin/gates/batch_pages.py",
+        " and CANCEL.is_allowed(request)",
+        "",
+        BATCHES + "the_button_needs_the_permissions_of_its_page",
+    ),
+    "a link to a row that the user may not view": Mutant(
+        "admin/common/links.py",
+        "return not _may_view(site, request, model)",
+        "return False",
+        LINKS + "a_link_is_text_unless_the_user_may_view_its_page",
+    ),
+    "the links of our own views, whose site is unknown": Mutant(
+        "admin/common/base.py",
+        "guarded.model_admin = self",
+        "pass",
+        LINKS + "a_link_is_text_unless_the_user_may_view_its_page",
     ),
     "cancelling a batch whose jobs may be hidden": Mutant(
         "admin/gates/batch_actions.py",

@@ -82,6 +82,14 @@ def test_the_page_needs_each_permission(client_of, batch, missing):
     assert batch.progress().cancelled == 0
 
 
+@pytest.mark.parametrize("missing", [None, "view_activejob", "cancel_job"])
+def test_the_button_needs_the_permissions_of_its_page(client_of, batch, missing):
+    client = client_of(*set(NEEDED) - {missing})
+
+    for path in (url("jobbatch"), url("jobbatch", "change", batch.id)):
+        assert (page_of(batch) in client.get(path).text) is (missing is None)
+
+
 def test_a_user_who_is_limited_to_tenants_has_no_such_page(operator, batch, settings):
     settings.PGJOBS = {"OPERATOR_TENANTS": "tests.operators.only_tenant_7"}
 
@@ -92,5 +100,6 @@ def test_a_user_from_whom_jobs_are_hidden_cannot_cancel_a_batch(operator, batch,
     page = admin.site.get_model_admin(ActiveJob)
     monkeypatch.setattr(page, "get_queryset", lambda _: ActiveJob.objects.filter(priority=9))
 
+    assert page_of(batch) not in operator.get(url("jobbatch", "change", batch.id)).text
     assert operator.post(page_of(batch), {"reason": ""}).status_code == 403
     assert batch.progress().cancelled == 0

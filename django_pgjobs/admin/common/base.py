@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Mapping
 from datetime import MAXYEAR, MINYEAR, datetime, timedelta
 from functools import wraps
-from typing import TYPE_CHECKING, Any, ClassVar, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, cast
 
 from django import forms
 from django.contrib import admin, messages
@@ -257,7 +257,10 @@ class LinkedAdmin(GuardedAdmin):
         def view(request: HttpRequest, **url_args: Any) -> HttpResponse:
             return find_view()(self, request, **url_args)
 
-        return self.admin_site.admin_view(view)
+        guarded: Any = self.admin_site.admin_view(view)
+        # As on Django's own views. Links find their site through it.
+        guarded.model_admin = self
+        return cast("View", guarded)
 
 
 class ReadOnlyAdmin(LinkedAdmin):

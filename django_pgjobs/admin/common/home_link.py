@@ -19,6 +19,7 @@ from django.utils.html import format_html
 from ...models import ActiveJob, CompletedJob
 from ...translation import gettext as _
 from .links import admin_url, is_on_site
+from .nonces import nonce_attribute
 
 #: The most entries that follow the overview.
 _OTHERS_AT_MOST: Final = 2
@@ -66,10 +67,11 @@ def _name_of_overview(request: HttpRequest) -> str:
     with suppress(NoReverseMatch, ValueError):
         if is_home and is_on_site(request, "activejob"):
             return format_html(
-                '{}<script src="{}" data-url="{}" async></script>',
+                '{}<script src="{}" data-url="{}" async{}></script>',
                 name,
                 static("pgjobs/problem_count.js"),
                 admin_url(request, "activejob", "problems"),
+                nonce_attribute(request),
             )
     return name
 

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import re
+from functools import cache
 from typing import Any, Final
 
+from django.apps import apps
+from django.contrib.admin import AdminSite
 from django.contrib.admin.utils import quote
 from django.http import HttpRequest
 from django.urls import NoReverseMatch, reverse
+from django.utils.html import escape
 from django.utils.http import urlencode
 from django.utils.safestring import SafeString
 
@@ -15,6 +19,8 @@ from django.utils.safestring import SafeString
 NO_PAGE: Final = "#no-page"
 
 _DEAD_LINK: Final = re.compile(rf'<a( [^<>]*?)href="[^"]*{NO_PAGE}[^<>]*>(.*?)</a>', re.DOTALL)
+
+_JOB_MODELS: Final = frozenset({"activejob", "completedjob"})
 
 
 def admin_url(
@@ -61,6 +67,47 @@ def without_dead_links(html: str) -> SafeString:
     if NO_PAGE in html:
         html = _DEAD_LINK.sub(lambda link: "" if 'class="button' in link[1] else link[2], html)
     return SafeString(html)
+
+
+def without_forbidden_links(html: str, request: HttpRequest) -> SafeString:
+    """Like ``without_dead_links``, and also for the lists and rows that the user may not view.
+
+    The model's admin decides, so a project's ``has_view_permission()`` applies.
+    """
+    site = _find_site(request)
+    if site is None:
+        return without_dead_links(html)
+
+    @cache
+    def is_forbidden(model: str) -> bool:
+        return not _may_view(site, request, model)
+
+    root = re.escape(escape(url_of_overview(request)))
+    list_or_row = rf'href="{root}(?P<model>\w+)/([^/"?]+/change/)?(?=["?#])'
+    html = re.sub(
+        list_or_row,
+        lambda link: f'href="{NO_PAGE}' if is_forbidden(link["model"]) else link[0],
+        html,
+    )
+    return without_dead_links(html)
+
+
+def _find_site(request: HttpRequest) -> AdminSite | None:
+    """Return the site that is serving the request, which Django notes on each of its views."""
+    view = request.resolver_match.func if request.resolver_match else None
+    return getattr(getattr(view, "model_admin", view), "admin_site", None)
+
+
+def _may_view(site: AdminSite, request: HttpRequest, model: str) -> bool:
+    # The pages of either table show the jobs of both.
+    names = _JOB_MODELS if model in _JOB_MODELS else {model}
+    pages = [
+        site.get_model_admin(found)
+        for found in apps.get_app_config("django_pgjobs").get_models()
+        if found._meta.model_name in names and site.is_registered(found)
+    ]
+    # Without any, the URL is one that the project has added.
+    return not pages or any(page.has_view_or_change_permission(request) for page in pages)
 
 
 def url_of_overview(request: HttpRequest) -> str:

@@ -19,7 +19,8 @@ from ..jobs.search import prefixed
 from ..overview.page import overview
 from . import markup
 from .base import may_see_payloads
-from .links import admin_url, url_of_overview, without_dead_links
+from .links import admin_url, url_of_overview, without_dead_links, without_forbidden_links
+from .nonces import nonce_attribute
 from .shards import shard_links
 from .tabs import tabs_of, tenant_url
 from .tenancy import shows_tenants
@@ -35,6 +36,7 @@ register.filter("duration", duration)
 register.filter("exact", markup.exact)
 register.filter("figure", markup.figure)
 register.filter("job_name", markup.job_name)
+register.filter("nonce_attribute", nonce_attribute)
 register.filter("reason_to_stop", reason_to_stop)
 register.filter("sentence", sentence_of)
 register.filter("shorten", markup.shorten)
@@ -43,6 +45,7 @@ register.filter("tenant_label", label_of)
 register.filter("with_labels", with_labels)
 register.filter("without_controls", markup.without_controls)
 register.filter("without_dead_links", without_dead_links)
+register.filter("without_forbidden_links", without_forbidden_links)
 register.filter("why", reason_of)
 register.simple_tag(tenant_url, name="pgjobs_tenant_url")
 

@@ -14,7 +14,7 @@ from django.utils import timezone
 from django.utils.http import urlencode
 
 from ...administration.access.actors import may
-from ...administration.operations import CANCEL_JOB, REDRIVE_JOB
+from ...administration.operations import REDRIVE_JOB
 from ...conf import get_connection
 from ...models import ActiveJob, JobBatch
 from ...observability.durations import duration
@@ -34,6 +34,7 @@ from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
 from ..common.links import id_in
 from ..common.lists import ListPage
 from ..common.timeouts import with_timeout
+from .batch_actions import CANCEL
 
 #: Batches per page. Each one costs a count of its jobs.
 _UNFINISHED_SHOWN: Final = 50
@@ -162,7 +163,7 @@ class StepLine:
         return urlencode({"q": f'batch:{self.batch_id} job:"{self.row.job_name}"'})
 
 
-def read_list(request: HttpRequest) -> dict[str, Any]:
+def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     """Return a page of the unfinished batches, or of the finished ones."""
     are_finished = "finished" in request.GET
     last = id_in(request.GET.get("before", "")) or BIGINT.stop - 1
@@ -172,7 +173,7 @@ def read_list(request: HttpRequest) -> dict[str, Any]:
         "batches": batches and _with_tenants(request, batches),
         "older": older,
         "are_finished": are_finished,
-        **_permissions(request),
+        **_permissions(page, request),
     }
 
 
@@ -191,7 +192,7 @@ def show_batch(page: ListPage, request: HttpRequest, object_id: str) -> HttpResp
         line=line and _with_tenants(request, [line])[0],
         steps=steps,
         graph=draw_steps(steps) if steps else None,
-        **_permissions(request),
+        **_permissions(page, request),
     )
 
 
@@ -204,9 +205,9 @@ def _with_tenants(request: HttpRequest, lines: Sequence[BatchLine]) -> list[Batc
     ]
 
 
-def _permissions(request: HttpRequest) -> dict[str, Any]:
+def _permissions(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     return {
-        "may_cancel": may(request.user, CANCEL_JOB),
+        "may_cancel": CANCEL.may_view(page, request) and CANCEL.is_allowed(request),
         "may_redrive": may(request.user, REDRIVE_JOB),
         "counted": COUNT_AT_MOST,
     }

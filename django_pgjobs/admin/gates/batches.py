@@ -26,7 +26,7 @@ class JobBatchAdmin(ReadOnlyAdmin, ListPage):
         return super().get_queryset(request).only("name", "created_at")
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
-        return views.batch_pages.read_list(request)
+        return views.batch_pages.read_list(self, request)
 
     def change_view(
         self,
