@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import os
+import subprocess
+import sys
 
 import pytest
 
@@ -112,6 +114,30 @@ tasks = (delete_old_carts, export_orders, sync_contact)
 seen["runs"] = [completed.of_job(task).count() for task in tasks]
 """
 
+FAIL_ONCE = """
+from django_pgjobs.models import CompletedJob
+from django_pgjobs.testing import run_jobs
+
+run_jobs(raise_errors=False)
+print(list(CompletedJob.objects.values_list("status", "attempt", "error_class")))
+"""
+
+#: What the guide's fragments take from their surroundings.
+FRAGMENT_NAMES = """
+from typing import Any
+
+from django.db import transaction
+from django.shortcuts import redirect, render
+from django_pgjobs.testing import assert_enqueued
+
+basket: Any
+Order: Any
+add_to_export: Any
+DATABASES: dict[str, Any]
+INSTALLED_APPS: list[Any]
+TASKS: dict[str, Any]
+"""
+
 END = """
 seen["exports"] = list(Order.objects.order_by("pk").values_list("exports", flat=True))
 print(json.dumps(seen))
@@ -158,3 +184,41 @@ def test_the_shop_runs_on_postgresql(shop):
 
 def test_the_shop_runs_on_sqlite(shop):
     assert play(shop, "sqlite3", ON_SQLITE) == {"results": [2, None, None], "exports": [1, 1, 0]}
+
+
+def test_the_checklists_test_of_alerts_works_for_a_task(shop):
+    shop.make_database()
+    shop.environment["ENGINE"] = "django.db.backends.postgresql"
+    failing = "@task\ndef confirm(order_id):\n    Order.objects.get(pk=order_id)\n"
+    shop.write("shop/tasks.py", failing, at_the_end=True)
+    checklist = blocks_of(DOCS / "start" / "production.md")
+    (code,) = [block.code for block in checklist if block.caption == "In the shell"]
+    code = code.replace("orders.jobs.send_receipt", "shop.tasks.confirm")
+    shop.run("manage.py", "migrate", "--run-syncdb")
+
+    printed = shop.run("manage.py", "shell", "--no-imports", "--command", code + FAIL_ONCE)
+
+    assert "[('dead', 1, 'shop.models.Order.DoesNotExist')]" in printed
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(900)
+def test_the_snippets_pass_mypy(tmp_path):
+    pytest.importorskip("mypy_django_plugin")
+    snippets = [block.code for block in BLOCKS if block.language == "python"]
+    # They form one module here, so they needn't import each other.
+    code = "\n".join(snippets).replace("from .tasks import", "# from .tasks import")
+    module = tmp_path / "snippets.py"
+    module.write_text(FRAGMENT_NAMES + code, encoding="utf-8")
+    # The guide's functions have no annotations, which our own configuration requires.
+    lenient = ["--allow-untyped-defs", "--allow-untyped-calls"]
+
+    done = subprocess.run(
+        [sys.executable, "-m", "mypy", *lenient, module],
+        cwd=DOCS.parent,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert done.returncode == 0, done.stdout + done.stderr
