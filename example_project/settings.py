@@ -99,7 +99,7 @@ PGJOBS = {
     "REAPER_INTERVAL": timedelta(seconds=1),
     "BACKOFF_BASE": timedelta(seconds=1),
     "POLL_INTERVAL": timedelta(milliseconds=200),
-    "SHUTDOWN_TIMEOUT": timedelta(seconds=10),
+    "SHUTDOWN_TIMEOUT": timedelta(seconds=15),
 }
 
 # How long after an order the customer is asked for a review. A real shop would wait a week.

@@ -45,7 +45,7 @@ services:
     <<: *shop
     restart: always
     # PGJOBS["SHUTDOWN_TIMEOUT"] plus 15 seconds.
-    stop_grace_period: 25s
+    stop_grace_period: 30s
 
   maintenance:
     <<: *shop

@@ -17,7 +17,7 @@ spec:
         app: shop-worker
     spec:
       # PGJOBS["SHUTDOWN_TIMEOUT"] plus 15 seconds.
-      terminationGracePeriodSeconds: 25
+      terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001

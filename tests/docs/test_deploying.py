@@ -55,6 +55,7 @@ def test_a_worker_has_the_time_that_it_needs_to_stop(file):
     (seconds,) = GRACE.findall((DEPLOY / file).read_text(encoding="utf-8"))
 
     assert timedelta(seconds=int(seconds)) == PGJOBS["SHUTDOWN_TIMEOUT"] + SLACK
+    assert f"Give a worker {seconds} seconds" in (DOCS / "start/production.md").read_text("utf-8")
 
 
 def test_compose_names_only_the_image_that_it_does_not_build():
