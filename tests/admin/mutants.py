@@ -78,7 +78,7 @@ MUTANTS = {
         "admin/common/base.py",
         "guarded.model_admin = self",
         "pass",
-        LINKS + "a_link_is_text_unless_the_user_may_view_its_page",
+        LINKS + "the_same_holds_on_the_pages_that_django_does_not_have",
     ),
     "cancelling a batch whose jobs may be hidden": Mutant(
         "admin/gates/batch_actions.py",

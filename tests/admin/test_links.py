@@ -95,6 +95,16 @@ def test_a_link_is_text_unless_the_user_may_view_its_page(client_of, may_view):
     assert (batch in links_in(viewer.get(url("activejob", "change", member.pk)))) is may_view
 
 
+@pytest.mark.parametrize("may_view", [True, False])
+def test_the_same_holds_on_the_pages_that_django_does_not_have(client_of, may_view):
+    client = client_of("view_jobattempt", *(["view_completedjob"] if may_view else []))
+    factories.JobAttemptFactory(job_id=factories.dead_job().pk, fingerprint="f", outcome="failed")
+
+    errors = client.get(url("jobattempt", "errors"))
+
+    assert any(link.endswith("/change/") for link in links_in(errors)) is may_view
+
+
 def test_a_projects_own_permission_method_decides(client_of, monkeypatch):
     page = admin.site.get_model_admin(QueueConfig)
     monkeypatch.setattr(page, "has_view_permission", lambda request, obj=None: True)
