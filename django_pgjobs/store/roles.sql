@@ -133,7 +133,7 @@ ORDER BY given.name
 -- Locks   nothing.
 SELECT DISTINCT role.rolname::text AS name
 FROM unnest(%(tables)s::text[]) AS given (name)
-JOIN pg_policy AS policy ON policy.polrelid = to_regclass(given.name) AND policy.polname = %(policy)s::name
+JOIN pg_policy AS policy ON policy.polrelid = to_regclass(given.name) AND policy.polname = %(policy)s::text
 JOIN pg_roles AS role ON role.oid = ANY (policy.polroles)
 ORDER BY name
 
