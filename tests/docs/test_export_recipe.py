@@ -8,7 +8,7 @@ import os
 import pytest
 
 from .blocks import DOCS
-from .test_recipes import RecipeReader
+from .recipes import RecipeReader
 
 pytestmark = pytest.mark.slow
 

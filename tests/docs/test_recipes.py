@@ -3,39 +3,16 @@
 from __future__ import annotations
 
 import json
-import subprocess
 
-import django
-import psycopg
 import pytest
-from django.core.management import call_command
 
 from tests.alerts.conftest import smtp
-from tests.docs.tutorial import TUTORIAL, TutorialReader
 
-from .blocks import DOCS, blocks_of
-from .reader import wait_for
+from .recipes import RecipeReader
 
 __all__ = ["smtp"]
 
-RECIPES = DOCS / "guide" / "recipes.md"
-
 pytestmark = pytest.mark.slow
-
-#: The module that the page leaves to its reader.
-GENRES = """
-import logging
-
-class Classifier:
-    def predict(self, title):
-        logging.getLogger("genres").info("predicted")
-        return "novel"
-
-def load_classifier():
-    with open("loads", "a") as file:
-        file.write("loaded ")
-    return Classifier()
-"""
 
 LOG_IN = """
 from django.contrib.auth.models import User
@@ -65,49 +42,6 @@ for title in "abc":
 enqueue("manage.clearsessions", {})
 send_receipt.using(max_attempts=1).enqueue(order_id=7)
 """
-
-
-class RecipeReader(TutorialReader):
-    """Writes all files first, so that the recipes share one migration and one worker."""
-
-    def make_project(self):
-        """Return the code of the blocks that aren't files."""
-        self.make_database()
-        call_command("startproject", "bookshop", str(self.directory))
-        self.write("orders/__init__.py", "")
-        self.write("orders/genres.py", GENRES)
-        other_version = "EMAIL_BACKEND =" if django.VERSION >= (6, 1) else "MAILERS ="
-        for block in [*blocks_of(TUTORIAL), *blocks_of(RECIPES)]:
-            if "." in block.caption and other_version not in block.code:
-                self.follow(block)
-        return [block.code for block in blocks_of(RECIPES) if "." not in block.caption]
-
-    def console(self, code):
-        return "".join(self.run(*line.split()[2:]) for line in code.splitlines())
-
-    def shell(self, code, typed=""):
-        return subprocess.check_output(
-            [self.python, "manage.py", "shell", "--no-imports", "--command", code],
-            cwd=self.directory,
-            env=self.environment,
-            input=typed,
-            text=True,
-        )
-
-    def select(self, query):
-        with psycopg.connect(self.database_url) as connection:
-            return [value for (value,) in connection.execute(f"SELECT {query}")]
-
-    def work(self):
-        """Run a worker until all jobs have finished; return its log records."""
-        worker = self.start("manage.py", "pgjobs_worker", "--maintain")
-        wait_for(
-            lambda: worker.poll() is not None or not self.select("id FROM jobs_active"),
-            "all jobs finish",
-        )
-        worker.terminate()
-        assert worker.wait() == 0, self.output()
-        return [json.loads(line) for line in self.output().splitlines() if line.startswith("{")]
 
 
 def test_the_recipes_do_what_they_say(tmp_path, smtp):
