@@ -24,7 +24,7 @@ from ...definitions.definition import PRIORITIES
 from ...exceptions import OperationError
 from ...models import ActiveJob
 from ...models.jobs import BaseJob
-from ...observability.jobs.redrives import explain_refusal
+from ...observability.jobs.redrives import explain_refusal, warn_of_order
 from ...observability.jobs.repairs import describe_retry, find_repeated_failure
 from ...observability.jobs.steps import find_wait, steps_of
 from ...producer.handles.enqueued import get_job
@@ -147,7 +147,8 @@ class JobAction(Confirmation[BaseJob]):
                 alternative = {"label": RUN_AGAIN.label, "url": url}
         is_futile = False
         if self is REDRIVE:
-            paragraphs += describe_retry(job)
+            order = warn_of_order(is_grouped=job.group_key is not None)
+            paragraphs += filter(None, [*describe_retry(job), order])
             if is_futile := find_repeated_failure(job) is not None:
                 url = admin_url(request, job._meta.model_name, "act-redrive-from", job.pk)
                 alternative = {"label": _("Retry from a step"), "url": url}

@@ -67,6 +67,10 @@ CHORD_LOST: Final = gettext_noop(
 INTERRUPTED: Final = gettext_noop(
     "The handler may already have done its work. Check that before you retry."
 )
+OUT_OF_ORDER: Final = gettext_noop(
+    "Later jobs of the same group, or later events with the same key, may have run already. "
+    "Check that a retry won't undo their work."
+)
 
 #: After these errors, it is unknown how far the handler got. Django raises its own in an outage.
 INTERRUPTIONS: Final = frozenset(
@@ -160,6 +164,7 @@ def _notes(returned: set[JobId], selected: set[JobId]) -> Skips:
         jobs = list(CompletedJob.objects.filter(pk__in=ids).defer("payload", "meta", "log"))
         yield from ((job.pk, INTERRUPTED) for job in jobs if was_interrupted(job))
         yield from ((pk, FALLBACK_RAN) for pk in find_started_fallbacks(jobs))
+        yield from ((job.pk, OUT_OF_ORDER) for job in jobs if job.group_key is not None)
         yield from notes_on_steps(jobs)
         yield from ((pk, CHORD_LOST) for pk in find_lost_chord_members(ids))
 

@@ -29,6 +29,11 @@ def warn_of_work(error_class: str | None) -> str:
     return _(forecasts.INTERRUPTED) if error_class in forecasts.INTERRUPTIONS else ""
 
 
+def warn_of_order(*, is_grouped: bool) -> str:
+    """Warn that a job of a group would run out of order. Otherwise return nothing."""
+    return _(forecasts.OUT_OF_ORDER) if is_grouped else ""
+
+
 def advise_on_address() -> str:
     """Say what to do about an email to an unknown address, which a redrive can't deliver."""
     return _(
@@ -53,7 +58,8 @@ def advise_redrive(job: CompletedJob) -> str:
     if forecasts.find_lost_chord_members([JobId(job.pk)]):
         again = _(forecasts.CHORD_LOST)
     advice = _advise_on_steps(job, again)
-    return " ".join(filter(None, (warning, _warn_of_fallback(job), *advice)))
+    order = warn_of_order(is_grouped=job.group_key is not None)
+    return " ".join(filter(None, (warning, _warn_of_fallback(job), order, *advice)))
 
 
 def _warn_of_fallback(job: CompletedJob) -> str:

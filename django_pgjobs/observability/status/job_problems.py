@@ -23,7 +23,7 @@ from ...translation import gettext as _
 from ...translation import ngettext
 from ..database.findings import grouped
 from ..durations import duration
-from ..jobs.redrives import advise_on_address, warn_of_work
+from ..jobs.redrives import advise_on_address, warn_of_order, warn_of_work
 from ..jobs.repairs import advice_on_recorded_failure
 from .late_queues import Occupancy, explain_wait
 from .lateness import is_unknown_job
@@ -299,6 +299,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         in_release(latest.release) if latest else "",
         _explain_poison_pill() if jobs.error_class == _POISON_PILL else "",
         advice,
+        warn_of_order(is_grouped=jobs.is_grouped and jobs.is_redrivable and not is_typo),
         remedy(retry, name=jobs.job_name, status=statuses_of(latest))
         if latest and latest.jobs
         else "",

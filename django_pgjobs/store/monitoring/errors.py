@@ -42,6 +42,7 @@ class DeadJobs:
         is_further_cause: they are events that died of age, after others did with another error.
         repeating: how many would only raise a step's recorded failure again, as ``repeating_id``.
         repeats_call: a redrive would call a step again that may have succeeded.
+        is_grouped: some are in a group, as an event with a key is.
     """
 
     fingerprint: str | None
@@ -57,6 +58,7 @@ class DeadJobs:
     repeating: int = 0
     repeating_id: JobId | None = None
     repeats_call: bool = False
+    is_grouped: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -79,7 +79,8 @@ SELECT dead.fingerprint,
     dead.further_error IS NOT NULL AS is_further_cause,
     count(*) FILTER (WHERE @repeats_failure(dead))::integer AS repeating,
     min(dead.id) FILTER (WHERE @repeats_failure(dead)) AS repeating_id,
-    bool_or(@repeats_call(dead)) AS repeats_call
+    bool_or(@repeats_call(dead)) AS repeats_call,
+    bool_or(dead.group_key IS NOT NULL) AS is_grouped
 FROM dead
 GROUP BY dead.fingerprint,
     dead.job_name,

@@ -6,6 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+from ...states import EXPIRED
 from ..execute import Executor, JobId, fetch_rows, fetch_value
 from .queues import TARGET
 
@@ -22,6 +23,7 @@ class ExpiredJobs:
     gate: str
     first_age: timedelta
     last_age: timedelta
+    is_grouped: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +49,11 @@ class FailedParent:
     fingerprint: str
     parent_id: int | None
     repeats_failure: bool = False
+
+    @property
+    def is_cancelled_on_purpose(self) -> bool:
+        """Whether an operator or the application has asked for its end."""
+        return not (self.is_dead or self.parent_id or self.fingerprint == EXPIRED)
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,9 +13,10 @@ SELECT job.queue_name,
     @tenants_of(job) AS tenants,
     coalesce(max(@cause_gate(job)), '') AS gate,
     statement_timestamp() - min(job.completed_at) AS first_age,
-    statement_timestamp() - max(job.completed_at) AS last_age
+    statement_timestamp() - max(job.completed_at) AS last_age,
+    bool_or(job.group_key IS NOT NULL) AS is_grouped
 FROM (
-    SELECT ended.queue_name, ended.job_name, ended.tenant_id, ended.completed_at, @end_columns(ended)
+    SELECT ended.queue_name, ended.job_name, ended.tenant_id, ended.group_key, ended.completed_at, @end_columns(ended)
     FROM jobs_completed AS ended
     WHERE ended.fingerprint = @expired()
         AND ended.status = 'cancelled'
