@@ -174,6 +174,21 @@ class BadDay:
         self._stage.start_server()
         self._pause()
 
+    # The customer
+
+    def customer_presses(self, label: str, *, on: str) -> None:
+        """Press a button on one of the shop's pages."""
+        self.browser.open(on)
+        self.browser.press(label)
+
+    def customer_expects(self, text: str, *, on: str, job: str) -> None:
+        """Expect one of the shop's pages to show this state now. That counts as an effect."""
+        self.browser.open(on)
+        shown = text_of(self.browser.page.select("#state")[0])
+        print("customer:", shown)
+        self.expect(job, [f"show {text}"])
+        self.provider.done[f"show {shown}"] += 1
+
     # The operator
 
     @cached_property

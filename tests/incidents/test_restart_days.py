@@ -1,4 +1,4 @@
-"""Bad days of unique jobs that are enqueued again while they are being cancelled."""
+"""Bad days of work that is cancelled and started again."""
 
 from __future__ import annotations
 
@@ -35,3 +35,82 @@ def test_a_cancelled_charge_goes_through(day):
     day.run(IMPORTS + "operations.cancel([1]); charge_unpaid_orders()")
     day.provider.recover()
     day.jobs_end()
+
+
+def restart_export(day, page):
+    """The storage is slow to answer the hook, so a new export could overtake it."""
+    day.expect("export_orders", ["orders.csv"])
+    day.provider.hold("read the orders", "connect to the storage")
+    day.customer_presses("Start", on=page)
+    day.wait_for("read the orders")
+
+    day.customer_presses("Cancel", on=page)
+    day.customer_presses("Start", on=page)
+    day.lingers()
+    day.provider.answer("read the orders")
+    day.lingers()
+    day.provider.recover()
+    day.jobs_end()
+
+    day.follow_advice("export_orders")
+    day.jobs_end()
+    day.customer_expects("Download orders.csv", on=page, job="export_orders")
+
+
+@play(JOB_MODULES=[MODULE])
+def test_a_restarted_export_outlasts_the_cleanup_hook(day):
+    restart_export(day, "/export/attentive/")
+
+
+@play(opt_in=True, JOB_MODULES=[MODULE])
+def test_a_restarted_export_is_finished_by_the_old_job(day):
+    """Without ``EXACT_OUTCOMES``, the result is discarded, and the hook deletes the file."""
+    restart_export(day, "/export/oblivious/")
+
+
+@pytest.mark.parametrize("charge", ["running", "waiting"])
+@play(JOB_MODULES=[MODULE])
+def test_a_restarted_order_is_charged_and_shipped_once(day, charge):
+    day.expect("charge_order", ["charge 1"])
+    day.expect("ship_order", ["ship 1"])
+    day.provider.hold("charge 1")
+    if charge == "waiting":
+        day.run("operations.pause('default')")
+    day.customer_presses("Start", on="/order/")
+    if charge == "running":
+        day.wait_for("charge 1")
+
+    day.customer_presses("Cancel", on="/order/")
+    day.customer_presses("Start", on="/order/")
+    day.run("operations.resume('default')")
+    day.provider.recover()
+    day.jobs_end()
+
+    problem = day.problem("ship_order")
+    if problem and "is still needed" in problem.text and not day.provider.count("ship 1"):
+        # Without EXACT_OUTCOMES, the charge counts as cancelled, so the operator has to step in.
+        assert not day.is_recommended
+        day.run(IMPORTS + "ship_order.enqueue(order_id=1)")
+    day.follow_advice("ship_order")
+    day.jobs_end()
+    day.customer_expects("Your order is shipped", on="/order/", job="ship_order")
+
+
+@play(JOB_MODULES=[MODULE])
+def test_a_cancelled_batch_stays_cancelled(day):
+    """A part of the wrong file that the advice brings back is imported twice."""
+    day.expect("import_part", [f"part {number}" for number in range(5)])
+    day.expect("report_import", ["report the import"])
+    day.run("operations.pause('default')")
+    day.customer_presses("Start", on="/upload/")
+    day.customer_presses("Cancel", on="/upload/")
+    day.run("operations.resume('default')")
+    day.jobs_end()
+
+    day.follow_advice("report_import")
+    day.jobs_end()
+    day.customer_expects("0 parts imported", on="/upload/", job="import_part")
+
+    day.customer_presses("Start", on="/upload/")
+    day.jobs_end()
+    day.customer_expects("5 parts imported", on="/upload/", job="import_part")

@@ -26,6 +26,9 @@ PROVIDER_URL = os.environ["SHOP_PROVIDER_URL"]
 PGJOBS = known_settings() | {"ALERT_WEBHOOK_URL": f"{PROVIDER_URL}/alerts"}
 PGJOBS |= json.loads(os.environ["INCIDENT_PGJOBS"])
 
+if "tests.incidents.shop.unique_jobs" in PGJOBS.get("JOB_MODULES", ()):
+    ROOT_URLCONF = "tests.incidents.shop.urls"
+
 if os.environ["SHOP_MAIL"] == "api":
     _backend = "anymail.backends.resend.EmailBackend"
     _options = {"api_key": "for-tests-only", "api_url": f"{PROVIDER_URL}/"}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from django_pgjobs import JobContext, job
-from tests.incidents.shop.jobs import do
+from tests.incidents.shop.jobs import do, exists, undo
 from tests.incidents.shop.models import Order
 
 
@@ -25,3 +25,31 @@ def charge_order(*, order_id: int) -> None:
 def charge_unpaid_orders() -> None:
     for order in Order.objects.exclude(status="paid"):
         charge_order.enqueue(order_id=order.pk)
+
+
+@job
+def delete_partial_file() -> None:
+    do("connect to the storage")
+    if exists("orders.csv"):
+        undo("orders.csv")
+
+
+@job(unique_by=[], on_failure=delete_partial_file)
+def export_orders(context: JobContext, *, is_attentive: bool) -> str | None:
+    if not exists("orders.csv"):
+        do("orders.csv")
+    do("read the orders")
+    if is_attentive and context.is_cancelled:
+        return None
+    return "orders.csv"
+
+
+@job
+def ship_order(*, order_id: int) -> None:
+    do(f"ship {order_id}")
+    Order.objects.filter(pk=order_id).update(status="shipped")
+
+
+@job
+def report_import() -> None:
+    do("report the import")
