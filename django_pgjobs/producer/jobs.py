@@ -124,6 +124,8 @@ class JobRequest(Generic[P]):
         Raises:
             InvalidOption: the job has no key.
             InvalidPayload: the arguments are not exactly those of ``unique_by``.
+            ShardUnavailable: a shard is down, and no other has the job. Any shard may have it,
+                whatever its tenant.
         """
         return find_unique(self.definition, self.options, key)
 
