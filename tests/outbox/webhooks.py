@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import ExitStack, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from threading import Event, Thread
+from threading import Event, Lock, Thread
 
 import pytest
 from django.db import connection as wrapper
@@ -39,11 +39,27 @@ class Receiver(ThreadingHTTPServer):
         self.retry_after = "120"
         #: The status of every response, whatever its path.
         self.outage = None
+        #: How many more requests it accepts before it answers 429. None for no limit.
+        self.allowance = None
+        #: The bodies of the requests within the allowance.
+        self.accepted = []
+        self._lock = Lock()
         self.has_lost_client = Event()
         self.is_open = Event()
 
     def url(self, path):
         return f"{self.scheme}://127.0.0.1:{self.server_port}/{path}"
+
+    def is_over_limit(self, body):
+        """Count a request against the allowance."""
+        with self._lock:
+            if self.allowance is None:
+                return False
+            if self.allowance == 0:
+                return True
+            self.allowance -= 1
+            self.accepted.append(body)
+            return False
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -54,6 +70,8 @@ class Handler(BaseHTTPRequestHandler):
         self.server.requests.append((dict(self.headers), body))
         self.server.clients.add(self.client_address)
         path = self.server.outage or self.path.partition("?")[0].strip("/")
+        if path == "200" and self.server.is_over_limit(body):
+            path = "429"
         if path in TRICKLES:
             self.trickle(TRICKLES[path])
             return
