@@ -63,8 +63,11 @@ class Request:
         self.ends_at = monotonic() + seconds
 
     def start(self, url: str, body: bytes, headers: Mapping[str, str]) -> None:
-        """Start sending the request."""
-        start_thread(partial(self._run, url, body, {**headers, **_authorization(url)}))
+        """Start sending the request. Of headers whose names differ only in case, the last wins."""
+        merged = urllib3.HTTPHeaderDict()
+        for name, value in [*headers.items(), *_authorization(url).items()]:
+            merged[name] = value
+        start_thread(partial(self._run, url, body, merged))
 
     def end(self) -> urllib3.BaseHTTPResponse | Exception:
         """Stop the request if it is still running, and return its response or error."""
@@ -84,7 +87,7 @@ class Request:
                 raise TimeoutError
             self._socket = connected
 
-    def _run(self, url: str, body: bytes, headers: dict[str, str]) -> None:
+    def _run(self, url: str, body: bytes, headers: Mapping[str, str]) -> None:
         _request.set(self)
         try:
             self._outcome = response = self._pools.request(
