@@ -78,6 +78,32 @@ def test_the_keys_of_a_breaker_leave_no_gap(maintained):
     assert not any(part in alert.detail for part in ("…", "ann", "bob"))
 
 
+@pytest.mark.parametrize(
+    ("keys", "expected"),
+    [
+        (['"bus",null'], "'outbox (bus)'"),
+        (['"bus","bus"'], "'outbox (bus, bus)'"),
+        (['"hooks","ann.example"'], "'outbox (hooks, …)'"),
+        (['"hooks","ann.example","url 3f9c"'], "'outbox (hooks, …)'"),
+        (['"bus",null', '"hooks","ann.example"'], "targets: bus, hooks."),
+        (['"ann.example",null'], "'outbox …'"),
+    ],
+)
+def test_a_breakers_alert_names_outbox_targets_but_no_address(
+    maintained, settings, keys, expected
+):
+    target = {"BACKEND": "django_pgjobs.outbox.webhooks.Webhooks", "FOR_CUSTOMERS": False}
+    settings.PGJOBS = {"OUTBOX": {"bus": target, "hooks": target}}
+    factories.BreakerFactory(name="outbox")
+    for key in keys:
+        factories.BreakerFactory(name=f"outbox/{key}", keyed_by="outbox", state="open")
+
+    (alert,) = alerts_within(30, maintained)
+
+    assert expected in f"{alert.text} {alert.detail}"
+    assert "ann.example" not in f"{alert.text} {alert.detail}"
+
+
 def test_tenants_at_different_gates_are_counted_once_each(connection):
     set_up_site(connection)
     factories.LimitFactory()

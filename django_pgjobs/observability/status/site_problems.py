@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -243,8 +244,10 @@ def _open_keys(
         "Breaker '%(name)s' is open for %(keys)s keys. Blocked jobs: %(jobs)s.",
         len(opened),
     )
+    targets = first_of(filter(None, map(_find_outbox_target, opened)))
     return describe(
         text % {"name": declared, "keys": grouped(len(opened)), "jobs": counted(jobs)},
+        _("Outbox targets: %(names)s.") % {"names": targets} if targets else "",
         first,
         kind=Kind.BREAKER,
         private=(first,),
@@ -273,17 +276,13 @@ def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Prob
     if breaker.retry_in and breaker.state == "open":
         wait = duration(breaker.retry_in)
         probe = remedy(_("It will let a probe job through in %(time)s."), time=wait)
-    private: tuple[str, ...] = ()
-    if breaker.keyed_by:
-        key_starts_at = len(breaker.keyed_by) + 1
-        private = (values["name"][key_starts_at:],)
     return describe(
         text % values,
         reason_of(breaker),
         probe,
         kind=Kind.BREAKER,
         cause=Kind.MAINTENANCE if breaker.is_due else "",
-        private=private,
+        private=(_private_key(breaker),) if breaker.keyed_by else (),
         subject=Subject.OPEN_BREAKER if breaker.state == "open" else Subject.BREAKER,
         name=breaker.name,
         tenants=held.tenants,
@@ -291,6 +290,26 @@ def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Prob
         age=breaker.changed_for,
         size=max(held.jobs, 1),
     )
+
+
+def _private_key(breaker: BreakerState) -> str:
+    """Return the part of a keyed breaker's label that comes from the arguments of jobs."""
+    label = gate_label(breaker.name)
+    if target := _find_outbox_target(breaker):
+        # The label is "outbox (TARGET)" or "outbox (TARGET, HOST)".
+        public = gate_label(f'outbox/"{target}"').removesuffix(")")
+        host = label.removeprefix(public).removeprefix(", ").removesuffix(")")
+        # Redacting a host that is named like its target would hide the target too.
+        return "" if host == target else host
+    return label.removeprefix(breaker.keyed_by or "")[1:]
+
+
+def _find_outbox_target(breaker: BreakerState) -> str | None:
+    """Return the target of an outbox's breaker. Its name is from the settings, so not private."""
+    for target in get_settings().outbox or ():
+        if breaker.name.startswith(f"outbox/{json.dumps(target, ensure_ascii=False)},"):
+            return target
+    return None
 
 
 def problems_of_partitions(
