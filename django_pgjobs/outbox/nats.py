@@ -6,12 +6,16 @@ import asyncio
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import compress
 from typing import Any, Final
 
 import nats
 from nats.aio.client import Client
+from nats.js.errors import APIError, NoStreamResponseError, NotFoundError
 
+from ..definitions.attempts.faults import blame
 from ..parsing import Duration
+from ..schema.faults import Fault
 from .deadlines import DEFAULT_SECONDS, deadline, seconds_of, send_concurrently
 from .events import CONTENT_TYPE, Event
 from .targets import AsyncTarget, PerLoop, refusal
@@ -23,6 +27,16 @@ _NO_RECONNECTS: Final = {
     "max_reconnect_attempts": 1,
     "reconnect_time_wait": 0.1,
 }
+
+#: A subject without a stream gets no response, or times out if it has a plain subscriber. So does
+#: one whose stream has no leader, which is an outage.
+_AMBIGUOUS: Final = (NoStreamResponseError, TimeoutError)
+
+#: How long a server may take to name a subject's stream, before it counts as down.
+_LOOKUP_SECONDS: Final = 5
+
+#: JetStream's error code for a message above the stream's ``max_msg_size``.
+_TOO_LARGE: Final = 10054
 
 
 class JetStream(AsyncTarget):
@@ -57,10 +71,36 @@ class JetStream(AsyncTarget):
             await self._clients.discard(client)
             client = await self._clients.get()
         errors = await send_concurrently(partial(self._send, client), events, self._seconds)
+        await self._blame_subjects(client, events, errors)
         if None not in errors and any(isinstance(error, TimeoutError) for error in errors):
             # The connection may be dead, which the client's pings take minutes to detect.
             await self._clients.discard(client)
         return errors
+
+    async def _blame_subjects(
+        self, client: Client, events: Sequence[Event], errors: Sequence[BaseException | None]
+    ) -> None:
+        """Keep the errors of one subject or event from counting against the target's breaker."""
+        unclear: dict[str, list[BaseException]] = {}
+        for event, error in zip(events, errors, strict=True):
+            if isinstance(error, APIError) and error.err_code == _TOO_LARGE:
+                blame(error, Fault.EVENT)
+            elif isinstance(error, _AMBIGUOUS):
+                unclear.setdefault(event.address, []).append(error)
+        answers = await asyncio.gather(*(self._lacks_stream(client, name) for name in unclear))
+        for failures in compress(unclear.values(), answers):
+            for error in failures:
+                blame(error, Fault.TOPIC)
+
+    async def _lacks_stream(self, client: Client, subject: str) -> bool:
+        """Return whether the server confirms that no stream is bound to a subject."""
+        streams = client.jetstream(timeout=min(self._seconds, _LOOKUP_SECONDS))
+        try:
+            await streams.find_stream_name_by_subject(subject)
+        except Exception as error:
+            # Any other error leaves it open, and must not replace the events' own errors.
+            return isinstance(error, NotFoundError)
+        return False
 
     async def _lifespan(self) -> AsyncGenerator[Client, None]:
         client: Client = nats.NATS()  # type: ignore[attr-defined]

@@ -162,6 +162,20 @@ def test_events_wait_for_the_site_to_be_fixed(configure, receiver, backend):
     assert {event.status for event in events} == {"completed"}
 
 
+def test_a_long_wait_for_a_fix_leaves_an_event_its_attempts(configure, receiver):
+    configure(BACKEND=f"{__name__}.BadSecrets", MAX_ATTEMPTS=3)
+    (event,) = send(receiver.url(200))
+    wait("1s", "1h", "1h", "1h")
+
+    configure()
+    receiver.outage = "500"
+    wait("1h", "1h")
+    receiver.outage = None
+    wait("1h")
+
+    assert event.status == "completed"
+
+
 def test_the_wait_for_a_fix_is_reported_and_bounded(customers, receiver, monkeypatch):
     monkeypatch.setattr(faults, "_ATTEMPTS_AT_MOST", 5)
     customers(BACKEND=f"{__name__}.BadSecrets")

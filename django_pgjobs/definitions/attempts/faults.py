@@ -40,12 +40,13 @@ def blaming(fault: Fault) -> Iterator[None]:
         raise
 
 
-def extended_attempts(error: BaseException, *, attempt: int, max_attempts: int) -> int | None:
-    """Return a higher ``max_attempts`` if an event that waits for a fix has only one left.
+def extended_attempts(error: BaseException, *, max_attempts: int) -> int | None:
+    """Return a higher ``max_attempts`` that makes up for a failure of an event that awaits a fix.
 
-    No breaker protects such an event. Its failures must count, or health wouldn't report them.
+    No breaker protects such an event. Its failures must count, or health wouldn't report them. It
+    keeps all the attempts that it had left, because an outage during the wait can cost a few.
     """
     awaits_fix = fault_of(error) in {Fault.SETUP, Fault.TOPIC}
-    if awaits_fix and attempt + 1 == max_attempts and max_attempts < _ATTEMPTS_AT_MOST:
+    if awaits_fix and 1 < max_attempts < _ATTEMPTS_AT_MOST:
         return max_attempts + 1
     return None

@@ -223,9 +223,7 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
         backoff_cap=backoff.cap if backoff else None,
         **_describe(attempt, definition, error),
         fault=fault_of(error),
-        max_attempts=extended_attempts(
-            error, attempt=attempt.context.attempt, max_attempts=attempt.context.max_attempts
-        ),
+        max_attempts=extended_attempts(error, max_attempts=attempt.context.max_attempts),
     )
     # Don't requeue the task of another framework, which has already acted on the error.
     if not attempt.lifecycle.is_external and is_caused_by_shutdown(attempt.handler_context, error):
