@@ -1,7 +1,8 @@
-"""The outbox guide's recipe for the secrets of customers whose keys are UUIDs."""
+"""The outbox guide's recipes for webhooks to customers."""
 
 from __future__ import annotations
 
+import os
 from base64 import b64encode
 from uuid import uuid4
 
@@ -9,6 +10,9 @@ import pytest
 from django.db import connection as wrapper
 from django.db import models
 from django.test.utils import isolate_apps
+from django.urls import path
+from rest_framework.response import Response
+from rest_framework.views import APIView
 
 from django_pgjobs.models import JobAttempt
 from django_pgjobs.outbox.webhooks import Webhooks
@@ -18,6 +22,18 @@ from tests.outbox.webhooks import configure, receiver, send, start_receiver, wai
 __all__ = ["configure", "receiver", "start_receiver"]
 
 pytestmark = pytest.mark.django_db
+
+
+class Hook(APIView):
+    """A customer's receiver, with the default parsers of Django REST framework."""
+
+    authentication_classes = ()
+
+    def post(self, request):
+        return Response(status=204 if request.data["type"] == "placed" else 400)
+
+
+urlpatterns = [path("hooks", Hook.as_view())]
 
 
 @pytest.fixture
@@ -50,6 +66,27 @@ def customer(configure, receiver, monkeypatch):
         webhook_url=receiver.url(200),
         webhook_secret="whsec_" + b64encode(bytes(32)).decode(),
     )
+
+
+@pytest.mark.urls(__name__)
+@pytest.mark.parametrize(("is_type_set", "status"), [(True, "completed"), (False, "failed")])
+def test_rest_framework_reads_the_events_of_the_guides_target(
+    live_server, settings, monkeypatch, is_type_set, status
+):
+    monkeypatch.setenv("WEBHOOK_SECRET", "whsec_" + b64encode(bytes(32)).decode())
+    blocks = blocks_of(DOCS / "guide/outbox.md")
+    (example,) = (block.code for block in blocks if "FOR_CUSTOMERS" in block.code)
+    names = {"PGJOBS": {}, "os": os}
+    exec(example, names)  # noqa: S102
+    target = names["PGJOBS"]["OUTBOX"]["customers"] | {"ALLOW_PRIVATE": True}
+    if not is_type_set:
+        del target["CONTENT_TYPE"]
+    settings.PGJOBS = {"OUTBOX": {"customers": target}}
+    (event,) = send(f"{live_server.url}/hooks")
+
+    wait("1s")
+
+    assert event.status == status
 
 
 def test_an_event_is_signed_after_its_customer_has_changed_their_url(customer, receiver):
