@@ -22,7 +22,7 @@ from ...schema.gate_names import (
     gate_label,
     split_gate,
 )
-from ...store.breakers import BreakerState
+from ...store.breakers import PACING, BreakerState
 from ...store.execute import Executor
 from ...store.monitoring.gates import (
     LimitCapacity,
@@ -93,6 +93,7 @@ def reason_of(breaker: Breaker | BreakerState) -> str:
         "It lets probes through.": _("It lets probes through."),
         "Too many jobs failed in a row.": _("Too many jobs failed in a row."),
         "A probe failed.": _("A probe failed."),
+        PACING: _("The receiver answered 429, so events are sent as fast as it accepts them."),
     }
     return known.get(breaker.reason, str(breaker.reason))
 
