@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import re
+from pathlib import Path
+
 import pytest
 
 import django_pgjobs
+from tests.releases.behavior.renaming import RENAMES, Renames
 from tests.releases.behavior.running import judge, run_tests, stage
 from tests.releases.catalog import RELEASES
 
@@ -18,7 +22,63 @@ from tests.releases.catalog import RELEASES
     ],
 )
 def test_only_listed_failures_are_accepted(outcomes, problems):
-    assert len(judge(outcomes, {"listed": "A reason."})) == problems
+    assert len(judge(outcomes, {"listed": "A reason."}, must_all_run=True)) == problems
+
+
+@pytest.mark.parametrize(("must_all_run", "problems"), [(True, 1), (False, 0)])
+def test_only_an_earlier_releases_test_may_miss_a_private_name(must_all_run, problems):
+    outcomes = {"other": "passed", "private": "moved"}
+
+    assert len(judge(outcomes, {}, must_all_run=must_all_run)) == problems
+
+
+EXAMPLES = Renames(
+    modules={"worker.old": "worker.new"},
+    names={"worker.old.Old": "New", "store.rows.key_of": "read_key"},
+    members={"futile": "failed_picks"},
+)
+
+
+@pytest.mark.parametrize(
+    ("released", "today"),
+    [
+        (
+            "from django_pgjobs.worker.old import Old",
+            "from django_pgjobs.worker.new import New as Old",
+        ),
+        (
+            "from django_pgjobs.worker import old\nold.Old",
+            "from django_pgjobs.worker import new as old\nold.New",
+        ),
+        ("f(futile=pool.futile)", "f(failed_picks=pool.failed_picks)"),
+        ("f(pool.futile, 'futile')", "f(pool.failed_picks, 'futile')"),
+    ],
+)
+def test_renames_change_identifiers_and_import_paths(released, today):
+    assert EXAMPLES.apply(released) == today
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        'path = "django_pgjobs.worker.old.Old"',
+        "from django_pgjobs.store.keys import key_of",
+        "from other.worker.old import Old",
+        "rows.key_of(futile_picks)",
+    ],
+)
+def test_renames_leave_strings_and_namesakes_alone(source):
+    assert EXAMPLES.apply(source) == source
+
+
+def test_no_rename_hides_the_loss_of_a_public_name():
+    snapshot = Path(__file__).with_name("surface").joinpath("snapshot.txt").read_text("utf-8")
+    code = re.findall(r"^\w+ (django_pgjobs\b.*)", snapshot, re.MULTILINE)
+    words = {word for line in code for word in re.findall(r"\w+", line)}
+    paths = {line.split()[0] for line in code}
+
+    assert RENAMES.members.keys() & words == set()
+    assert [path for path in paths if RENAMES.new_path(path) != path] == []
 
 
 CASES = f"""

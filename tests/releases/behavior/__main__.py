@@ -37,10 +37,11 @@ def main() -> int:
     selected = {*outcomes, *(test.partition("[")[0] for test in outcomes)}
     for test in sorted(reasons.keys() & selected):
         print(f"Known exception: {test}\n    {reasons[test]}")
+    is_last = release == RELEASES[-1]
     for test, outcome in sorted(outcomes.items()):
-        if outcome == "moved":
+        if outcome == "moved" and not is_last:
             print(f"Uses a private name that has moved: {test}")
-    problems = judge(outcomes, reasons)
+    problems = judge(outcomes, reasons, must_all_run=is_last)
     counts = Counter(outcomes.values())
     summary = (
         f"{release}: {counts['passed']} passed, {counts['failed']} failed, "
@@ -53,6 +54,8 @@ def main() -> int:
             "Restore the behavior that these tests expect. If it is a wrong result, list the test "
             f"under [{release}.corrected_result] in tests/releases/behavior/exceptions.toml."
         )
+    if counts["moved"] and is_last:
+        print("Add the names that these tests miss to tests/releases/behavior/renames.toml.")
     return 1 if problems else 0
 
 

@@ -16,6 +16,8 @@ from tests.releases.catalog import extract, git
 from tests.releases.sites import TODAY
 from tools.postgres_binaries import home
 
+from .renaming import RENAMES
+
 #: The tests that use the package as a project does, for a release that names no suite.
 PROGRAMS = ["tests/acceptance", "tests/docs", "tests/example"]
 
@@ -52,7 +54,7 @@ def stage(release, folder, listed=()):
             source = source.replace(f"from django_pgjobs.{old}", f"from django_pgjobs.{new}")
         for old, new in _LISTED["renamed"].items():
             source = source.replace(old, new)
-        path.write_text(source, encoding="utf-8")
+        path.write_text(RENAMES.apply(source), encoding="utf-8")
     return folder
 
 
@@ -78,10 +80,15 @@ def run_tests(folder, *arguments):
     return json.loads((folder / "outcomes.json").read_text(encoding="utf-8"))
 
 
-def judge(outcomes, reasons):
-    """Return a line for each unlisted failure."""
+def judge(outcomes, reasons, *, must_all_run):
+    """Return a line for each unlisted failure.
+
+    With ``must_all_run``, a test that misses a private name is a failure too.
+    """
     problems = [] if "passed" in outcomes.values() else ["No test passed."]
     for test, outcome in sorted(outcomes.items()):
         if outcome == "failed" and test not in reasons:
             problems.append(f"FAILED: {test}")
+        elif outcome == "moved" and must_all_run:
+            problems.append(f"CAN'T RUN: {test}")
     return problems

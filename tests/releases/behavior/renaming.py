@@ -1,0 +1,97 @@
+"""Apply today's names of private code to the source of a released test.
+
+Only identifiers and import paths change. A string never does, because it may be a stored value.
+"""
+
+from __future__ import annotations
+
+import ast
+import tomllib
+from dataclasses import dataclass
+from pathlib import Path
+
+PACKAGE = "django_pgjobs"
+
+#: The field of each kind of node that can spell a member: its uses, and a test's own overrides.
+_IDENTIFIER_FIELDS = {
+    ast.Attribute: "attr",
+    ast.keyword: "arg",
+    ast.arg: "arg",
+    ast.Name: "id",
+    ast.FunctionDef: "name",
+    ast.AsyncFunctionDef: "name",
+}
+
+
+@dataclass(frozen=True)
+class Renames:
+    """The tables of ``renames.toml``, which explains them."""
+
+    modules: dict[str, str]
+    names: dict[str, str]
+    members: dict[str, str]
+
+    def apply(self, source):
+        """Return a test module's source with today's names, or unchanged if it uses none."""
+        tree = ast.parse(source)
+        renamer = _Renamer(self)
+        renamer.visit(tree)
+        return ast.unparse(tree) if renamer.has_changed else source
+
+    def new_path(self, path):
+        """Return today's dotted path of a module, or of a name at the top of one."""
+        relative = path.removeprefix(f"{PACKAGE}.")
+        if relative == path:
+            return path
+        if relative in self.modules:
+            return f"{PACKAGE}.{self.modules[relative]}"
+        parent, _, name = path.rpartition(".")
+        return f"{self.new_path(parent)}.{self.names.get(relative, name)}"
+
+
+RENAMES = Renames(**tomllib.loads(Path(__file__).with_name("renames.toml").read_text("utf-8")))
+
+
+class _Renamer(ast.NodeTransformer):
+    def __init__(self, renames):
+        self.has_changed = False
+        self._renames = renames
+        #: The released path of each name that the module has imported so far.
+        self._imported = {}
+
+    def visit_ImportFrom(self, node):
+        """Import today's name as the released one, which can't collide with a name of the test."""
+        if node.level or node.module.partition(".")[0] != PACKAGE:
+            return self.generic_visit(node)
+        imports = []
+        for alias in node.names:
+            local_name = alias.asname or alias.name
+            path = f"{node.module}.{alias.name}"
+            self._imported[local_name] = path
+            new_path = self._renames.new_path(path)
+            self.has_changed |= new_path != path
+            module, _, name = new_path.rpartition(".")
+            local_name = self._renames.members.get(local_name, local_name)
+            imports.append(ast.ImportFrom(module, [ast.alias(name, local_name)], 0))
+        return imports
+
+    def visit_alias(self, node):
+        """Follow a helper that another test module defines under the name of a member."""
+        self._rename(node, "name", self._renames.members.get(node.name))
+        return node
+
+    def visit_Attribute(self, node):
+        if isinstance(node.value, ast.Name) and node.value.id in self._imported:
+            path = f"{self._imported[node.value.id]}.{node.attr}"
+            self._rename(node, "attr", self._renames.new_path(path).rpartition(".")[2])
+        return self.generic_visit(node)
+
+    def generic_visit(self, node):
+        if field := _IDENTIFIER_FIELDS.get(type(node)):
+            self._rename(node, field, self._renames.members.get(getattr(node, field)))
+        return super().generic_visit(node)
+
+    def _rename(self, node, field, name):
+        if name is not None and name != getattr(node, field):
+            setattr(node, field, name)
+            self.has_changed = True
