@@ -46,7 +46,7 @@ from ..store.finish import AttemptOutcome, Ending
 from ..store.maintenance.upkeep import end_pauses, read_clock, reap_leases
 from ..worker.attempts import Attempt, Submission
 from ..worker.claim.queue_order import QueueOrder
-from ..worker.feed import Feed
+from ..worker.database_worker import DatabaseWorker
 from ..worker.finish.output import OutputWriter
 from ..worker.options import WorkerOptions
 from ..worker.pools.factory import new_async_execution, new_execution
@@ -95,7 +95,7 @@ class _InlineWriter(OutputWriter):
         return True
 
 
-class _InlineFeed(Feed):
+class _InlineDatabaseWorker(DatabaseWorker):
     """A feed whose parts all use the caller's connection."""
 
     @cached_property
@@ -122,7 +122,7 @@ class _InlineFeed(Feed):
 class InlineWorker(Worker):
     """Claims, runs and finishes one job at a time in the calling thread, on one database."""
 
-    _feed_class = _InlineFeed
+    _database_worker_class = _InlineDatabaseWorker
     _pools: _Waiting
 
     def __init__(self, settings: PgJobsSettings, registry: Registry) -> None:
@@ -139,8 +139,8 @@ class InlineWorker(Worker):
         # A fixed seed, so that tenants are served in the same order in every run.
         super().__init__(options, registry, random=Random(0))  # noqa: S311
         call_hooks()
-        self._feed = cast(_InlineFeed, self._feeds[0])
-        self._session = self._feed.session
+        self._database_worker = cast(_InlineDatabaseWorker, self._database_workers[0])
+        self._session = self._database_worker.session
         self._registry = registry
         self._async_redis_pools = RedisPools()
         self._log_capture = LogCapture.start(settings, registry)
@@ -153,10 +153,10 @@ class InlineWorker(Worker):
         """
         connection = self._session.connection
         # Store the declared failure hooks first, so that jobs that die below run theirs.
-        self._feed.admission.prepare(connection)
+        self._database_worker.admission.prepare(connection)
         now = read_clock(connection).now
         # On a frozen clock, a retry without a delay is due at this very instant.
-        self._feed.claimer.now = now - _INSTANT
+        self._database_worker.claimer.now = now - _INSTANT
         lost = reap_leases(
             connection,
             limit=_ALL,
@@ -181,12 +181,12 @@ class InlineWorker(Worker):
         """Claim the next attempt, or return None if no job can run now."""
         connection = self._session.connection
         while True:
-            self._feed.order.add(list_queues(connection, limit=_ALL))
-            self._is_empty = not self._feed.order.names
+            self._database_worker.order.add(list_queues(connection, limit=_ALL))
+            self._is_empty = not self._database_worker.order.names
             if not self._is_empty:
                 # Steps that would open their own transaction join this one.
                 with connection.transaction():
-                    self._feed.claimer.take_step()
+                    self._database_worker.claimer.take_step()
             if self._pools.attempts:
                 return self._pools.attempts.pop()
             if self._is_empty and not self._release_held():
@@ -210,9 +210,9 @@ class InlineWorker(Worker):
         if is_due and is_usable and not attempt.has_ended:
             can_read, can_update = self._session.read_access()
             if can_update:
-                self._feed.heartbeat.report()
+                self._database_worker.heartbeat.report()
             if can_read:
-                self._feed.heartbeat.check_now([attempt])
+                self._database_worker.heartbeat.check_now([attempt])
 
     def execute(self, attempt: Attempt) -> Sequence[Submission]:
         """Run an attempt's handler, and return the outcome of each job in its chunk.
@@ -231,10 +231,12 @@ class InlineWorker(Worker):
     def finish(self, ended: Sequence[Submission]) -> None:
         """Record outcomes."""
         for attempt, outcome in ended:
-            self._feed.finisher.submit(attempt, self._with_longest_backoff(attempt, outcome))
-        self._feed.finisher.take_step()
+            self._database_worker.finisher.submit(
+                attempt, self._with_longest_backoff(attempt, outcome)
+            )
+        self._database_worker.finisher.take_step()
         # Flush the counts now, so that breakers and retry budgets react deterministically.
-        self._feed.tally.exchange(self._session.connection)
+        self._database_worker.tally.exchange(self._session.connection)
 
     def execute_uncommitted(self, attempt: Attempt) -> Sequence[Submission]:
         """Like ``execute``, but roll back an atomic job's transaction, as a crash would."""
@@ -248,15 +250,15 @@ class InlineWorker(Worker):
 
     def abandon(self, attempt: Attempt) -> None:
         """Drop an attempt and its chunk as a crashed worker would, and expire their leases."""
-        self._feed.finisher.output.save()
-        self._feed.in_flight.remove(attempt.chunk_members)
+        self._database_worker.finisher.output.save()
+        self._database_worker.in_flight.remove(attempt.chunk_members)
         ids = [one.job.id for one in attempt.chunk_members]
         rows = ActiveJob.objects.using(self._settings.database).filter(pk__in=ids)
         rows.update(lease_expires=F("locked_at") - _INSTANT)
 
     def resume(self, attempt: Attempt) -> None:
         """Let a job that was just suspended continue in the same call of ``run_jobs``."""
-        now = self._feed.claimer.now
+        now = self._database_worker.claimer.now
         rows = ActiveJob.objects.using(self._settings.database)
         rows.filter(pk=attempt.job.id, status=JobStatus.RETRYABLE).update(scheduled_at=now)
         stage_jobs(self._session.connection, limit=_ALL, now=now)
@@ -283,7 +285,10 @@ class InlineWorker(Worker):
         connection = self._session.connection
         blocked = self._session.count_blocked()
         # Unblocking also cancels jobs, which may enqueue their hooks or open other gates.
-        if self._feed.unblocker.unblock_all(connection) or self._session.count_blocked() < blocked:
+        if (
+            self._database_worker.unblocker.unblock_all(connection)
+            or self._session.count_blocked() < blocked
+        ):
             return True
         resumers = (Resumer(listen=False), WaitSweeper(listen=False))
         if [one for one in resumers if one.run_once(connection, batch_size=_ALL).notes]:
@@ -321,7 +326,7 @@ class InlineWorker(Worker):
         else:
             self._execution.run(attempt)
 
-    def _stop_as_empty(self, feed: Feed) -> None:
+    def _stop_as_empty(self, database_worker: DatabaseWorker) -> None:
         self._is_empty = True
 
     def _new_pools(self, registry: Registry) -> PoolGroup:

@@ -15,8 +15,8 @@ from typing import Final
 
 from ..store.outages import LONGEST_OUTAGE
 from .attempts import Attempt, list_jobs
+from .database_worker import DatabaseWorker
 from .extensions import WorkerExtension
-from .feed import Feed
 from .isolation import ExclusiveHandlers
 from .pools.pool import PoolGroup
 from .run.outcomes.end_attempt import end
@@ -53,7 +53,7 @@ class Shutdown:
         is_waiting_for_database: Whether the exit is put off until outcomes can be recorded.
     """
 
-    feeds: Sequence[Feed]
+    database_workers: Sequence[DatabaseWorker]
     pools: PoolGroup
     exclusive: ExclusiveHandlers
     extension: WorkerExtension | None
@@ -74,8 +74,8 @@ class Shutdown:
         deadline = min(monotonic() + self.timeout.total_seconds(), self.exclusive.find_deadline())
         # Claimers stop first, so that no job arrives after the others are requeued. The timeout
         # is needed because a claim hangs when the network drops every packet.
-        for feed in self.feeds:
-            feed.claimer.join(seconds_until(deadline))
+        for database_worker in self.database_workers:
+            database_worker.claimer.join(seconds_until(deadline))
         # Requeue the jobs that have not started, so that other workers can run them now.
         end(self.pools.begin_drain())
         if self.extension:
@@ -88,23 +88,27 @@ class Shutdown:
         end(left, is_running=True)
         if reason is ExitReason.ISOLATED:
             self._wait_for_database()
-        self._stop_feeds()
+        self._stop_database_workers()
         # Log this last, because a blocked log must not keep the jobs from being requeued.
         if left:
             message = "jobs were unfinished at the shutdown timeout: jobs=%s %s"
             log_aside(logging.INFO, message, len(left), list_jobs(left))
 
     def _in_flight(self) -> list[Attempt]:
-        return [attempt for feed in self.feeds for attempt in feed.in_flight.all()]
+        return [
+            attempt
+            for database_worker in self.database_workers
+            for attempt in database_worker.in_flight.all()
+        ]
 
     def _wait_for_running(self, deadline: float) -> None:
         if running := [attempt for attempt in self._in_flight() if not attempt.has_ended]:
             message = "waiting up to %.0f s for running jobs: jobs=%s %s"
             seconds = seconds_until(deadline)
             log_aside(logging.INFO, message, seconds, len(running), list_jobs(running))
-        for feed in self.feeds:
-            feed.stop_listening()
-            feed.in_flight.wait_until_none(timeout=seconds_until(deadline))
+        for database_worker in self.database_workers:
+            database_worker.stop_listening()
+            database_worker.in_flight.wait_until_none(timeout=seconds_until(deadline))
 
     def _wait_for_once_only(self, deadline: float) -> None:
         """Wait for the jobs that a requeue would leave dead, if ``shorten`` has asked for that.
@@ -139,12 +143,12 @@ class Shutdown:
                 break
         self.is_waiting_for_database = False
 
-    def _stop_feeds(self) -> None:
+    def _stop_database_workers(self) -> None:
         deadline = min(monotonic(), self.exclusive.find_deadline()) + _LAST_WRITE_TIMEOUT
-        for feed in self.feeds:
-            feed.finisher.stop(timeout=seconds_until(deadline))
+        for database_worker in self.database_workers:
+            database_worker.finisher.stop(timeout=seconds_until(deadline))
             # The heartbeat stops last, so that no lease expires before its outcome is recorded.
-            feed.heartbeat.stop()
+            database_worker.heartbeat.stop()
 
 
 def seconds_until(deadline: float) -> float:

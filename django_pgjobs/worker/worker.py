@@ -8,7 +8,7 @@
 
 An attempt is in flight from its claim until its outcome is recorded. The claimer adds attempts
 while the pools have room, the heartbeat renews their leases, and the finisher removes them. These
-three threads belong to a feed (feed.py), and a worker has one feed for each database it serves.
+three threads belong to a feed (database_worker.py), and a worker has one feed for each database it serves.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ from ..store.execute import WorkerId, read_statements
 from .attempts import Attempt, list_jobs
 from .burst import report_left_behind, seconds_until_room
 from .capacity import MAX_PREFETCH_WAIT, SPARE, Capacity, Turns
+from .database_worker import DatabaseWorker, SharedParts
 from .extensions import find_extension
-from .feed import Feed, FeedDependencies
 from .frames import stack_of_thread
 from .isolation import ExclusiveHandlers
 from .memory import MemoryTrimmer
@@ -72,7 +72,7 @@ _SUSPECT_DELAY: Final = timedelta(seconds=10)
 class Worker:
     """Connects the feeds to the pools, and watches their threads until it has to stop."""
 
-    _feed_class: ClassVar[type[Feed]] = Feed
+    _database_worker_class: ClassVar[type[DatabaseWorker]] = DatabaseWorker
     _routing_class: ClassVar[type[Routing]] = Routing
     _id_suffix: ClassVar[str] = ""
 
@@ -105,9 +105,9 @@ class Worker:
         for name in self._shrunk:
             self._capacity.loads[name].shrunk_for = options.memory_bytes or 0
         self._turns = Turns(last=options.stolen_from)
-        self._drained_by: set[Feed] = set()
-        self._found_empty: Counter[Feed] = Counter()
-        self._limited: dict[Feed, list[LimitedJobs]] = {}
+        self._drained_by: set[DatabaseWorker] = set()
+        self._found_empty: Counter[DatabaseWorker] = Counter()
+        self._limited: dict[DatabaseWorker, list[LimitedJobs]] = {}
         self._stopping = threading.Event()
         self._exit_reason: ExitReason | None = None
         self._restart_by: float | None = None
@@ -115,11 +115,13 @@ class Worker:
         self._is_paused = False
         # SimpleQueue.put() is reentrant, so a signal handler can call stop().
         self._stops: SimpleQueue[ExitReason] = SimpleQueue()
-        shared = self._feed_dependencies(sum(sizes[name] for name in wanted))
-        self._feeds = [self._feed_class(one, registry, shared) for one in options.served]
+        shared = self._shared_parts(sum(sizes[name] for name in wanted))
+        self._database_workers = [
+            self._database_worker_class(one, registry, shared) for one in options.served
+        ]
         self._pools = self._new_pools(registry)
         self._shutdown = Shutdown(
-            feeds=self._feeds,
+            database_workers=self._database_workers,
             pools=self._pools,
             exclusive=self._exclusive,
             extension=self._extension,
@@ -127,8 +129,8 @@ class Worker:
             stops=self._stops,
         )
 
-    def _feed_dependencies(self, concurrency: int) -> FeedDependencies:
-        return FeedDependencies(
+    def _shared_parts(self, concurrency: int) -> SharedParts:
+        return SharedParts(
             id=self.worker_id,
             options=self._options,
             concurrency=concurrency,
@@ -162,8 +164,8 @@ class Worker:
         )
 
     def _may_start(self, timeout: float) -> bool:
-        for feed in self._feeds:
-            if not feed.finisher.reports.wait_for_room(timeout):
+        for database_worker in self._database_workers:
+            if not database_worker.finisher.reports.wait_for_room(timeout):
                 return self._stopping.is_set()
         return True
 
@@ -261,7 +263,11 @@ class Worker:
     def _log_start(self) -> None:
         loads = self._capacity.loads
         message = "worker started: worker=%s queues=%s concurrency=%s"
-        values = [self.worker_id, ",".join(self._feeds[0].order.names), loads[THREADS].size]
+        values = [
+            self.worker_id,
+            ",".join(self._database_workers[0].order.names),
+            loads[THREADS].size,
+        ]
         if self._shrunk:
             message += " (default pool sizes were reduced to fit %s MB of memory: %s)"
             values.append((self._options.memory_bytes or 0) // 2**20)
@@ -278,7 +284,13 @@ class Worker:
         limit = self._settings.lease_duration + 2 * statement
         # The listener is not watched: without it, polling still finds the jobs.
         threads = [
-            one for feed in self._feeds for one in (feed.claimer, feed.heartbeat, feed.finisher)
+            one
+            for database_worker in self._database_workers
+            for one in (
+                database_worker.claimer,
+                database_worker.heartbeat,
+                database_worker.finisher,
+            )
         ]
         detectors = [thread.stall_detector(limit) for thread in threads]
         detectors.append(self._pools.stall_detector(limit))
@@ -302,9 +314,9 @@ class Worker:
             self._pools.check_gil()
             self._release_stalled()
             trimmer.check(self._capacity.running)
-            if len(self._feeds) > 1:
-                for feed in self._feeds:
-                    feed.set_aside_unwritten()
+            if len(self._database_workers) > 1:
+                for database_worker in self._database_workers:
+                    database_worker.set_aside_unwritten()
             for detector in detectors:
                 if detector.has_stalled():
                     log_aside(
@@ -336,14 +348,18 @@ class Worker:
             return False
         # An exit during an outage would lose the outcomes of finished jobs.
         has_unrecorded = any(
-            feed.heartbeat.is_failing and not attempt.is_requeued
-            for feed in self._feeds
-            for attempt in feed.in_flight.all()
+            database_worker.heartbeat.is_failing and not attempt.is_requeued
+            for database_worker in self._database_workers
+            for attempt in database_worker.in_flight.all()
         )
         return not (seconds_until(self._restart_by) and (has_unrecorded or self._unfinished()))
 
     def _in_flight(self) -> list[Attempt]:
-        return [attempt for feed in self._feeds for attempt in feed.in_flight.all()]
+        return [
+            attempt
+            for database_worker in self._database_workers
+            for attempt in database_worker.in_flight.all()
+        ]
 
     def _unfinished(self) -> list[Attempt]:
         return [attempt for attempt in self._in_flight() if not attempt.has_ended]
@@ -352,30 +368,30 @@ class Worker:
         if self._extension:
             self._extension.worker_starting(self._options)
         self._pools.start()
-        for feed in self._feeds:
-            feed.start()
+        for database_worker in self._database_workers:
+            database_worker.start()
         if self._extension:
             self._extension.worker_ready()
 
     @property
     def _deaths(self) -> int:
-        return sum(feed.finisher.deaths for feed in self._feeds)
+        return sum(database_worker.finisher.deaths for database_worker in self._database_workers)
 
-    def _stop_as_empty(self, feed: Feed) -> None:
+    def _stop_as_empty(self, database_worker: DatabaseWorker) -> None:
         """Stop once no shard has a job that could run now. Runs in the feed's claimer thread."""
         # In this order, or a rate could get room between the two checks and escape both.
-        limited = feed.claimer.finder.count_limited()
+        limited = database_worker.claimer.finder.count_limited()
         room_in = seconds_until_room(limited) if self._settings.wait_for_rate_limits else None
-        has_work_left = room_in is not None or feed.claimer.finder.has_work_left()
+        has_work_left = room_in is not None or database_worker.claimer.finder.has_work_left()
         with self._turns.changed:
-            self._limited[feed] = limited
+            self._limited[database_worker] = limited
             if has_work_left:
-                self._found_empty[feed] = 0
-            elif not any(one.in_flight for one in self._feeds):
-                self._found_empty[feed] += 1
+                self._found_empty[database_worker] = 0
+            elif not any(one.in_flight for one in self._database_workers):
+                self._found_empty[database_worker] += 1
             # Check each shard twice: another shard's last job may enqueue after the first check.
-            checks = min(2, len(self._feeds))
-            is_over = all(self._found_empty[one] >= checks for one in self._feeds)
+            checks = min(2, len(self._database_workers))
+            is_over = all(self._found_empty[one] >= checks for one in self._database_workers)
         if is_over:
             report_left_behind([limit for found in self._limited.values() for limit in found])
             logger.info(
@@ -385,12 +401,14 @@ class Worker:
         if room_in is None:
             self._stopping.wait(CHECK_EVERY if is_over else _RECHECK_EMPTY_EVERY)
         else:
-            self._stopping.wait(min(room_in, feed.unblocker.due_in(), _RECHECK_RATES_EVERY))
+            self._stopping.wait(
+                min(room_in, database_worker.unblocker.due_in(), _RECHECK_RATES_EVERY)
+            )
 
     @property
     def _exits_when_isolated(self) -> bool:
         """Whether losing a database ends the worker. It doesn't if there are other shards."""
-        return len(self._feeds) == 1
+        return len(self._database_workers) == 1
 
     def _stop_as_isolated(self) -> None:
         if self._exits_when_isolated and not self.is_stopping:
@@ -405,14 +423,14 @@ class Worker:
         else:
             self._pools.interrupt(attempt)
 
-    def _set_draining(self, feed: Feed, is_drained: bool) -> None:
+    def _set_draining(self, database_worker: DatabaseWorker, is_drained: bool) -> None:
         """Pause claiming while an operator has drained the worker on any shard."""
         with self._turns.changed:
             was_drained = bool(self._drained_by)
             if is_drained:
-                self._drained_by.add(feed)
+                self._drained_by.add(database_worker)
             else:
-                self._drained_by.discard(feed)
+                self._drained_by.discard(database_worker)
             if self._restart_by or was_drained is bool(self._drained_by):
                 return
             self._update_draining()
@@ -422,8 +440,8 @@ class Worker:
         logger.info("worker %s by an operator: worker=%s", change, self.worker_id)
 
     def _wake_claimers(self) -> None:
-        for feed in self._feeds:
-            feed.in_flight.wake_claimer()
+        for database_worker in self._database_workers:
+            database_worker.in_flight.wake_claimer()
 
     def _submit(self, attempts: list[Attempt]) -> None:
         self._found_empty.clear()

@@ -42,7 +42,9 @@ class WorkerByName(SteppedWorker):
 
     def finish(self, name=None, seconds=None, pause=1):
         """End the oldest attempt, and return the names of the jobs that start then."""
-        attempt = next(a for a in self.feed.in_flight.all() if name in {None, a.job.job_name})
+        attempt = next(
+            a for a in self.database_worker.in_flight.all() if name in {None, a.job.job_name}
+        )
         super().finish(attempt, seconds=seconds)
         self.clock.now += pause
         return self.claim(2)
@@ -54,7 +56,9 @@ class WorkerByName(SteppedWorker):
         load.run_time.seconds = min(seconds.values())
 
     def count(self, field="job_name"):
-        return Counter(getattr(attempt.job, field) for attempt in self.feed.in_flight.all())
+        return Counter(
+            getattr(attempt.job, field) for attempt in self.database_worker.in_flight.all()
+        )
 
 
 @pytest.fixture

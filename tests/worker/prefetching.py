@@ -21,15 +21,15 @@ def worker(new_worker):
 
 
 def claim(worker):
-    worker.feed.order.note_refilled("default")
-    worker.feed.claimer.prefer("default")
+    worker.database_worker.order.note_refilled("default")
+    worker.database_worker.claimer.prefer("default")
     return worker.claim()
 
 
 def learn(worker, name, seconds):
     pending_job(job_name=name)
     claim(worker)
-    (attempt,) = worker.feed.in_flight.all()
+    (attempt,) = worker.database_worker.in_flight.all()
     attempt.seconds = seconds
-    worker.feed.finisher.submit(attempt, Success(*attempt.key, None))
-    worker.feed.finisher.take_step()
+    worker.database_worker.finisher.submit(attempt, Success(*attempt.key, None))
+    worker.database_worker.finisher.take_step()

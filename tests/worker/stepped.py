@@ -39,9 +39,9 @@ class SteppedWorker(Worker):
 
     def __init__(self, options, registry, clock):
         super().__init__(options, registry, random=Random(1))
-        (self.feed,) = self._feeds
-        self.feed.in_flight.wait_for = self._wait_for
-        self.feed.in_flight.times_out = self._times_out
+        (self.database_worker,) = self._database_workers
+        self.database_worker.in_flight.wait_for = self._wait_for
+        self.database_worker.in_flight.times_out = self._times_out
         self.clock = clock
         self.wake_at = clock.now
         #: The first attempt of each handler call.
@@ -67,13 +67,13 @@ class SteppedWorker(Worker):
         """Return the first attempt of each handler call that the steps start."""
         before = len(self.calls)
         for _ in range(steps):
-            self.feed.claimer.take_step()
+            self.database_worker.claimer.take_step()
         return self.calls[before:]
 
     def finish(self, attempt, outcome=None, *, seconds=1.0):
         attempt.seconds = seconds
-        self.feed.finisher.submit(attempt, outcome or Success(*attempt.key, None))
-        self.feed.finisher.take_step()
+        self.database_worker.finisher.submit(attempt, outcome or Success(*attempt.key, None))
+        self.database_worker.finisher.take_step()
 
     def run_job(self):
         (attempt,) = self.claim()
@@ -82,22 +82,22 @@ class SteppedWorker(Worker):
     def run(self, seconds=0.05):
         """Let time pass, with a step whenever the claimer wakes. Return the statements sent."""
         end = self.clock.now + seconds
-        in_flight = self.feed.in_flight
+        in_flight = self.database_worker.in_flight
         with patch.object(execute, "statement", wraps=execute.statement) as statement:
             while (wake_at := self.clock.now if in_flight._is_woken else self.wake_at) <= end:
                 self.clock.now = max(self.clock.now, wake_at)
                 in_flight._is_woken = False
-                self.feed.claimer.take_step()
+                self.database_worker.claimer.take_step()
         self.clock.now = max(self.clock.now, end)
         return [call.args[0].partition("/")[2] for call in statement.call_args_list]
 
     def notify(self, queue="default", **fields):
         job = pending_job(queue_name=queue, **fields)
-        self.feed.claimer.note_notified(queue)
+        self.database_worker.claimer.note_notified(queue)
         return job
 
     def has(self, job):
-        return any(attempt.job.id == job.id for attempt in self.feed.in_flight.all())
+        return any(attempt.job.id == job.id for attempt in self.database_worker.in_flight.all())
 
 
 @pytest.fixture
@@ -111,7 +111,11 @@ def stepped_worker(tables, monkeypatch):
 
         def stepped_worker(options, registry, worker_class=SteppedWorker):
             worker = worker_class(options, registry, clock)
-            for service in (worker.feed.claimer, worker.feed.finisher, worker.feed.heartbeat):
+            for service in (
+                worker.database_worker.claimer,
+                worker.database_worker.finisher,
+                worker.database_worker.heartbeat,
+            ):
                 stack.callback(service._session.close)
             return worker
 

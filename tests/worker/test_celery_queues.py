@@ -36,10 +36,10 @@ def registry(settings):
 
 
 def test_only_a_queue_with_nothing_but_tasks_is_left(registry, caplog):
-    (feed,) = Worker(worker_options(), registry)._feeds
+    (database_worker,) = Worker(worker_options(), registry)._database_workers
 
-    assert feed.order.served == {"default", SETTLE_QUEUE}
-    assert feed.claimer.finder.left.declared == {"celery"}
+    assert database_worker.order.served == {"default", SETTLE_QUEUE}
+    assert database_worker.claimer.finder.left.declared == {"celery"}
     assert "queue=default" in caplog.text
 
 
@@ -70,7 +70,11 @@ def test_excluding_a_queue_still_leaves_celerys_queues(db, registry):
     for queue in ("video", "new"):
         pending_job(queue_name=queue)
 
-    (feed,) = Worker(worker_options(excluded_queues=["video"]), registry)._feeds
+    (database_worker,) = Worker(
+        worker_options(excluded_queues=["video"]), registry
+    )._database_workers
 
-    assert feed.order.served == {"default", SETTLE_QUEUE}
-    assert feed.claimer.finder.left.exclude(connection, ["routed", "video", "new"]) == ["new"]
+    assert database_worker.order.served == {"default", SETTLE_QUEUE}
+    assert database_worker.claimer.finder.left.exclude(connection, ["routed", "video", "new"]) == [
+        "new"
+    ]

@@ -30,19 +30,21 @@ class Outage:
 
     def __init__(self, **options):
         self.worker = Worker(worker_options(), registry_of(plain, **options))
-        (self.feed,) = self.worker._feeds
+        (self.database_worker,) = self.worker._database_workers
 
     def claim(self, **fields):
-        (attempt,) = self.feed._attempts_of([new_attempt(job_name="plain", **fields).job])
-        self.feed.in_flight.add([attempt])
+        (attempt,) = self.database_worker._attempts_of(
+            [new_attempt(job_name="plain", **fields).job]
+        )
+        self.database_worker.in_flight.add([attempt])
         return attempt
 
     def last(self, seconds):
         """Fail a beat, this long after the last renewal and after the claims so far."""
-        self.feed.heartbeat._renewed_at = monotonic() - seconds
-        for attempt in self.feed.in_flight.all():
+        self.database_worker.heartbeat._renewed_at = monotonic() - seconds
+        for attempt in self.database_worker.in_flight.all():
             attempt.claimed_at = monotonic() - seconds
-        self.feed.heartbeat._after_error()
+        self.database_worker.heartbeat._after_error()
 
 
 @pytest.fixture(autouse=True)
@@ -132,7 +134,7 @@ def test_a_job_that_is_claimed_before_the_heartbeat_is_back_has_its_own_lease():
     (outage := Outage()).last(120)
     attempt = outage.claim(group_key="a")
 
-    outage.feed.heartbeat._after_error()
+    outage.database_worker.heartbeat._after_error()
 
     assert attempt.may_start
     assert not attempt.context.is_cancelled
@@ -155,7 +157,7 @@ def test_a_restart_over_stuck_threads_keeps_outcomes_through_an_outage(is_outage
     attempt = (outage := Outage()).claim()
     attempt.outcome = Success(*attempt.key, None)
     attempt.advance(Phase.SUBMITTED)
-    outage.feed.heartbeat._outage.failures = int(is_outage)
+    outage.database_worker.heartbeat._outage.failures = int(is_outage)
 
     outage.worker._plan_restart()
 

@@ -266,7 +266,7 @@ def test_a_late_queue_says_why_a_pool_is_small(new_worker, connection, chosen, i
     for _ in range(12):
         pending_job(job_name="backfill", scheduled_at=ago())
     worker = new_worker(concurrency=10, memory_bytes=512 * MB, chosen_pools=chosen)
-    worker.feed.heartbeat.beat()
+    worker.database_worker.heartbeat.beat()
 
     (late,) = [problem for problem in problems_of(connection) if problem.kind == "late_queue"]
 

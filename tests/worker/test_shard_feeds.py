@@ -47,7 +47,7 @@ def test_only_the_other_shards_are_stolen_from(worker):
 
 
 def test_the_listener_connects_through_its_own_alias(worker):
-    listener = worker._feeds[0]._listener
+    listener = worker._database_workers[0]._listener
 
     assert (listener._session.alias, listener._is_hosted) == ("eu_direct", False)
 
@@ -59,12 +59,12 @@ def test_one_unreachable_shard_does_not_stop_the_worker(worker):
 
 
 def test_a_drain_lasts_until_it_has_ended_on_every_shard(worker):
-    for feed in worker._feeds:
-        worker._set_draining(feed, is_drained=True)
+    for database_worker in worker._database_workers:
+        worker._set_draining(database_worker, is_drained=True)
 
-    for feed, room in zip(worker._feeds, (0, 1), strict=True):
-        worker._set_draining(feed, is_drained=False)
-        assert feed.admission.room("default") == room
+    for database_worker, room in zip(worker._database_workers, (0, 1), strict=True):
+        worker._set_draining(database_worker, is_drained=False)
+        assert database_worker.admission.room("default") == room
 
 
 @pytest.mark.parametrize("news", ["a pending job", "a claim"])
@@ -72,7 +72,7 @@ def test_until_empty_needs_two_empty_checks_in_a_row_of_every_shard(db, worker, 
     monkeypatch.setattr(Session, "connection", connections["default"])
     for pause in ("CHECK_EVERY", "_RECHECK_EMPTY_EVERY"):
         monkeypatch.setattr(f"django_pgjobs.worker.worker.{pause}", 0)
-    first, second = worker._feeds
+    first, second = worker._database_workers
     worker._stop_as_empty(second)
     if news == "a claim":
         worker._submit([])
@@ -81,8 +81,8 @@ def test_until_empty_needs_two_empty_checks_in_a_row_of_every_shard(db, worker, 
         worker._stop_as_empty(second)
         job.delete()
 
-    for feed in (first, second) * 2:
+    for database_worker in (first, second) * 2:
         assert not worker.is_stopping
-        worker._stop_as_empty(feed)
+        worker._stop_as_empty(database_worker)
 
     assert worker.is_stopping

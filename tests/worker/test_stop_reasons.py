@@ -62,7 +62,12 @@ def busy(start):
 
     worker, reason = start(pay)
     assert started.wait(PATIENCE)
-    yield SimpleNamespace(worker=worker, feed=worker._feeds[0], reason=reason, released=released)
+    yield SimpleNamespace(
+        worker=worker,
+        database_worker=worker._database_workers[0],
+        reason=reason,
+        released=released,
+    )
     released.set()
 
 
@@ -119,11 +124,11 @@ def test_an_operator_can_resume_a_drained_worker_unless_it_has_to_restart(busy):
     # This keeps the heartbeat from reporting meanwhile.
     with worker._turns.changed:
         for is_drained in (True, False):
-            worker._set_draining(busy.feed, is_drained)
+            worker._set_draining(busy.database_worker, is_drained)
             assert worker._capacity.is_draining is is_drained
 
     worker._plan_restart()
-    worker._set_draining(busy.feed, is_drained=False)
+    worker._set_draining(busy.database_worker, is_drained=False)
 
     assert worker._capacity.is_draining
 
@@ -131,7 +136,7 @@ def test_an_operator_can_resume_a_drained_worker_unless_it_has_to_restart(busy):
 def test_a_restart_requeues_prefetched_jobs_and_waits_for_the_running_ones(busy, monkeypatch):
     monkeypatch.setattr("django_pgjobs.worker.worker.MAX_PREFETCH_WAIT", 0)
     busy.worker._plan_restart()
-    assert not any(one.may_start for one in busy.feed.in_flight.all())
+    assert not any(one.may_start for one in busy.database_worker.in_flight.all())
     # Two rounds of checks, between which the worker decides whether to stop.
     for _ in range(2):
         busy.worker._submit([prefetched := new_attempt()])
@@ -162,7 +167,7 @@ def test_a_hung_thread_stops_the_worker_and_fails_its_liveness_probe(monkeypatch
     monkeypatch.setattr("django_pgjobs.worker.worker.vital_loops", probed := [])
     worker = Worker(worker_options(), registry_of(die))
     for name in {"claimer", "heartbeat", "finisher"} - {hung}:
-        getattr(worker._feeds[0], name)._note_waiting()
+        getattr(worker._database_workers[0], name)._note_waiting()
 
     assert worker._wait_for_reason() is ExitReason.STUCK
 
@@ -183,7 +188,7 @@ def test_an_isolated_worker_waits_to_record_a_job_that_ran_until_it_is_told_to_s
 ):
     worker, attempt = Worker(worker_options(), registry_of(die)), new_attempt()
     attempt.outcome = outcome
-    worker._feeds[0].in_flight.add([attempt])
+    worker._database_workers[0].in_flight.add([attempt])
     worker._stop_as_isolated()
     worker.stop()
 

@@ -18,7 +18,7 @@ from ...definitions.pools import PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...exceptions import DuplicateJobName
 from ...worker.attempts import Attempt
-from ...worker.feed import FeedDependencies
+from ...worker.database_worker import SharedParts
 from ...worker.options import WorkerOptions
 from ...worker.pools.factory import thread_pool
 from ...worker.pools.pool import PoolGroup, Routing
@@ -64,9 +64,9 @@ class CeleryWorker(Worker):
         self.served = options.served
         self.tasks = _Tasks(consumer)
         super().__init__(options, self.tasks)
-        for feed in self._feeds:
+        for database_worker in self._database_workers:
             # As with Redis, a task's priority outranks the order of the queues.
-            feed.order.compares_priorities = options.is_strict
+            database_worker.order.compares_priorities = options.is_strict
 
     @property
     def extra_connections(self) -> int:
@@ -80,7 +80,7 @@ class CeleryWorker(Worker):
     def announce(self) -> None:
         """Write the worker's row now, because commands are only sent if there is one."""
         with suppress(psycopg.Error):
-            self._feeds[0].heartbeat.beat()
+            self._database_workers[0].heartbeat.beat()
 
     def warn_of_unserved_queues(self) -> None:
         """Name the queues that tasks are routed to and that a worker without ``-Q`` leaves out."""
@@ -118,12 +118,12 @@ class CeleryWorker(Worker):
     def _serve_queues(self) -> None:
         self._has_new_queues = False
         queues = sorted(self.pool.receivers) if self._is_sorted else self.pool.receivers
-        for feed in self._feeds:
-            feed.order.replace([*queues, SETTLE_QUEUE])
+        for database_worker in self._database_workers:
+            database_worker.order.replace([*queues, SETTLE_QUEUE])
         self._wake_claimers()
 
-    def _feed_dependencies(self, concurrency: int) -> FeedDependencies:
-        return super()._feed_dependencies(internals.slots_of(self._consumer))
+    def _shared_parts(self, concurrency: int) -> SharedParts:
+        return super()._shared_parts(internals.slots_of(self._consumer))
 
     def _new_pools(self, registry: Registry) -> PoolGroup:
         needs, loads, watch = (
@@ -136,9 +136,9 @@ class CeleryWorker(Worker):
         return PoolGroup({THREADS: threads, PROCESSES: self.pool}, watch, self.pool.force_stop)
 
     def _free_slot(self, attempt: Attempt) -> None:
-        for settings, feed in zip(self.served, self._feeds, strict=True):
+        for settings, database_worker in zip(self.served, self._database_workers, strict=True):
             if settings.database == attempt.context.database:
-                feed.in_flight.set_aside([attempt])
+                database_worker.in_flight.set_aside([attempt])
 
     def _prepare_process(self) -> bool:
         # The parent of a prefork pool runs no tasks, and its forks would inherit the hooks' state.

@@ -152,10 +152,10 @@ def test_later_long_jobs_get_half_the_slots(connection, new_worker):
     worker.learn(mail=0.005)
     add_many(connection, "mail", 500)
     add("backfill", 10)
-    worker.feed.claimer.prefer("default")
+    worker.database_worker.claimer.prefer("default")
     for _ in range(5):
-        worker.feed.in_flight.remove(
-            a for a in worker.feed.in_flight.all() if a.job.job_name == "mail"
+        worker.database_worker.in_flight.remove(
+            a for a in worker.database_worker.in_flight.all() if a.job.job_name == "mail"
         )
         worker.claim()
         worker.clock.now += 1
@@ -173,10 +173,10 @@ def prefetching(connection, new_worker):
         worker.learn(backfill=0.05, mail=0.05)
         add("backfill", 10, priority=priority)
         add("backfill", 20)
-        worker.feed.claimer.prefer("default")
+        worker.database_worker.claimer.prefer("default")
         worker.claim(1)
         # The pool keeps moving.
-        worker.feed.in_flight.remove(worker.feed.in_flight.all()[:1])
+        worker.database_worker.in_flight.remove(worker.database_worker.in_flight.all()[:1])
         worker._capacity.loads["threads"].moved_at = inf
         return worker
 
@@ -206,7 +206,9 @@ def test_a_chain_behind_a_backlog_waits_for_only_one_search(
     monkeypatch.setattr(bypass, "SEARCH_EVERY", 0.4)
     assert worker.claim(1) == ["mail"]
 
-    monkeypatch.setattr(worker.feed.in_flight, "times_out", lambda holds, timeout: not timeout)
+    monkeypatch.setattr(
+        worker.database_worker.in_flight, "times_out", lambda holds, timeout: not timeout
+    )
 
     assert [worker.finish("mail", 0.05, pause=0) for _ in range(3)] == [["mail"]] * 3
 
@@ -299,7 +301,7 @@ def test_a_job_that_overtakes_brings_no_lower_priority_along(new_worker):
     add("mail", priority=1)
     add("mail")
     worker = new_worker()
-    worker.feed.in_flight.remove(worker.feed.in_flight.all())
+    worker.database_worker.in_flight.remove(worker.database_worker.in_flight.all())
 
     assert Counter(worker.claim()) == {"mail": 1, "backfill": 3}
 
@@ -370,9 +372,9 @@ def test_a_cap_holds_when_several_names_get_slots_at_once(new_worker):
     for name in ("backfill", "mail", "export"):
         add(name, 6)
     worker = new_worker()
-    for attempt in worker.feed.in_flight.all():
-        worker.feed.finisher.submit(attempt, Success(*attempt.key, None))
-    worker.feed.finisher.take_step()
+    for attempt in worker.database_worker.in_flight.all():
+        worker.database_worker.finisher.submit(attempt, Success(*attempt.key, None))
+    worker.database_worker.finisher.take_step()
     worker.clock.now += 1
 
     assert len(set(worker.claim())) == worker.count().total() == 2
@@ -411,7 +413,7 @@ def test_paused_expired_and_locked_jobs_are_left(full_processes, connection):
 
 def test_a_drained_worker_takes_nothing(full_processes):
     worker = full_processes()
-    worker._set_draining(worker.feed, True)
+    worker._set_draining(worker.database_worker, True)
     add("mail")
 
     assert worker.claim() == []
@@ -449,7 +451,7 @@ def count_searches(worker):
         "SELECT sum(generic_plans + custom_plans) FROM pg_prepared_statements "
         "WHERE statement ~ 'pgjobs (list_next_jobs|poll_queues)'"
     )
-    return worker.feed.claimer._session.connection.execute(query).fetchone()[0]
+    return worker.database_worker.claimer._session.connection.execute(query).fetchone()[0]
 
 
 def test_a_worker_searches_only_while_it_is_behind(new_worker, settings):
@@ -463,7 +465,7 @@ def test_a_worker_searches_only_while_it_is_behind(new_worker, settings):
     for _ in range(3):
         add("mail")
         worker.clock.now += 1
-        worker.feed.claimer.note_notified("default")
+        worker.database_worker.claimer.note_notified("default")
         assert worker.claim(1) == ["mail"]
 
     assert count_searches(worker) == searches > 0

@@ -25,7 +25,7 @@ def test_after_an_error_only_the_jobs_of_a_lost_claim_are_claimed_again(connecti
     factories.pending_job(job_name="mail")
     claim_jobs(connection, worker_id=worker_id)
 
-    worker.feed.claimer._after_error()
+    worker.database_worker.claimer._after_error()
 
     assert worker.claim() == ["mail"]
 
@@ -42,7 +42,7 @@ def test_until_empty_runs_a_job_that_was_left_blocked(connection, new_worker):
 
 def test_a_stopping_worker_requeues_a_lost_claim(connection, new_worker):
     factories.pending_job(job_name="backfill")
-    claimer = new_worker().feed.claimer
+    claimer = new_worker().database_worker.claimer
     worker_id = ActiveJob.objects.get().locked_by
     lost = factories.pending_job(job_name="mail")
     claim_jobs(connection, worker_id=worker_id)
@@ -56,9 +56,9 @@ def test_a_stopping_worker_requeues_a_lost_claim(connection, new_worker):
 def test_a_stopping_worker_claims_nothing(new_worker):
     worker = new_worker()
     factories.pending_job(job_name="mail")
-    worker.feed.claimer.prefer("default")
+    worker.database_worker.claimer.prefer("default")
 
-    worker.feed.claimer._stopping.set()
+    worker.database_worker.claimer._stopping.set()
 
     assert worker.claim() == []
 

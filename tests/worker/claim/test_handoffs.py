@@ -57,21 +57,21 @@ def test_the_claimer_then_waits_no_longer_than_between_two_polls(connection, mon
         async_concurrency=1,
         settings=get_settings(),
     )
-    (feed,) = Worker(options, Registry())._feeds
+    (database_worker,) = Worker(options, Registry())._database_workers
     waits = []
 
     def wait_for(condition, *, timeout):
-        waits.append((len(feed.in_flight), timeout))
+        waits.append((len(database_worker.in_flight), timeout))
         return condition()
 
-    monkeypatch.setattr(feed.in_flight, "wait_for", wait_for)
+    monkeypatch.setattr(database_worker.in_flight, "wait_for", wait_for)
     monkeypatch.setattr(Session, "round_trip", 0.001)
     fill(connection, 1, 1)
-    feed.claimer.prefer("default")
+    database_worker.claimer.prefer("default")
 
     try:
-        feed.claimer.take_step()
+        database_worker.claimer.take_step()
     finally:
-        feed.claimer._session.close()
+        database_worker.claimer._session.close()
 
     assert waits[1:] == [(1, POLL_EVERY)]

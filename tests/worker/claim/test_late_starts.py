@@ -30,10 +30,10 @@ def run_last(worker):
     def run_last(after):
         claim(worker)
         worker.clock.now += after.total_seconds()
-        registry = worker.feed.admission.declared.registry
+        registry = worker.database_worker.admission.declared.registry
         execution = Execution(registry=registry, watch=DeadlineWatch(), grace=HOUR)
-        execution.run(worker.feed.in_flight.all()[-1].chunk_members[0])
-        worker.feed.finisher.take_step()
+        execution.run(worker.database_worker.in_flight.all()[-1].chunk_members[0])
+        worker.database_worker.finisher.take_step()
 
     return run_last
 
@@ -66,7 +66,7 @@ def test_a_job_that_may_run_after_its_expiry_is_not_requeued_again(run_last):
 
 
 def test_a_chunk_is_requeued_if_any_of_its_jobs_has_expired(worker, run_last):
-    worker.feed.admission.declared.registry.add(
+    worker.database_worker.admission.declared.registry.add(
         JobDefinition(name="index", function=index, chunk=2)
     )
     pending_job(job_name="index")

@@ -39,7 +39,7 @@ def new_worker(stepped_worker, monkeypatch):
         )
         worker = stepped_worker(options, registry or registry_of())
         monkeypatch.setattr(Session, "round_trip", 0.0)
-        worker.feed.heartbeat.beat()
+        worker.database_worker.heartbeat.beat()
         for queue in queues:
             factories.pending_job(queue_name=queue)
         worker.run(0.1)
@@ -82,7 +82,7 @@ def test_a_slot_that_becomes_free_during_a_claim_is_filled(new_worker, monkeypat
 
     def finish_before_staging(name):
         if name == "claim/stage_jobs" and worker.has(first):
-            worker.feed.in_flight.remove(worker.feed.in_flight.all())
+            worker.database_worker.in_flight.remove(worker.database_worker.in_flight.all())
         return statement(name)
 
     registry = registry_of()
@@ -90,10 +90,10 @@ def test_a_slot_that_becomes_free_during_a_claim_is_filled(new_worker, monkeypat
     # Such a worker has no bypass, which would find the job too.
     worker = new_worker(["default", "async"], registry=registry, concurrency=1)
     for _ in range(3):
-        worker.feed.in_flight.remove(worker.feed.in_flight.all())
+        worker.database_worker.in_flight.remove(worker.database_worker.in_flight.all())
         worker.run(1)
     first, second = worker.notify(), worker.notify()
-    worker.feed.claimer.take_step()
+    worker.database_worker.claimer.take_step()
     assert worker.has(first)
 
     monkeypatch.setattr(execute, "statement", finish_before_staging)
@@ -126,15 +126,15 @@ def test_a_claim_sets_the_timer_for_a_delayed_job(new_worker):
 
 def test_a_quick_retry_does_not_wait_for_the_poll(new_worker):
     worker = new_worker()
-    attempt = worker.feed.in_flight.all()[0]
+    attempt = worker.database_worker.in_flight.all()[0]
     attempt.outcome = Ending(
         id=attempt.job.id,
         fence_token=attempt.job.fence_token,
         outcome=Outcome.SNOOZED,
         delay=timedelta(0),
     )
-    worker.feed.finisher.submit(attempt, attempt.outcome)
-    worker.feed.finisher.take_step()
+    worker.database_worker.finisher.submit(attempt, attempt.outcome)
+    worker.database_worker.finisher.take_step()
     assert not worker.has(attempt.job)
 
     worker.run()
@@ -156,7 +156,7 @@ def test_a_wake_up_does_not_postpone_the_poll(new_worker):
 def test_a_listener_that_reconnects_has_all_queues_checked(new_worker):
     worker = new_worker()
     missed = factories.pending_job(queue_name="mail")
-    worker.feed.claimer.note_notified("")
+    worker.database_worker.claimer.note_notified("")
     worker.notify()
 
     worker.run()
@@ -172,8 +172,8 @@ def test_back_to_back_handoffs_do_not_hide_another_queue(new_worker, listen, sec
 
     for _ in range(4):
         factories.pending_job()
-        worker.feed.claimer.prefer("default")
-        worker.feed.claimer.take_step()
+        worker.database_worker.claimer.prefer("default")
+        worker.database_worker.claimer.take_step()
 
     assert worker.has(unannounced)
 
@@ -202,12 +202,12 @@ def test_a_claim_that_stops_at_another_epoch_has_not_drained_the_queue(connectio
 def test_a_worker_is_marked_idle_again_after_a_server_crash_and_until_it_stops(new_worker):
     worker = new_worker(["default"])
     JobWorker.objects.all().delete()
-    worker.feed.claimer._after_error()
-    worker.feed.claimer.take_step()
-    worker.feed.heartbeat.beat()
+    worker.database_worker.claimer._after_error()
+    worker.database_worker.claimer.take_step()
+    worker.database_worker.heartbeat.beat()
 
-    worker.feed.claimer.take_step()
+    worker.database_worker.claimer.take_step()
     assert JobWorker.objects.get(idle_since__isnull=False).idle_queues == ["default"]
 
-    worker.feed.claimer._before_end()
+    worker.database_worker.claimer._before_end()
     assert JobWorker.objects.get(idle_since=None).idle_queues == []

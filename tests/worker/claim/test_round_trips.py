@@ -93,7 +93,7 @@ def test_an_atomic_job_with_one_query_takes_four_round_trips(distance, new_worke
     monkeypatch.setattr(connections["default"], "pgjobs_is_watched", True, raising=False)
     worker = new_worker()
     (attempt,) = worker.claim()
-    assert worker.feed.finisher._session.connection
+    assert worker.database_worker.finisher._session.connection
 
     def run():
         outcome = run_atomically(attempt, Group.objects.count)
@@ -106,13 +106,13 @@ def test_an_atomic_job_with_one_query_takes_four_round_trips(distance, new_worke
 def test_the_next_job_is_pending_before_the_slot_is_free(new_worker, monkeypatch):
     enqueue(group="one")
     worker, pending = new_worker(), []
-    remove = worker.feed.in_flight.remove
+    remove = worker.database_worker.in_flight.remove
 
     def look_and_remove(attempts):
         pending.append(ActiveJob.objects.filter(status="pending").count())
         remove(attempts)
 
-    monkeypatch.setattr(worker.feed.in_flight, "remove", look_and_remove)
+    monkeypatch.setattr(worker.database_worker.in_flight, "remove", look_and_remove)
     worker.run_job()
 
     assert pending == [1]
@@ -128,7 +128,7 @@ def test_a_failure_to_unblock_still_frees_the_slot(new_worker, connection):
         with pytest.raises(LockNotAvailable):
             worker.finish(attempt)
 
-    assert (CompletedJob.objects.count(), len(worker.feed.in_flight)) == (1, 0)
+    assert (CompletedJob.objects.count(), len(worker.database_worker.in_flight)) == (1, 0)
 
 
 @pytest.mark.parametrize(
@@ -160,7 +160,7 @@ def test_a_distant_worker_checks_for_other_jobs_less_often(
 
 def test_a_distant_worker_stages_a_job_that_it_knows_to_be_due(new_worker):
     worker = new_worker(latency=0.04)
-    stager = worker.feed.claimer.finder
+    stager = worker.database_worker.claimer.finder
     noop.using(delay=timedelta(hours=1)).enqueue()
     due = ActiveJob.objects.get().scheduled_at
     stager.stage(due - timedelta(seconds=0.2))

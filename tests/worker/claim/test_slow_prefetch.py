@@ -46,7 +46,7 @@ def test_a_job_with_a_limit_is_left_like_any_other(worker):
 
 
 def test_a_chunk_is_not_split(worker):
-    worker.feed.admission.declared.registry.add(
+    worker.database_worker.admission.declared.registry.add(
         JobDefinition(name="index", function=index, chunk=10)
     )
     pending_jobs(10, job_name="index")

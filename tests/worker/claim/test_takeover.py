@@ -41,7 +41,7 @@ def new_worker(stepped_worker):
     def new_worker(registry, **options):
         worker = stepped_worker(options_of(fair=False, **options), registry)
         worker.registry = registry
-        worker.feed.heartbeat.beat()
+        worker.database_worker.heartbeat.beat()
         return worker
 
     return new_worker
@@ -54,7 +54,7 @@ def refuse(worker):
         if calls := worker.claim(3):
             for attempt in calls:
                 execution.run(attempt)
-            worker.feed.finisher.take_step()
+            worker.database_worker.finisher.take_step()
     assert not ActiveJob.objects.filter(status__in=["pending", "running"], claims__gt=0)
 
 
@@ -68,7 +68,7 @@ def succeed(worker, attempts):
     assert attempts
     for attempt in attempts:
         attempt.record(attempt, Success(*attempt.key, None))
-    worker.feed.finisher.take_step()
+    worker.database_worker.finisher.take_step()
 
 
 def states():

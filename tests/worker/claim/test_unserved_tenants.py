@@ -34,7 +34,7 @@ def test_a_tenant_gets_one_spare_thread_for_the_name_that_fills_the_others(occup
     worker.claim()
     assert worker.count("tenant_id") == {1: 4, 2: 1}
 
-    worker.feed.in_flight.remove(worker.calls[-1:])
+    worker.database_worker.in_flight.remove(worker.calls[-1:])
     worker.claim()
 
     assert worker.count("tenant_id") == {1: 4, 2: 1}

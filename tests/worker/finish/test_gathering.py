@@ -43,7 +43,7 @@ def busy(stepped_worker, due):
     def busy(backlog=16):
         pending_jobs(backlog, job_name="backfill")
         worker = stepped_worker(options_of(prefetch=True), mixed_registry(), WorkerByName)
-        worker.feed.finisher._gathering._due = due
+        worker.database_worker.finisher._gathering._due = due
         worker.learn(backfill=0.024, mail=0.024, limited=0.024)
         worker.claim(1)
         return worker
@@ -53,12 +53,12 @@ def busy(stepped_worker, due):
 
 def submit(worker, attempts):
     for attempt in attempts:
-        worker.feed.finisher.submit(attempt, Success(*attempt.key, None))
+        worker.database_worker.finisher.submit(attempt, Success(*attempt.key, None))
 
 
 def record(worker, attempts):
     submit(worker, attempts)
-    worker.feed.finisher.take_step()
+    worker.database_worker.finisher.take_step()
 
 
 def test_successes_within_20_ms_are_recorded_together(busy, due):
@@ -116,7 +116,7 @@ def test_enough_outcomes_do_not_wait_for_more(busy, due, monkeypatch):
 
 def test_a_failure_does_not_wait(busy, due):
     worker = busy()
-    worker.feed.finisher.submit(worker.calls[0], ending_of(worker.calls[0]))
+    worker.database_worker.finisher.submit(worker.calls[0], ending_of(worker.calls[0]))
 
     assert due.is_set()
 
@@ -140,7 +140,7 @@ def test_the_rest_of_a_full_batch_does_not_wait_again(busy, due, monkeypatch):
     monkeypatch.setattr(finisher, "BATCH", 2)
     worker = busy()
     record(worker, worker.calls[:3])
-    worker.feed.finisher.take_step()
+    worker.database_worker.finisher.take_step()
 
     assert len(due.timeouts) == 1
 
@@ -156,9 +156,9 @@ def test_a_shutdown_ends_the_wait(busy, due):
 
     due.meanwhile = wait_for_the_stop
     submit(worker, worker.calls[:1])
-    worker.feed.finisher.start()
+    worker.database_worker.finisher.start()
     is_waiting.wait(30)
-    worker.feed.finisher.stop(timeout=60)
+    worker.database_worker.finisher.stop(timeout=60)
 
     assert has_ended == [True]
     assert ActiveJob.objects.count() == 16 - 1

@@ -27,9 +27,9 @@ def worker(stepped_worker, backlog):
     """Return a worker with four slots, which has sent its first heartbeat but claimed nothing."""
     worker = stepped_worker(options_of(fair=False), registry_of())
     # The heartbeat doesn't wait between its steps.
-    worker.feed.heartbeat._listener = None
-    worker.feed.heartbeat._stopping.set()
-    worker.feed.heartbeat._step()
+    worker.database_worker.heartbeat._listener = None
+    worker.database_worker.heartbeat._stopping.set()
+    worker.database_worker.heartbeat._step()
     return worker
 
 
@@ -45,7 +45,7 @@ def advice(connection):
 
 def test_a_worker_that_fills_up_says_so_before_its_next_heartbeat(worker, connection, backlog):
     attempts = worker.claim()
-    worker.feed.heartbeat._step()
+    worker.database_worker.heartbeat._step()
     finish(worker, attempts)
 
     assert BUSY in advice(connection)
@@ -57,7 +57,7 @@ def test_slots_between_two_jobs_are_not_reported_as_free(worker, connection, bac
         finish(worker, [attempt])
         worker.clock.now += 0.4
 
-    worker.feed.heartbeat.beat()
+    worker.database_worker.heartbeat.beat()
 
     assert BUSY in advice(connection)
     assert "busy" in diagnose(backlog[-1].pk).reasons[-1]
@@ -69,24 +69,24 @@ def test_a_worker_that_never_claims_is_named(worker, connection):
 
 def test_a_worker_that_has_stopped_claiming_is_named_at_its_next_heartbeat(worker, connection):
     attempts = worker.claim()
-    worker.feed.heartbeat._step()
+    worker.database_worker.heartbeat._step()
     finish(worker, attempts)
 
     worker.clock.now += 15
-    worker.feed.heartbeat._step()
+    worker.database_worker.heartbeat._step()
 
     assert HUNG in advice(connection)
 
 
 def test_a_worker_that_stays_busy_sends_no_further_heartbeats(worker):
     attempts = worker.claim()
-    worker.feed.heartbeat._step()
+    worker.database_worker.heartbeat._step()
     seen_at = JobWorker.objects.get().heartbeat_at
 
     finish(worker, attempts)
-    worker.feed.heartbeat._step()
+    worker.database_worker.heartbeat._step()
     assert worker.claim()
-    worker.feed.heartbeat._step()
+    worker.database_worker.heartbeat._step()
 
     assert JobWorker.objects.get().heartbeat_at == seen_at
 
@@ -96,6 +96,6 @@ def test_half_of_the_slots_make_a_worker_busy(worker, jobs, beats):
     seen_at = JobWorker.objects.get().heartbeat_at
 
     worker._capacity.loads["threads"].add(["tests.noop"] * jobs)
-    worker.feed.heartbeat._step()
+    worker.database_worker.heartbeat._step()
 
     assert (JobWorker.objects.get().heartbeat_at > seen_at) is beats

@@ -48,10 +48,10 @@ def test_a_job_that_is_given_back_is_refunded_unless_it_began(worker, has_begun,
         attempt.advance(Phase.RUNNING)
     if is_cancelled:
         operations.cancel([job.id])
-        worker.feed.heartbeat.check_now([attempt])
+        worker.database_worker.heartbeat.check_now([attempt])
 
     end([attempt])
-    worker.feed.finisher.take_step()
+    worker.database_worker.finisher.take_step()
 
     assert spent() == has_begun
 
@@ -73,6 +73,6 @@ def test_a_locked_limit_does_not_keep_a_job_from_being_requeued(worker, connecti
 
     with connection.transaction():
         execute(connection, "gates/lock_gates", {"gates": ["limit llm"], "timeout": "1s"})
-        worker.feed.finisher.take_step()
+        worker.database_worker.finisher.take_step()
 
     assert (select("locked_by", "jobs_active"), spent()) == ([None], 1)

@@ -50,7 +50,7 @@ def running(*parts):
         factories.pending_job(job_name=f"tests.{part.__name__}")
 
     def check_often():
-        for attempt in worker._feeds[0].in_flight.all():
+        for attempt in worker._database_workers[0].in_flight.all():
             attempt.started_at -= 1
         for _ in range(60):
             worker._pools.check_gil()

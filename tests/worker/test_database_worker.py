@@ -49,7 +49,10 @@ def chunked_registry():
 
 class TestClaims:
     def test_the_default_queue_is_served_although_no_job_declares_it(self, new_worker):
-        assert new_worker(registry_of(queue="mail")).feed.order.names == ["default", "mail"]
+        assert new_worker(registry_of(queue="mail")).database_worker.order.names == [
+            "default",
+            "mail",
+        ]
 
     def test_a_chunk_is_one_call_and_all_its_jobs_count_toward_the_cap(self, new_worker):
         factories.TenantConfigFactory(tenant_id=7, max_concurrent_jobs=5)
@@ -74,10 +77,10 @@ class TestClaims:
         worker = new_worker(registry_of(breaker="bank"), concurrency=1)
 
         assert worker.claim() == []
-        assert worker.feed.admission.room("default") == 1
+        assert worker.database_worker.admission.room("default") == 1
 
     def test_other_workers_are_woken_for_surplus_slow_jobs(self, new_worker, connection, listen):
-        notified, admission = listen("a"), new_worker(concurrency=1).feed.admission
+        notified, admission = listen("a"), new_worker(concurrency=1).database_worker.admission
         pending_jobs(2)
         jobs = calls.claim_jobs(connection, worker_id=admission.worker_id).jobs
 
@@ -96,21 +99,21 @@ class TestClaims:
 
     def test_a_busy_worker_discovers_a_queue_that_it_is_notified_of(self, new_worker):
         worker = new_worker()
-        worker.feed.claimer.finder.discover_at = inf
+        worker.database_worker.claimer.finder.discover_at = inf
         pending_job()
         pending_job(queue_name="new")
 
-        worker.feed.claimer.note_notified("new")
+        worker.database_worker.claimer.note_notified("new")
         worker.claim()
 
-        assert "new" in worker.feed.order.served
+        assert "new" in worker.database_worker.order.served
 
     def test_a_search_for_lost_claims_leaves_running_jobs_alone(self, new_worker):
         worker = new_worker()
         pending_job()
         worker.claim()
 
-        worker.feed.claimer._after_error()
+        worker.database_worker.claimer._after_error()
 
         assert worker.claim() == []
         assert select("status, claims", "jobs_active") == [("running", 1)]
@@ -159,7 +162,7 @@ class TestCaps:
         worker = new_worker(registry_of(breaker="bank"))
 
         assert worker.claim() == []
-        assert worker.feed.in_flight.below_caps == {0}
+        assert worker.database_worker.in_flight.below_caps == {0}
 
 
 class TestOutcomes:
@@ -205,8 +208,8 @@ class TestOutcomes:
         worker.claim()[0].submit()
 
         for room in (0, 1):
-            worker.feed.set_aside_unwritten()
-            assert worker.feed.admission.room("default") == room
+            worker.database_worker.set_aside_unwritten()
+            assert worker.database_worker.admission.room("default") == room
 
     def test_a_stopping_worker_stores_what_it_has_measured(self, new_worker, connection):
         worker = new_worker()
@@ -216,7 +219,7 @@ class TestOutcomes:
         worker.finish(suspended, ending_of(suspended, Outcome.SNOOZED, is_suspension=True))
         worker.finish(snoozed, ending_of(snoozed, Outcome.SNOOZED))
 
-        worker.feed.heartbeat._before_end()
+        worker.database_worker.heartbeat._before_end()
 
         assert set(select("kind", "job_statistics")) >= {"failed", "suspended", "snoozed"}
 
@@ -224,12 +227,12 @@ class TestOutcomes:
 def test_a_heartbeat_stores_the_state_of_its_worker(new_worker, connection, settings):
     settings.PGJOBS = {"RELEASE": "b41f9c2", "LEASE_DURATION": HOUR}
     worker = new_worker(registry_of(limits=ONE))
-    worker.feed.heartbeat.beat()
+    worker.database_worker.heartbeat.beat()
     pending_jobs(2)
     worker.claim()
     before = factories.server_now()
 
-    worker.feed.heartbeat.beat()
+    worker.database_worker.heartbeat.beat()
 
     row = JobWorker.objects.get()
     assert (row.release, row.running) == ("b41f9c2", 1)
@@ -242,7 +245,7 @@ def test_a_worker_that_fills_up_passes_its_wake_up_on(new_worker, listen):
     worker = new_worker(concurrency=1)
     pending_jobs(2)
     worker.claim()
-    worker.feed.claimer._sleeper.note_marked(frozenset({"default"}))
+    worker.database_worker.claimer._sleeper.note_marked(frozenset({"default"}))
     notified = listen("a")
 
     worker.claim()

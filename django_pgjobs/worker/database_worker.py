@@ -52,7 +52,7 @@ _HEARTBEAT_TIMEOUT: Final = timedelta(seconds=5)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FeedDependencies:
+class SharedParts:
     """The parts of a worker that all of its feeds share.
 
     Attributes:
@@ -78,19 +78,17 @@ class FeedDependencies:
     submit: Callable[[list[Attempt]], None]
     interrupt: Callable[[Attempt], None]
     inspect: Callable[[Attempt], Snapshot]
-    on_drain: Callable[[Feed, bool], None]
-    on_empty: Callable[[Feed], None]
+    on_drain: Callable[[DatabaseWorker, bool], None]
+    on_empty: Callable[[DatabaseWorker], None]
     on_isolation: Callable[[], None]
     is_told_to_stop: Callable[[], bool] = lambda: False
     in_flight: list[AttemptsInFlight] = field(default_factory=list)
 
 
-class Feed:
+class DatabaseWorker:
     """Claims jobs from ``settings.database``, renews their leases, and records their outcomes."""
 
-    def __init__(
-        self, settings: PgJobsSettings, registry: Registry, worker: FeedDependencies
-    ) -> None:
+    def __init__(self, settings: PgJobsSettings, registry: Registry, worker: SharedParts) -> None:
         self._settings = settings
         self._registry = registry
         self._worker = worker
@@ -232,7 +230,9 @@ class Feed:
             options=worker.options,
             order=self.order,
             in_flight=self.in_flight,
-            all_attempts=lambda: (one for feed in worker.in_flight for one in feed.all()),
+            all_attempts=lambda: (
+                one for database_worker in worker.in_flight for one in database_worker.all()
+            ),
             pool_of=worker.routing.pool_of,
             capacity=worker.capacity,
             turns=worker.turns,
