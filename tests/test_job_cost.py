@@ -21,7 +21,7 @@ from django_pgjobs.definitions.pools import THREADS
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.producer.waking import awake
 from django_pgjobs.states import Outcome
-from django_pgjobs.worker.attempts import Attempt, context_of
+from django_pgjobs.worker.attempts import Attempt, build_context
 from django_pgjobs.worker.run.execution import Execution
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.store.calls import WORKER, claim_jobs, complete
@@ -105,7 +105,7 @@ def test_the_calls_of_an_attempt(plain, count_calls, connection):
 
     def run():
         job = jobs.pop()
-        attempt = Attempt(job, context_of(job, WORKER, threading.Event()), THREADS)
+        attempt = Attempt(job, build_context(job, WORKER, threading.Event()), THREADS)
         execution.run(attempt)
         outcomes.append(attempt.outcome.outcome)
 

@@ -30,7 +30,7 @@ from ..store.claim import ClaimedJob
 from ..store.enqueue import NewJob, enqueue_jobs, reserve_ids
 from ..store.execute import FenceToken, JobId, WorkerId
 from ..store.finish import EndedJob, Ending, Success, adopt_job, end_attempts, record_job
-from ..worker.attempts import Attempt, context_of
+from ..worker.attempts import Attempt, build_context
 from ..worker.run.execution import Execution
 from ..worker.run.handler_call import sync_chain
 from ..worker.run.log_capture import LogCapture
@@ -74,7 +74,7 @@ def _run(job: NewJob, worker_id: WorkerId) -> None:
     connection = get_connection()
     reserved = reserve_ids(connection, count=1)
     claimed = _as_claimed(job, reserved.ids[0], reserved.now)
-    attempt = Attempt(claimed, context_of(claimed, worker_id, threading.Event()), THREADS)
+    attempt = Attempt(claimed, build_context(claimed, worker_id, threading.Event()), THREADS)
     # As in our workers, the handler is not bound to its job's shard.
     with on_shard(None):
         _execution().run(attempt)

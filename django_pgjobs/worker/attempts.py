@@ -25,7 +25,7 @@ from ..states import SUSPECT_AFTER, Outcome
 from ..store.claim import ClaimedJob
 from ..store.execute import FenceToken, JobId, WorkerId
 from ..store.finish import AttemptOutcome, EndedJob, Ending
-from .capacity import Load
+from .capacity import PoolLoad
 
 #: The maximum number of jobs to list in one log line.
 _JOBS_NAMED: Final = 20
@@ -244,7 +244,7 @@ def list_jobs(attempts: list[Attempt]) -> str:
     return f"({', '.join(names)}{', …' if len(attempts) > _JOBS_NAMED else ''})"
 
 
-def line_up(waiting: deque[Attempt], attempts: Iterable[Attempt]) -> None:
+def add_waiting(waiting: deque[Attempt], attempts: Iterable[Attempt]) -> None:
     """Add attempts to those that are waiting for a slot of a pool."""
     for attempt in attempts:
         if attempt.is_express:
@@ -253,7 +253,7 @@ def line_up(waiting: deque[Attempt], attempts: Iterable[Attempt]) -> None:
             waiting.append(attempt)
 
 
-def count_slots(attempts: Iterable[Attempt], load: Load) -> float:
+def count_slots(attempts: Iterable[Attempt], load: PoolLoad) -> float:
     """Return how many slots of a pool these attempts run in, or will keep busy if that is more."""
     calls = [attempt for attempt in attempts if attempt.takes_slot]
     names = Counter(call.job.job_name for call in calls)
@@ -273,7 +273,7 @@ def take_all(waiting: deque[Attempt]) -> list[Attempt]:
 _IN_CONTEXT = [(column.field, column.name) for column in columns_of(CONTEXT)]
 
 
-def context_of(
+def build_context(
     job: ClaimedJob,
     worker_id: WorkerId,
     stopping: threading.Event,
@@ -311,7 +311,7 @@ class AttemptsInFlight:
     """
 
     def __init__(
-        self, loads: Mapping[str, Load], changed: threading.Condition | None = None
+        self, loads: Mapping[str, PoolLoad], changed: threading.Condition | None = None
     ) -> None:
         self._attempts: dict[FenceToken, Attempt] = {}
         self._aside: set[FenceToken] = set()
@@ -384,7 +384,7 @@ class AttemptsInFlight:
             self.below_caps = set()
             return tenants
 
-    def set_aside(self, attempts: Iterable[Attempt]) -> None:
+    def free_slots(self, attempts: Iterable[Attempt]) -> None:
         """Free the slots of attempts whose outcome cannot be recorded yet.
 
         They stay in flight until it is recorded. While a job's row is locked, its lease cannot be
@@ -409,7 +409,7 @@ class AttemptsInFlight:
             return list(self._attempts.values())
 
     def reserve_of(self, pool: str) -> int:
-        """Return the ``Load.reserve`` of a pool."""
+        """Return the ``PoolLoad.reserve`` of a pool."""
         return self._loads[pool].reserve
 
     def tokens(self) -> list[FenceToken]:

@@ -77,7 +77,7 @@ def prefetch_target(concurrency: int, seconds: float | None) -> int:
     return int(min(concurrency + ahead, max(MAX_IN_FLIGHT, concurrency)))
 
 
-class NameTimes:
+class RunTimesByName:
     """What a worker has learned about each job name from its runs."""
 
     def __init__(self) -> None:
@@ -106,7 +106,7 @@ class NameTimes:
 
 
 @dataclass(slots=True)
-class Load:
+class PoolLoad:
     """The load of one pool with ``size`` slots.
 
     Attributes:
@@ -121,7 +121,7 @@ class Load:
 
     size: int
     run_time: RunTime = field(default_factory=RunTime)
-    times: NameTimes = field(default_factory=NameTimes)
+    times: RunTimesByName = field(default_factory=RunTimesByName)
     in_flight: int = 0
     names: Counter[str] = field(default_factory=Counter)
     work: float = 0.0
@@ -245,7 +245,7 @@ class Load:
 
 
 def find_slow_surplus(
-    jobs: list[ClaimedJob], loads: Mapping[str, Load], staying: set[str]
+    jobs: list[ClaimedJob], loads: Mapping[str, PoolLoad], staying: set[str]
 ) -> list[ClaimedJob]:
     """Return the jobs to requeue: the first slow one that would wait too long, and all after it.
 
@@ -294,9 +294,10 @@ class Capacity:
         self._occasional = occasional
         self.idle_pools: Collection[str] = ()
         self.is_draining = False
-        times = NameTimes()
+        times = RunTimesByName()
         self.loads = {
-            name: Load(size, times=times, prefetches=prefetches) for name, size in sizes.items()
+            name: PoolLoad(size, times=times, prefetches=prefetches)
+            for name, size in sizes.items()
         }
         self._pools = defaultdict[str, set[str]](set)
         self._queues = {pool: set[str]() for pool in self.loads}
@@ -377,7 +378,7 @@ class Capacity:
         return frozenset(pool for pool, load in loads.items() if 2 * load.unused <= load.size)
 
     def _open_among(
-        self, queues: frozenset[str], is_open: Callable[[Load], bool]
+        self, queues: frozenset[str], is_open: Callable[[PoolLoad], bool]
     ) -> frozenset[str]:
         # Pool by pool, because there can be thousands of queues and this runs as jobs finish.
         if self.is_draining:
@@ -388,7 +389,7 @@ class Capacity:
                 queues = (queues & self._known) - self._queues[pool]
         return queues
 
-    def _loads_of(self, queue: str, idle: Collection[str] = ()) -> Iterator[Load]:
+    def _loads_of(self, queue: str, idle: Collection[str] = ()) -> Iterator[PoolLoad]:
         # An undeclared queue can hold jobs for any pool.
         pools = self._pools.get(queue) or self.used
         for optional in (self._occasional, idle):
@@ -397,7 +398,7 @@ class Capacity:
         return (self.loads[pool] for pool in pools)
 
 
-class Turns:
+class ShardRoundRobin:
     """Round robin and work stealing: which shard's claimer gets the room in the pools.
 
     Only one claimer claims at a time, so that two never claim for the same slot. A claimer stays

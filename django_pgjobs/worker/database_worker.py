@@ -25,8 +25,8 @@ from ..store.claim import ClaimedJob
 from ..store.connections.sessions import EnvironmentSession, Session, SessionOptions
 from ..store.execute import WorkerId
 from ..store.finish import AttemptOutcome
-from .attempts import Attempt, AttemptsInFlight, context_of
-from .capacity import SPARE, Capacity, Turns, find_slow_surplus
+from .attempts import Attempt, AttemptsInFlight, build_context
+from .capacity import SPARE, Capacity, ShardRoundRobin, find_slow_surplus
 from .claim.admission import Admission
 from .claim.chunks import Chunks
 from .claim.claimer import Claimer
@@ -72,7 +72,7 @@ class SharedParts:
     concurrency: int
     routing: Routing
     capacity: Capacity
-    turns: Turns
+    round_robin: ShardRoundRobin
     stopping: threading.Event
     random: Random
     submit: Callable[[list[Attempt]], None]
@@ -97,7 +97,7 @@ class DatabaseWorker:
         self._measurements = Measurements()
         self._chunks = Chunks(registry, worker.id, settings.lease_duration)
         self._ended: set[Attempt] = set()
-        self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.turns.changed)
+        self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.round_robin.changed)
         worker.in_flight.append(self.in_flight)
         self._left = find_left_queues(worker.options, registry)
         self.order = self._new_order(registry)
@@ -123,14 +123,14 @@ class DatabaseWorker:
         if self._settings.listen:
             self._listener.stop()
 
-    def set_aside_unwritten(self) -> None:
+    def free_slots_of_unwritten(self) -> None:
         """Free the slots of outcomes that are still unrecorded since the previous call.
 
         Otherwise one shard's outage would fill the pools and starve all other shards.
         """
         ended = {attempt for attempt in self.in_flight.all() if attempt.has_ended}
         if unwritten := ended & self._ended:
-            self.in_flight.set_aside(unwritten)
+            self.in_flight.free_slots(unwritten)
         self._ended = ended
 
     def _new_order(self, registry: Registry) -> QueueOrder:
@@ -235,7 +235,7 @@ class DatabaseWorker:
             ),
             pool_of=worker.routing.pool_of,
             capacity=worker.capacity,
-            turns=worker.turns,
+            round_robin=worker.round_robin,
             stopping=worker.stopping,
             random=worker.random,
         )
@@ -306,7 +306,7 @@ class DatabaseWorker:
         return [
             Attempt(
                 job,
-                context_of(
+                build_context(
                     job,
                     worker.id,
                     worker.stopping,

@@ -61,7 +61,7 @@ class Outage:
 
 
 @dataclass(slots=True)
-class Suspicion:
+class PoisonRowDetector:
     """Tells an outage from rows that end every connection, such as one that crashes a trigger.
 
     After a write has ended its connection, each retry first sends a ``control``: a write of no

@@ -20,7 +20,7 @@ from .extensions import WorkerExtension
 from .isolation import ExclusiveHandlers
 from .pools.pool import PoolGroup
 from .run.outcomes.end_attempt import end
-from .run.outcomes.reporting import log_aside
+from .run.outcomes.reporting import log_in_thread
 from .watchdog import CHECK_EVERY
 
 #: Seconds that a stopping worker allows for recording the last outcomes.
@@ -92,7 +92,7 @@ class Shutdown:
         # Log this last, because a blocked log must not keep the jobs from being requeued.
         if left:
             message = "jobs were unfinished at the shutdown timeout: jobs=%s %s"
-            log_aside(logging.INFO, message, len(left), list_jobs(left))
+            log_in_thread(logging.INFO, message, len(left), list_jobs(left))
 
     def _in_flight(self) -> list[Attempt]:
         return [
@@ -105,7 +105,7 @@ class Shutdown:
         if running := [attempt for attempt in self._in_flight() if not attempt.has_ended]:
             message = "waiting up to %.0f s for running jobs: jobs=%s %s"
             seconds = seconds_until(deadline)
-            log_aside(logging.INFO, message, seconds, len(running), list_jobs(running))
+            log_in_thread(logging.INFO, message, seconds, len(running), list_jobs(running))
         for database_worker in self.database_workers:
             database_worker.stop_listening()
             database_worker.in_flight.wait_until_none(timeout=seconds_until(deadline))
@@ -123,7 +123,7 @@ class Shutdown:
 
         if spared := find_spared():
             message = "waiting up to %.0f s for jobs that can't run again (Ctrl-C kills them): %s"
-            log_aside(logging.WARNING, message, seconds_until(deadline), list_jobs(spared))
+            log_in_thread(logging.WARNING, message, seconds_until(deadline), list_jobs(spared))
         while find_spared():
             sleep(_RECHECK_ONCE_ONLY_EVERY)
 
@@ -132,7 +132,7 @@ class Shutdown:
         deadline = monotonic() + LONGEST_OUTAGE
         if unrecorded := [attempt for attempt in self._in_flight() if not attempt.is_requeued]:
             message = "waiting for the database, to record outcomes: jobs=%s %s"
-            log_aside(logging.WARNING, message, len(unrecorded), list_jobs(unrecorded))
+            log_in_thread(logging.WARNING, message, len(unrecorded), list_jobs(unrecorded))
         self.is_waiting_for_database = True
         while seconds_until(deadline) and set(unrecorded).intersection(self._in_flight()):
             with suppress(Empty):

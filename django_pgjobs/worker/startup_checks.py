@@ -39,7 +39,7 @@ from .outages import describe
 from .pools.pool import pools_wanted
 from .role_checks import check_roles
 from .run.outcomes.legacy_results import has_legacy_results
-from .watchdog import empty_context, run_aside
+from .watchdog import empty_context, run_in_thread
 
 logger = logging.getLogger("django_pgjobs")
 worker_logger = logging.getLogger("django_pgjobs.worker")
@@ -90,7 +90,7 @@ class StartupChecks:
             _warn_of_shared_limits(self.options, registry)
             _warn_of_unused_limits(self.options.pool)
         for settings in reached:
-            run_aside(self._check_database, settings, within=_LONGEST_CHECK)
+            run_in_thread(self._check_database, settings, within=_LONGEST_CHECK)
 
     @contextmanager
     def checkups(self) -> Iterator[None]:

@@ -33,7 +33,7 @@ CHECK_EVERY: Final = 1.0
 #: Callbacks for a thread's death. Only the last one is called. Empty while no worker is running.
 _on_death: Final[list[Callable[[], None]]] = []
 
-#: The calls of ``run_aside`` that have not returned.
+#: The calls of ``run_in_thread`` that have not returned.
 running_aside: Final[set[Future[None]]] = set()
 
 #: The loops that must make progress for the process to pass its liveness probe.
@@ -79,7 +79,9 @@ class VitalThread(threading.Thread):
             )
 
 
-def run_aside(function: Callable[..., object], *args: Any, within: float = 0.0) -> Future[None]:
+def run_in_thread(
+    function: Callable[..., object], *args: Any, within: float = 0.0
+) -> Future[None]:
     """Call a function that may hang in a new thread, and wait up to ``within`` seconds for it."""
     done: Future[None] = Future()
     done.set_running_or_notify_cancel()

@@ -33,7 +33,7 @@ from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
 from ..store.execute import WorkerId, read_statements
 from .attempts import Attempt, list_jobs
 from .burst import report_left_behind, seconds_until_room
-from .capacity import MAX_PREFETCH_WAIT, SPARE, Capacity, Turns
+from .capacity import MAX_PREFETCH_WAIT, SPARE, Capacity, ShardRoundRobin
 from .database_worker import DatabaseWorker, SharedParts
 from .extensions import find_extension
 from .frames import stack_of_thread
@@ -45,7 +45,7 @@ from .pools.pool import PoolGroup, Routing, pools_wanted
 from .process_hooks import prepare_process
 from .run.outcomes.end_attempt import end
 from .run.outcomes.failures import released
-from .run.outcomes.reporting import log_aside
+from .run.outcomes.reporting import log_in_thread
 from .shutdown import ExitReason, Shutdown, seconds_until
 from .watchdog import CHECK_EVERY, StallDetector, thread_deaths, vital_loops
 
@@ -104,7 +104,7 @@ class Worker:
         self._shrunk = sorted(wanted & options.shrunk_sizes.keys(), reverse=True)
         for name in self._shrunk:
             self._capacity.loads[name].shrunk_for = options.memory_bytes or 0
-        self._turns = Turns(last=options.stolen_from)
+        self._round_robin = ShardRoundRobin(last=options.stolen_from)
         self._drained_by: set[DatabaseWorker] = set()
         self._found_empty: Counter[DatabaseWorker] = Counter()
         self._limited: dict[DatabaseWorker, list[LimitedJobs]] = {}
@@ -136,7 +136,7 @@ class Worker:
             concurrency=concurrency,
             routing=self._routing,
             capacity=self._capacity,
-            turns=self._turns,
+            round_robin=self._round_robin,
             stopping=self._stopping,
             is_told_to_stop=self._is_told_to_stop,
             random=self._random,
@@ -196,7 +196,7 @@ class Worker:
 
     def set_paused(self, is_paused: bool) -> None:
         """Pause or resume claiming. Unlike in a shutdown, the jobs in flight aren't disturbed."""
-        with self._turns.changed:
+        with self._round_robin.changed:
             if self._is_paused is is_paused:
                 return
             self._is_paused = is_paused
@@ -246,7 +246,7 @@ class Worker:
             reason = self._exit_reason = self._wait_for_reason()
             self._stopping.set()
             self._wake_claimers()
-            log_aside(
+            log_in_thread(
                 logging.INFO,
                 "worker stopping: worker=%s reason=%s",
                 self.worker_id,
@@ -255,7 +255,7 @@ class Worker:
             self._shutdown.run(reason)
         if self._extension:
             self._extension.worker_stopped()
-        log_aside(logging.INFO, "worker stopped: worker=%s", self.worker_id)
+        log_in_thread(logging.INFO, "worker stopped: worker=%s", self.worker_id)
         if self._options.until_empty and reason is ExitReason.ASKED and self._deaths:
             return ExitReason.JOBS_DIED
         return reason
@@ -302,7 +302,7 @@ class Worker:
         while True:
             if self._exclusive.is_any_stuck():
                 message = "exiting to end a stuck job that is in a group or under a limit"
-                log_aside(logging.ERROR, message)
+                log_in_thread(logging.ERROR, message)
                 self._stop_as_isolated()
             elif self._is_restart_due():
                 self._stops.put(ExitReason.STUCK)
@@ -316,10 +316,10 @@ class Worker:
             trimmer.check(self._capacity.running)
             if len(self._database_workers) > 1:
                 for database_worker in self._database_workers:
-                    database_worker.set_aside_unwritten()
+                    database_worker.free_slots_of_unwritten()
             for detector in detectors:
                 if detector.has_stalled():
-                    log_aside(
+                    log_in_thread(
                         logging.CRITICAL,
                         "a thread is hung, stopping the worker: thread=%s. Its stack:\n%s",
                         detector.thread.name,
@@ -332,7 +332,7 @@ class Worker:
 
         The running jobs aren't asked to stop yet, so that they can finish their work.
         """
-        with self._turns.changed:
+        with self._round_robin.changed:
             if self._restart_by or self.is_stopping:
                 return
             self._restart_by = monotonic() + _RESTART_WITHIN
@@ -341,7 +341,9 @@ class Worker:
             attempt.is_withdrawn = True
         self._wake_claimers()
         message = "too many threads are stuck, restarting within %.0f s, after these: jobs=%s %s"
-        log_aside(logging.ERROR, message, _RESTART_WITHIN, len(unfinished), list_jobs(unfinished))
+        log_in_thread(
+            logging.ERROR, message, _RESTART_WITHIN, len(unfinished), list_jobs(unfinished)
+        )
 
     def _is_restart_due(self) -> bool:
         if not self._restart_by:
@@ -383,7 +385,7 @@ class Worker:
         limited = database_worker.claimer.finder.count_limited()
         room_in = seconds_until_room(limited) if self._settings.wait_for_rate_limits else None
         has_work_left = room_in is not None or database_worker.claimer.finder.has_work_left()
-        with self._turns.changed:
+        with self._round_robin.changed:
             self._limited[database_worker] = limited
             if has_work_left:
                 self._found_empty[database_worker] = 0
@@ -425,7 +427,7 @@ class Worker:
 
     def _set_draining(self, database_worker: DatabaseWorker, is_drained: bool) -> None:
         """Pause claiming while an operator has drained the worker on any shard."""
-        with self._turns.changed:
+        with self._round_robin.changed:
             was_drained = bool(self._drained_by)
             if is_drained:
                 self._drained_by.add(database_worker)
@@ -459,7 +461,7 @@ class Worker:
             self._capacity.loads[pool].run_time.note_at_least(MAX_PREFETCH_WAIT)
         if attempts:
             message = "requeuing prefetched jobs stuck behind slow ones: jobs=%s"
-            log_aside(logging.INFO, message, len(attempts))
+            log_in_thread(logging.INFO, message, len(attempts))
         # Suspects wait for the process pool, but claims don't check that pool for room. Without
         # a delay, this worker would reclaim them at once for as long as that pool is busy.
         end(attempts, lambda one: released(one, delay=one.is_suspect * _SUSPECT_DELAY))

@@ -17,7 +17,7 @@ from django_pgjobs.exceptions import ProcessDied
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.testing import run_jobs
-from django_pgjobs.worker.attempts import context_of
+from django_pgjobs.worker.attempts import build_context
 from tests.app import tasks
 from tests.app.tasks import task
 from tests.backend.options import set_options
@@ -101,7 +101,7 @@ def test_a_cancellation_is_logged_as_information(caplog, level, logged):
 
 def test_a_process_that_is_killed_for_a_cancellation_is_not_mailed(heard, mailed):
     tasks.echo.enqueue()
-    context = context_of(claim_jobs(connection).jobs[0], WORKER, Event())
+    context = build_context(claim_jobs(connection).jobs[0], WORKER, Event())
     ending = {"outcome": Outcome.CANCELLED, "error": ProcessDied("Killed.", exit_code=-9)}
 
     send_finished(context=context, duration=2, will_retry=False, **ending)

@@ -29,7 +29,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.redrives import redrive_jobs
-from django_pgjobs.worker.attempts import context_of
+from django_pgjobs.worker.attempts import build_context
 from tests.app import tasks
 from tests.factories import WORKER
 from tests.store.calls import claim_jobs, complete, end
@@ -241,7 +241,7 @@ class TestResult:
 
     def test_a_worker_knows_it_without_a_query(self, django_assert_num_queries):
         result = tasks.echo.using(priority=5, run_after=datetime(2000, 1, 1, tzinfo=UTC)).enqueue()
-        context = context_of(begin(), WORKER, Event())
+        context = build_context(begin(), WORKER, Event())
         context.arguments = {"args": [], "kwargs": {}}
 
         with django_assert_num_queries(0):
@@ -253,7 +253,7 @@ class TestResult:
     def test_when_only_a_dead_child_process_decoded_the_arguments(self):
         """The worker reports a task whose process has died, and has decoded nothing."""
         result = tasks.echo.enqueue(1)
-        context = context_of(begin(), WORKER, Event())
+        context = build_context(begin(), WORKER, Event())
 
         running = running_result(context)
 

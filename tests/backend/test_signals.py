@@ -15,7 +15,7 @@ from django_pgjobs.exceptions import ProcessDied
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.testing import run_jobs
-from django_pgjobs.worker.attempts import context_of
+from django_pgjobs.worker.attempts import build_context
 from tests.app import jobs, tasks
 from tests.store.calls import WORKER, claim_jobs, reap
 from tests.store.rows import PAST
@@ -50,7 +50,7 @@ def test_a_worker_reports_a_cancellation_or_a_crash_but_no_lost_lease(
     finished, outcome, error, reported
 ):
     tasks.echo.enqueue()
-    context = context_of(claim_jobs(connection).jobs[0], WORKER, Event())
+    context = build_context(claim_jobs(connection).jobs[0], WORKER, Event())
 
     send_finished(context=context, outcome=outcome, error=error, duration=2, will_retry=False)
 

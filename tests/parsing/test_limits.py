@@ -21,7 +21,7 @@ from django_pgjobs.producer.jobs import MAX_BATCH_NAME_BYTES
 from django_pgjobs.producer.options import MAX_KEY_BYTES, MAX_PARENTS, MAX_TAGS
 from django_pgjobs.store.steps import MAX_UNREAD
 from django_pgjobs.testing.runs import MOST_RUNS
-from django_pgjobs.worker.attempts import context_of
+from django_pgjobs.worker.attempts import build_context
 from django_pgjobs.worker.options import MAX_WEIGHT
 from tests import factories
 from tests.app.jobs import echo, noop
@@ -53,7 +53,7 @@ def test_the_name_of_a_batch_is_bounded(db):
 def test_a_cursor_is_bounded_and_the_setting_raises_the_bound(connection, settings):
     factories.pending_job()
     worker = Turns(connection, registry_of())
-    context = context_of(worker.begin()[0], worker.name, Event())
+    context = build_context(worker.begin()[0], worker.name, Event())
     large = "x" * cursors.MAX_CURSOR_BYTES
     context.save_cursor(large[2:])
 

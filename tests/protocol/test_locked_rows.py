@@ -35,8 +35,8 @@ from django_pgjobs.store.maintenance.upkeep import (
     reap_leases,
     record_worker,
 )
-from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
-from django_pgjobs.worker.capacity import Load
+from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, build_context
+from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.finish.finisher import Finisher
 from django_pgjobs.worker.finish.heartbeat import Heartbeat
 from django_pgjobs.worker.finish.measurements import Measurements
@@ -69,13 +69,13 @@ def claimed(connection, count):
     """Return attempts that have just been claimed."""
     factories.pending_jobs(count)
     jobs = claim_jobs(connection, limit=count).jobs
-    return [Attempt(job, context_of(job, WORKER, threading.Event()), "threads") for job in jobs]
+    return [Attempt(job, build_context(job, WORKER, threading.Event()), "threads") for job in jobs]
 
 
 class TestFinisher:
     @pytest.fixture
     def load(self):
-        return Load(10)
+        return PoolLoad(10)
 
     @pytest.fixture
     def finisher(self, session, load):
@@ -167,7 +167,7 @@ class TestHeartbeat:
         return Heartbeat(
             session=session,
             worker_id=WORKER,
-            in_flight=AttemptsInFlight({"threads": Load(10)}),
+            in_flight=AttemptsInFlight({"threads": PoolLoad(10)}),
             lease=timedelta(minutes=5),
             interval=MINUTE,
             check_interval=MINUTE,

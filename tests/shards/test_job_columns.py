@@ -30,7 +30,7 @@ from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.maintenance.upkeep import expire_jobs
 from django_pgjobs.store.redrives import redrive_jobs
 from django_pgjobs.testing import assert_enqueued, run_jobs
-from django_pgjobs.worker.attempts import context_of
+from django_pgjobs.worker.attempts import build_context
 from django_pgjobs.worker.pools.messages import decode, encode
 from tests.app.jobs import echo
 from tests.store import calls
@@ -222,7 +222,7 @@ def test_a_claim_reaches_the_context_in_a_child_process(filled, connection, clai
     row = row_of(claimed.id)
 
     received = decode(encode(claimed))
-    context = context_of(received, calls.WORKER, Event())
+    context = build_context(received, calls.WORKER, Event())
 
     assert changed(row, asdict(received)) == {"payload", "meta"}
     assert json.loads(received.payload) == row["payload"]

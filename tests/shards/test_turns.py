@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from django_pgjobs.worker.capacity import TURN_TIMEOUT, Turns
+from django_pgjobs.worker.capacity import TURN_TIMEOUT, ShardRoundRobin
 
 
 def room():
@@ -10,7 +10,7 @@ def room():
 
 
 def test_claimers_take_turns_in_round_robin_order():
-    turns = Turns(clock=lambda: 0)
+    turns = ShardRoundRobin(clock=lambda: 0)
     assert [turns.take(shard, room) for shard in "abc"] == [True, False, False]
 
     turns.end("a", wants_more=True)
@@ -19,7 +19,7 @@ def test_claimers_take_turns_in_round_robin_order():
 
 
 def test_a_shard_to_steal_from_waits_until_the_workers_own_shard_is_empty():
-    turns = Turns(last=["other"], clock=lambda: 0)
+    turns = ShardRoundRobin(last=["other"], clock=lambda: 0)
     assert turns.take("own", room)
     assert not turns.take("other", room)
 
@@ -32,13 +32,13 @@ def test_a_shard_to_steal_from_waits_until_the_workers_own_shard_is_empty():
 
 
 def test_a_claimer_whose_pool_is_full_does_not_block_others():
-    turns = Turns(clock=lambda: 0)
+    turns = ShardRoundRobin(clock=lambda: 0)
 
     assert not turns.take("a", lambda: False)
     assert turns.take("b", room)
 
 
 def test_a_claim_that_hangs_loses_its_turn():
-    turns = Turns(clock=iter([0, TURN_TIMEOUT / 2, TURN_TIMEOUT]).__next__)
+    turns = ShardRoundRobin(clock=iter([0, TURN_TIMEOUT / 2, TURN_TIMEOUT]).__next__)
 
     assert [turns.take(shard, room) for shard in "abb"] == [True, False, True]

@@ -9,7 +9,7 @@ from django_pgjobs import ChunkedJob, JobContext
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import THREADS
 from django_pgjobs.store.claim import ClaimedJob
-from django_pgjobs.worker.attempts import Attempt, Phase, context_of
+from django_pgjobs.worker.attempts import Attempt, Phase, build_context
 from tests.factories import WORKER
 
 
@@ -42,7 +42,7 @@ def raises(error):
 
 def new_attempt(number=1, *, stopping=None, is_chunked=False, pool="threads", **fields):
     job = replace(attempt_of().job, id=number, fence_token=number, **fields)
-    context = context_of(job, WORKER, stopping or threading.Event(), is_chunked=is_chunked)
+    context = build_context(job, WORKER, stopping or threading.Event(), is_chunked=is_chunked)
     return Attempt(job, context, pool)
 
 

@@ -11,7 +11,7 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.finish import Ending
-from django_pgjobs.worker.attempts import Attempt, context_of
+from django_pgjobs.worker.attempts import Attempt, build_context
 from django_pgjobs.worker.finish.finisher import Finisher, parts_of
 from django_pgjobs.worker.finish.measurements import Measurements
 from django_pgjobs.worker.finish.tally import Tally
@@ -52,7 +52,7 @@ def split(outcomes):
 def claim(connection):
     """Return an attempt that has just been claimed."""
     (job,) = claim_jobs(connection).jobs
-    return Attempt(job, context_of(job, WORKER, threading.Event()), "threads")
+    return Attempt(job, build_context(job, WORKER, threading.Event()), "threads")
 
 
 def ending_of(attempt, outcome=Outcome.FAILED, **values):

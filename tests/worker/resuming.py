@@ -6,7 +6,7 @@ from datetime import timedelta
 from threading import Event
 
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.worker.attempts import context_of
+from django_pgjobs.worker.attempts import build_context
 from tests import factories
 from tests.store import calls
 
@@ -14,7 +14,7 @@ from tests.store import calls
 def begin(worker):
     """Start the next attempt; return it with its context."""
     (job,) = worker.begin()
-    return job, context_of(job, worker.name, Event())
+    return job, build_context(job, worker.name, Event())
 
 
 def lose(connection) -> None:

@@ -12,7 +12,7 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.attempts import AttemptsInFlight
-from django_pgjobs.worker.capacity import Load
+from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.run.execution import Execution
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.worker.finishing import claim, write
@@ -51,7 +51,7 @@ def run(connect, declare):
                 if ActiveJob.objects.update(status="pending"):
                     attempt = claim(session)
                     outcome = thread.submit(run_attempt, attempt, registry).result()
-                    write(AttemptsInFlight({"threads": Load(1)}), [(attempt, outcome)])
+                    write(AttemptsInFlight({"threads": PoolLoad(1)}), [(attempt, outcome)])
         return list(JobAttempt.objects.order_by("claim").values_list("outcome", flat=True))
 
     return run

@@ -10,14 +10,14 @@ import pytest
 from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Ending
-from django_pgjobs.worker.attempts import AttemptsInFlight, line_up, take_all
-from django_pgjobs.worker.capacity import Load
+from django_pgjobs.worker.attempts import AttemptsInFlight, add_waiting, take_all
+from django_pgjobs.worker.capacity import PoolLoad
 from tests.worker.attempts import chunk_of, new_attempt
 
 
 @pytest.fixture
 def load():
-    return Load(2)
+    return PoolLoad(2)
 
 
 @pytest.fixture
@@ -78,7 +78,7 @@ def test_an_attempt_that_was_set_aside_frees_its_slot_once(in_flight, load):
     ended = new_attempt(1)
     in_flight.add([ended, new_attempt(2)])
 
-    for free in (in_flight.set_aside, in_flight.set_aside, in_flight.remove):
+    for free in (in_flight.free_slots, in_flight.free_slots, in_flight.remove):
         free([ended])
         assert load.free == 1
 
@@ -131,7 +131,7 @@ def test_one_exhausted_limit_withdraws_all_its_jobs_and_no_others(in_flight):
 def test_an_attempt_that_is_not_in_flight_frees_no_slot(in_flight, load):
     in_flight.add([new_attempt(1)])
 
-    in_flight.set_aside([new_attempt(2)])
+    in_flight.free_slots([new_attempt(2)])
     in_flight.remove([new_attempt(3)])
 
     assert load.free == 1
@@ -151,6 +151,6 @@ def test_only_an_express_attempt_goes_ahead_of_the_waiting_ones():
     first, second, express = map(new_attempt, (1, 2, 3))
     express.is_express = True
 
-    line_up(waiting := deque([first]), [second, express])
+    add_waiting(waiting := deque([first]), [second, express])
 
     assert take_all(waiting) == [express, first, second]

@@ -14,7 +14,7 @@ from django_pgjobs.worker.capacity import (
     PREFETCH_SECONDS,
     SPARE,
     Capacity,
-    Load,
+    PoolLoad,
     find_slow_surplus,
 )
 
@@ -31,14 +31,14 @@ SIZES = {THREADS: 10, ASYNC: 100}
 
 
 def fast_load():
-    load = Load(10)
+    load = PoolLoad(10)
     load.run_time.note(0.005)
     load.times.note([("job", 0.005)])
     return load
 
 
 def test_a_pool_has_room_for_its_concurrency():
-    load = Load(10)
+    load = PoolLoad(10)
     assert load.room == 10
 
     load.add(["job"] * 3)
@@ -223,7 +223,7 @@ def test_the_slots_of_a_queue_include_those_taken_in_each_pool_but_no_prefetch()
     ids=["each pool counts alone", "up to the last that stays", "always the first"],
 )
 def test_slow_jobs_without_a_slot_are_surplus(names, staying, kept):
-    loads = {name: Load(1) for name in "abc"}
+    loads = {name: PoolLoad(1) for name in "abc"}
     loads["c"].add(["c"])
     jobs = [SimpleNamespace(job_name=name) for name in names]
 

@@ -208,7 +208,7 @@ class TestOutcomes:
         worker.claim()[0].submit()
 
         for room in (0, 1):
-            worker.database_worker.set_aside_unwritten()
+            worker.database_worker.free_slots_of_unwritten()
             assert worker.database_worker.admission.room("default") == room
 
     def test_a_stopping_worker_stores_what_it_has_measured(self, new_worker, connection):

@@ -14,7 +14,7 @@ import pytest
 from django_pgjobs import enqueue_many
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
-from django_pgjobs.worker.capacity import Load
+from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.fixtures.workers import PATIENCE
 from tests.worker.attempts import attempt_of
@@ -128,7 +128,7 @@ def test_a_timeout_that_is_no_longer_needed_holds_no_job():
 
 @pytest.mark.parametrize(("size", "room"), [(100, 2000), (2**20, 26), (2**30, 10)])
 def test_fewer_jobs_are_prefetched_if_their_arguments_are_large(size, room):
-    load = Load(10, payload_bytes=size)
+    load = PoolLoad(10, payload_bytes=size)
     load.run_time.note(1e-6)
 
     assert load.room == room

@@ -13,7 +13,7 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Success, start_attempts
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from django_pgjobs.worker.attempts import AttemptsInFlight
-from django_pgjobs.worker.capacity import Load
+from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.run.execution import record_starts
 from tests.app.jobs import noop
 from tests.store import calls
@@ -87,7 +87,7 @@ def test_a_job_does_not_start_after_its_lease_is_lost(connection, monkeypatch, i
 
 def test_an_attempt_whose_outcome_is_rejected_is_no_orphan(connection):
     noop.enqueue()
-    attempt, in_flight = claim(connection), AttemptsInFlight({"threads": Load(10)})
+    attempt, in_flight = claim(connection), AttemptsInFlight({"threads": PoolLoad(10)})
     in_flight.add([attempt])
 
     write(in_flight, [(attempt, Success(*attempt.key, None, log="\0"))])

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import psycopg
 import pytest
 
-from django_pgjobs.worker.outages import LOG_EVERY, Outage, Suspicion, describe
+from django_pgjobs.worker.outages import LOG_EVERY, Outage, PoisonRowDetector, describe
 
 ERROR = psycopg.OperationalError("connection refused")
 
@@ -81,7 +81,9 @@ def test_rows_are_not_blamed_for_a_full_disk_or_for_separate_outages(kind, succe
     class FatalError(kind):
         diag = SimpleNamespace(severity_nonlocalized="FATAL", message_primary="terminating")
 
-    suspicion = Suspicion(SimpleNamespace(connection=None), control=lambda connection: None)
+    suspicion = PoisonRowDetector(
+        SimpleNamespace(connection=None), control=lambda connection: None
+    )
 
     for _ in range(20):
         with pytest.raises(FatalError), suspicion.watch():

@@ -43,7 +43,7 @@ def test_each_shard_is_served_once_with_its_own_listener(options, aliases):
 
 
 def test_only_the_other_shards_are_stolen_from(worker):
-    assert worker._turns._last == ["default"]
+    assert worker._round_robin._last == ["default"]
 
 
 def test_the_listener_connects_through_its_own_alias(worker):

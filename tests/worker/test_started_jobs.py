@@ -11,7 +11,7 @@ from django_pgjobs.exceptions import EncryptionKeyMissing, StorageUnavailable
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.testing import advance, run_jobs
-from django_pgjobs.worker.attempts import Attempt, Phase, context_of
+from django_pgjobs.worker.attempts import Attempt, Phase, build_context
 from django_pgjobs.worker.run.outcomes.end_attempt import end
 from tests.app.jobs import fail_once, noop, snooze
 from tests.store import calls
@@ -66,7 +66,7 @@ def test_a_job_with_one_attempt_still_waits_for_newer_code(db):
 def test_an_attempt_that_was_released_as_unstarted_cannot_start(connection):
     noop.using(max_attempts=1).enqueue()
     (job,) = calls.claim_jobs(connection).jobs
-    attempt = Attempt(job, context_of(job, "worker-a", Event()), "threads")
+    attempt = Attempt(job, build_context(job, "worker-a", Event()), "threads")
 
     end([attempt])
 

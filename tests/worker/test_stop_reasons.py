@@ -122,7 +122,7 @@ def test_an_isolated_worker_stops_and_records_what_it_can(busy):
 def test_an_operator_can_resume_a_drained_worker_unless_it_has_to_restart(busy):
     worker = busy.worker
     # This keeps the heartbeat from reporting meanwhile.
-    with worker._turns.changed:
+    with worker._round_robin.changed:
         for is_drained in (True, False):
             worker._set_draining(busy.database_worker, is_drained)
             assert worker._capacity.is_draining is is_drained

@@ -22,7 +22,7 @@ def watch():
 
 @contextmanager
 def settled():
-    """Wait for the calls that the block passes to ``run_aside``."""
+    """Wait for the calls that the block passes to ``run_in_thread``."""
     before = running_aside.copy()
     yield
     wait(running_aside.copy() - before, PATIENCE)

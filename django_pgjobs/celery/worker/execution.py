@@ -21,7 +21,7 @@ from ...store.celery_tasks import TaskState
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, Success
-from ...worker.attempts import Attempt, Phase, context_of
+from ...worker.attempts import Attempt, Phase, build_context
 from ...worker.process_hooks import prepare_process
 from ...worker.run.outcomes.failures import classify, released
 from .. import internals
@@ -72,7 +72,7 @@ class Assignment(NamedTuple):
 
         Celery acknowledges a task only after it has started, so a crash could run it twice.
         """
-        attempt = Attempt(self.job, context_of(self.job, self.worker_id, Event()), PROCESSES)
+        attempt = Attempt(self.job, build_context(self.job, self.worker_id, Event()), PROCESSES)
         if not prepare_process():
             requeued = released(attempt, delay=_UNPREPARED_DELAY)
             return Report(None, replace(requeued, has_started=False))

@@ -27,7 +27,7 @@ from ...store.celery_tasks import TaskState
 from ...store.claim import ClaimedJob
 from ...store.finish import AttemptOutcome, Success
 from ...worker.attempts import Attempt, Phase
-from ...worker.capacity import MAX_IN_FLIGHT, Load
+from ...worker.capacity import MAX_IN_FLIGHT, PoolLoad
 from ...worker.pools.factory import PoolDependencies
 from ...worker.run.execution import decode
 from ...worker.run.outcomes.end_attempt import end
@@ -59,7 +59,7 @@ class CeleryPool:
     def __init__(
         self,
         consumer: Any,
-        load: Load,
+        load: PoolLoad,
         needs: PoolDependencies,
         free_slot: Callable[[Attempt], None],
     ) -> None:

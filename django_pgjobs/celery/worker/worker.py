@@ -138,7 +138,7 @@ class CeleryWorker(Worker):
     def _free_slot(self, attempt: Attempt) -> None:
         for settings, database_worker in zip(self.served, self._database_workers, strict=True):
             if settings.database == attempt.context.database:
-                database_worker.in_flight.set_aside([attempt])
+                database_worker.in_flight.free_slots([attempt])
 
     def _prepare_process(self) -> bool:
         # The parent of a prefork pool runs no tasks, and its forks would inherit the hooks' state.

@@ -11,7 +11,7 @@ from ...conf import PgJobsSettings
 from ...store.connections.sessions import Session
 from ...store.execute import WorkerId
 from ..attempts import Attempt, AttemptsInFlight
-from ..capacity import Capacity, Turns
+from ..capacity import Capacity, ShardRoundRobin
 from ..options import WorkerOptions
 from .queue_order import QueueOrder
 
@@ -30,7 +30,7 @@ class ClaimContext:
     all_attempts: Callable[[], Iterable[Attempt]]
     pool_of: Callable[[str], str]
     capacity: Capacity
-    turns: Turns
+    round_robin: ShardRoundRobin
     stopping: threading.Event
     random: Random
 

@@ -4,7 +4,7 @@
 is next, and then to the oldest job. The tenants' weights and the priorities come before that.
 
 Prefetched jobs count by the slots that they keep busy, so a slot is one slow job or many fast
-ones: see ``Load.jobs_per_slot``.
+ones: see ``PoolLoad.jobs_per_slot``.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from math import ceil
 from random import Random
 
 from ...store.bypass import NextJob, Pick
-from ..capacity import Load
+from ..capacity import PoolLoad
 
 #: The jobs in flight, by tenant and name.
 Held = Mapping[tuple[int, str], int]
@@ -33,7 +33,7 @@ def find_rivals(next_jobs: Sequence[NextJob]) -> list[NextJob]:
 
 
 def share_slots(
-    rivals: Sequence[NextJob], load: Load, held: Held, room: int, random: Random
+    rivals: Sequence[NextJob], load: PoolLoad, held: Held, room: int, random: Random
 ) -> list[Pick]:
     """Deal the free slots, as up to ``room`` jobs."""
     slots = min(room, max(1, ceil(load.size - load.taken)))

@@ -41,7 +41,7 @@ from ...store.finish import (
 )
 from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight, Submission
-from ..outages import Suspicion, describe
+from ..outages import PoisonRowDetector, describe
 from ..service_thread import ServiceThread
 from ..stages import after_write, before_write
 from ..stages.finishing import Finishing, PendingEnding, RecordedAttempt
@@ -117,7 +117,9 @@ class Finisher(ServiceThread):
         self._backoff_base = backoff_base
         self._backoff_cap = backoff_cap
         self._unblocker = unblocker
-        self._suspicion = Suspicion(session, lambda on: complete_jobs(on, [], worker_id=worker_id))
+        self._poison_rows = PoisonRowDetector(
+            session, lambda on: complete_jobs(on, [], worker_id=worker_id)
+        )
         self.reports = ReportThread()
         self._finishing = Finishing(
             worker_id=worker_id,
@@ -210,7 +212,7 @@ class Finisher(ServiceThread):
         """Write the first batch. If the server rejects it, replace it with smaller batches."""
         batch = self._batches[0]
         try:
-            with self._suspicion.watch():
+            with self._poison_rows.watch():
                 self._write(batch)
         except errors.LockNotAvailable:
             unlocked = self._set_locked_aside(batch)
@@ -269,7 +271,7 @@ class Finisher(ServiceThread):
         locked = self._find_locked(batch)
         aside, free = _split_by_lock(batch, locked)
         if aside:
-            self._in_flight.set_aside([attempt for attempt, _ in aside])
+            self._in_flight.free_slots([attempt for attempt, _ in aside])
             for attempt, _ in aside:
                 self.reports.release(attempt)
             self._locked += aside

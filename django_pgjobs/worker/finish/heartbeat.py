@@ -33,7 +33,7 @@ from ...store.hung_jobs import report_inspection
 from ...store.maintenance.upkeep import delete_worker, mark_stopping, record_worker
 from ..attempts import Attempt, AttemptsInFlight, Phase, list_jobs
 from ..listener import Listener
-from ..run.outcomes.reporting import cancel_lost, errors_logged, log_aside
+from ..run.outcomes.reporting import cancel_lost, errors_logged, log_in_thread
 from ..run.stacks import Snapshot
 from ..service_thread import ServiceThread
 from ..watchdog import resident_bytes
@@ -312,7 +312,7 @@ class Heartbeat(ServiceThread):
             self._warned_at = now
             message = "leases could not be renewed, but jobs go on for up to %.0f s: jobs=%s %s"
             left = self._renewed_at + self._patience - now
-            log_aside(logging.WARNING, message, left, len(tolerated), list_jobs(tolerated))
+            log_in_thread(logging.WARNING, message, left, len(tolerated), list_jobs(tolerated))
 
     def _may_have_expired(self, attempt: Attempt, now: float) -> bool:
         lease = self._lease.total_seconds()

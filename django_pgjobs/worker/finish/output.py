@@ -23,7 +23,7 @@ from ...store.connections.sessions import Session
 from ...store.execute import WorkerId
 from ...store.outages import is_transient
 from ...store.output import NewPiece, append_output, discard_output, resume_output
-from ..outages import Suspicion, describe
+from ..outages import PoisonRowDetector, describe
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -79,7 +79,9 @@ class OutputWriter:
         self._session = session
         self._worker_id = worker_id
         self._wake = wake
-        self._suspicion = Suspicion(session, lambda on: append_output(on, [], worker_id=worker_id))
+        self._poison_rows = PoisonRowDetector(
+            session, lambda on: append_output(on, [], worker_id=worker_id)
+        )
         # Handlers take no lock here: a timeout could interrupt one that holds it.
         self._queued: deque[tuple[Output, Section, str]] = deque()
         self._waiting: deque[threading.Lock] = deque()
@@ -121,7 +123,7 @@ class OutputWriter:
             output, section, text = self._queued.popleft()
             self._taken[output].append((section, text))
         try:
-            with self._session.lock, self._suspicion.watch():
+            with self._session.lock, self._poison_rows.watch():
                 self._open_streams()
                 self._append()
         except psycopg.Error as error:

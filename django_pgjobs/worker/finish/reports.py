@@ -22,7 +22,7 @@ from typing import Final
 from ...definitions.arguments.files import FILE_MARK
 from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, EndedJob, Ending, Success
-from ..attempts import Attempt, context_of
+from ..attempts import Attempt, build_context
 from ..run.connections.cleanup import close_connections
 from ..run.outcomes.reporting import log, report, was_interrupted
 from ..watchdog import VitalThread
@@ -217,7 +217,7 @@ def _size_of(attempt: Attempt, outcome: AttemptOutcome) -> int:
 def _abridged_report(attempt: Attempt) -> Callable[[EndedJob], None]:
     """Return what reports an attempt without its error, arguments and context variables."""
     job = replace(attempt.job, payload="")
-    context = context_of(job, WorkerId(attempt.context.worker_id), threading.Event())
+    context = build_context(job, WorkerId(attempt.context.worker_id), threading.Event())
     context.max_attempts = attempt.context.max_attempts
     copy = Attempt(job, context, attempt.pool, seconds=attempt.seconds)
     ending = attempt.outcome

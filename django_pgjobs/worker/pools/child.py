@@ -35,7 +35,7 @@ from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId, read_statements
 from ...store.finish import EndedJob
 from ...terminal import log_to_stderr
-from ..attempts import Attempt, context_of
+from ..attempts import Attempt, build_context
 from ..extensions import find_extension
 from ..forks import close_in_forks, isolate_forks
 from ..frames import stack_of_thread
@@ -251,7 +251,7 @@ class Child:
 
     def _start(self, job: ClaimedJob, *, is_chunked: bool) -> Attempt:
         self._relay = OutputRelay(self._send)
-        context = context_of(
+        context = build_context(
             job, self._worker_id, self._stopping, is_chunked=is_chunked, sink=self._relay
         )
         self._attempt = attempt = Attempt(job, context, PROCESSES)

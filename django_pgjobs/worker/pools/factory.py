@@ -14,7 +14,7 @@ from ...definitions.registry import Registry
 from ...exceptions import JobInterrupted
 from ...store.execute import WorkerId
 from ..attempts import Attempt
-from ..capacity import SPARE, Load
+from ..capacity import SPARE, PoolLoad
 from ..run.execution import AsyncExecution, Execution
 from ..run.executors import cancel_calls
 from ..run.handler_call import async_chain, sync_chain
@@ -22,7 +22,7 @@ from ..run.outcomes.end_attempt import end
 from ..run.outcomes.reporting import log
 from ..run.stopping.deadlines import Alarm, DeadlineWatch
 from ..run.stopping.leftovers import leftovers_ended
-from ..watchdog import run_aside
+from ..watchdog import run_in_thread
 from .lanes import ClosingExecutor
 from .loop import LoopPool
 from .pool import Pool, PoolGroup
@@ -55,7 +55,7 @@ class PoolDependencies:
     may_start: Callable[[float], bool]
 
 
-def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup:
+def build_pools(loads: Mapping[str, PoolLoad], needs: PoolDependencies) -> PoolGroup:
     """Build a pool for each of ``loads``, by name. Only threads and processes are required."""
     watch = DeadlineWatch()
     unkillable: dict[str, Unkillable] = {}
@@ -73,14 +73,14 @@ def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup
 
     def halt_after_grace(attempt: Attempt) -> None:
         at = monotonic() + needs.settings.timeout_grace.total_seconds()
-        watch.add(at, Alarm(lambda: run_aside(stuck.halt_stopped, attempt)))
+        watch.add(at, Alarm(lambda: run_in_thread(stuck.halt_stopped, attempt)))
 
     stops = ForceStops(pools, halt_after_grace)
     return PoolGroup(pools, watch, stops.stop, needs.settings.timeout_grace)
 
 
 def new_execution(
-    load: Load,
+    load: PoolLoad,
     needs: PoolDependencies,
     watch: DeadlineWatch,
     on_overdue: Callable[[Attempt], None],
@@ -97,7 +97,7 @@ def new_execution(
     )
 
 
-def new_async_execution(load: Load, needs: PoolDependencies) -> AsyncExecution:
+def new_async_execution(load: PoolLoad, needs: PoolDependencies) -> AsyncExecution:
     """Create the execution for an event loop."""
     return AsyncExecution(
         registry=needs.registry,
@@ -109,7 +109,7 @@ def new_async_execution(load: Load, needs: PoolDependencies) -> AsyncExecution:
 
 
 def thread_pool(
-    load: Load,
+    load: PoolLoad,
     needs: PoolDependencies,
     watch: DeadlineWatch,
     on_overdue: Callable[[Attempt], None],
@@ -120,7 +120,7 @@ def thread_pool(
     )
 
 
-def _processes(load: Load, needs: PoolDependencies, watch: DeadlineWatch) -> ProcessPool:
+def _processes(load: PoolLoad, needs: PoolDependencies, watch: DeadlineWatch) -> ProcessPool:
     settings = needs.settings
     return ProcessPool(
         load.size,
@@ -138,7 +138,7 @@ def _processes(load: Load, needs: PoolDependencies, watch: DeadlineWatch) -> Pro
     )
 
 
-def _loop(load: Load, needs: PoolDependencies, stuck: StuckHandlers) -> LoopPool:
+def _loop(load: PoolLoad, needs: PoolDependencies, stuck: StuckHandlers) -> LoopPool:
     return LoopPool(
         load.size,
         new_async_execution(load, needs).run,

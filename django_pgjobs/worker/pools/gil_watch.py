@@ -22,7 +22,7 @@ from typing import Final
 from ..attempts import Attempt
 from ..frames import innermost_frames
 from ..run.handler_call import call
-from ..run.outcomes.reporting import log_aside
+from ..run.outcomes.reporting import log_in_thread
 from ..run.stacks import is_inside
 from ..watchdog import IS_FREE_THREADED
 
@@ -72,7 +72,7 @@ class GilWatch:
         for name in names - self._named:
             if sum(name in seen for seen in self._recent) >= _SIGHTINGS:
                 self._named.add(name)
-                log_aside(logging.WARNING, _MESSAGE, name)
+                log_in_thread(logging.WARNING, _MESSAGE, name)
 
     def _check_turned_on(self) -> None:
         # PYTHON_GIL=1 sets the flag.
@@ -80,7 +80,7 @@ class GilWatch:
             return
         self._checks_with_gil = self._checks_with_gil + 1 if _is_gil_on() else 0
         if self._checks_with_gil == _TURNED_ON_AFTER:
-            log_aside(logging.WARNING, _TURNED_ON_MESSAGE, _find_module_needing_gil())
+            log_in_thread(logging.WARNING, _TURNED_ON_MESSAGE, _find_module_needing_gil())
 
 
 def _is_gil_on() -> bool:

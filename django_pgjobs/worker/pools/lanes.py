@@ -38,7 +38,7 @@ from ..run.connections.cleanup import (
     share_connections,
 )
 from ..run.connections.redis_pools import RedisPools
-from ..run.outcomes.reporting import errors_logged, log_aside
+from ..run.outcomes.reporting import errors_logged, log_in_thread
 from ..run.slots import repair_slot, return_connections
 from ..run.stopping.halts import haltable
 from ..run.stopping.origins import is_fenced
@@ -121,7 +121,7 @@ class Lane(Executor):
                 return
             stack = stack_of_thread(self._threads[-1].ident)
             self._add_thread()
-            log_aside(
+            log_in_thread(
                 logging.WARNING,
                 "thread abandoned because a sync_to_async call outlived its job: id=%s name=%s. "
                 "Stack:\n%s",

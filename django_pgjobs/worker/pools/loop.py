@@ -13,13 +13,13 @@ from datetime import timedelta
 from time import monotonic
 from typing import Any, Final
 
-from ..attempts import Attempt, line_up, take_all
+from ..attempts import Attempt, add_waiting, take_all
 from ..frames import stack_of_thread
 from ..run.event_loops import prepare_loop
 from ..run.outcomes.end_attempt import end
-from ..run.outcomes.reporting import log_aside
+from ..run.outcomes.reporting import log_in_thread
 from ..run.stacks import Snapshot, stack_of_task, take_snapshot
-from ..watchdog import VitalThread, run_aside
+from ..watchdog import VitalThread, run_in_thread
 from .lanes import MAX_ABANDONED, ClosingExecutor, Lane
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -116,7 +116,7 @@ class LoopPool:
     def submit(self, attempts: Sequence[Attempt]) -> None:
         """Run attempts in this order, as slots become free."""
         self._last_activity = monotonic()
-        line_up(self._waiting, attempts)
+        add_waiting(self._waiting, attempts)
         self.call(self._fill)
 
     def begin_drain(self) -> list[Attempt]:
@@ -200,7 +200,9 @@ class LoopPool:
         if not self._is_stuck and sum(lane.abandoned for lane in self._lanes) > MAX_ABANDONED:
             self._is_stuck = True
             self._on_stuck_threads()
-            log_aside(logging.ERROR, "too many sync_to_async calls are stuck, stopping the worker")
+            log_in_thread(
+                logging.ERROR, "too many sync_to_async calls are stuck, stopping the worker"
+            )
         for attempt, (task, _) in list(self._running.items()):
             if task.done():
                 end(attempt.chunk_members, is_running=True)
@@ -359,7 +361,7 @@ class LoopWatch:
             self._loop.call(self._note_response)
         overdue = set(filter(self._is_overdue, self._loop.running()))
         for attempt in overdue - self._reported:
-            run_aside(self._on_overdue, attempt)
+            run_in_thread(self._on_overdue, attempt)
         self._reported = overdue
 
     def _is_overdue(self, attempt: Attempt) -> bool:
@@ -385,7 +387,7 @@ class LoopWatch:
             self._on_stuck(attempt)
         if not self._has_warned:
             self._has_warned = True
-            log_aside(
+            log_in_thread(
                 logging.WARNING,
                 "The event loop is blocked: id=%s name=%s for_s=%.1f. All other async jobs are "
                 "waiting. Await slow calls, or wrap them in asyncio.to_thread(). Stack:\n%s",

@@ -21,7 +21,7 @@ from ..run.connections.reuse import start_reusing, stop_reusing
 from ..run.stacks import Snapshot
 from ..run.stopping.deadlines import Alarm, DeadlineWatch
 from ..run.stopping.sharing import share_nothing
-from ..watchdog import StallDetector, run_aside, running_aside
+from ..watchdog import StallDetector, run_in_thread, running_aside
 from .gil_watch import GilWatch
 from .threads import ThreadPool
 
@@ -148,7 +148,7 @@ class PoolGroup:
         """
         if attempt.context._stop_reason is StopReason.FORCE_STOP:
             # Cancelling a query needs the network, and the caller has leases to renew.
-            run_aside(self._force_stop, attempt)
+            run_in_thread(self._force_stop, attempt)
         elif all(one.context._stop_reason for one in attempt.chunk):
             self._pools[attempt.pool].interrupt(attempt.chunk_members[0])
             if attempt.is_lost and attempt.pool not in CHILD_POOLS:
@@ -163,7 +163,7 @@ class PoolGroup:
     def _stop_lost(self, attempt: Attempt) -> None:
         # A worker that stops in an outage may still record the outcome, so its timeout applies.
         if not (attempt.has_ended or attempt.context.is_stopping):
-            run_aside(self._force_stop, attempt)
+            run_in_thread(self._force_stop, attempt)
 
     def check_gil(self) -> None:
         """Look for handlers whose Python code slows the other threads."""
@@ -186,7 +186,7 @@ class PoolGroup:
             pool.stop()
         for attempt in attempts:
             if attempt.takes_slot and not attempt.has_ended:
-                run_aside(self._force_stop, attempt)
+                run_in_thread(self._force_stop, attempt)
         # This includes the cleanup of attempts that have just been abandoned.
         _wait_for_cleanups()
         stop_reusing()

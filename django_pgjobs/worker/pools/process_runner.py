@@ -26,10 +26,10 @@ from ...store.finish import EndedJob, Ending
 from ..attempts import Attempt, Phase
 from ..run.outcomes.end_attempt import decide
 from ..run.outcomes.failures import killed_after_cancel, process_died, released, stopped_at
-from ..run.outcomes.reporting import log_aside
+from ..run.outcomes.reporting import log_in_thread
 from ..run.stacks import Snapshot
 from ..run.stopping.deadlines import Alarm, DeadlineWatch, explain_timeout
-from ..watchdog import run_aside
+from ..watchdog import run_in_thread
 from .messages import Done, Extended, OutputMessage, ProgressMessage, Update
 from .process import Killed, PoolProcess, ProcessEnded
 
@@ -104,13 +104,13 @@ class ProcessRunner:
         if self._process is not None and self._process.is_alive:
             return self._process
         if self._process is not None:
-            log_aside(logging.WARNING, "An idle child process exited and will be replaced.")
+            log_in_thread(logging.WARNING, "An idle child process exited and will be replaced.")
             self.close()
         try:
             with _signals_blocked():
                 process = PoolProcess(self._options.worker_id)
         except (OSError, ImproperlyConfigured) as error:
-            log_aside(logging.ERROR, "Could not start a child process, will retry: %s", error)
+            log_in_thread(logging.ERROR, "Could not start a child process, will retry: %s", error)
             return None
         with self._lock:
             self._process = process
@@ -122,7 +122,7 @@ class ProcessRunner:
         except ProcessEnded as end:
             self._process = None
             if end.killed is not Killed.STOPPED:
-                log_aside(
+                log_in_thread(
                     logging.ERROR,
                     "A child process exited before it was ready, will retry. See its output on "
                     "stderr for the cause. %s",
@@ -178,7 +178,7 @@ class ProcessRunner:
         except ProcessEnded:
             with self._lock:
                 self._process = None
-            run_aside(report_here, job)
+            run_in_thread(report_here, job)
         self._watch.drop(alarm)
 
     def needs_fresh_process(self, attempt: Attempt) -> bool:
@@ -341,17 +341,19 @@ class ProcessRunner:
         if process is None:
             return False
         if options.max_jobs is not None and process.jobs_run >= options.max_jobs:
-            log_aside(
+            log_in_thread(
                 logging.INFO, "process replaced: pid=%s jobs=%s", process.pid, process.jobs_run
             )
             return True
         if options.max_memory is not None and process.memory >= options.max_memory:
-            log_aside(
+            log_in_thread(
                 logging.INFO, "process replaced: pid=%s bytes=%s", process.pid, process.memory
             )
             return True
         if process.is_out_of_memory:
-            log_aside(logging.WARNING, "process replaced after a MemoryError: pid=%s", process.pid)
+            log_in_thread(
+                logging.WARNING, "process replaced after a MemoryError: pid=%s", process.pid
+            )
             return True
         # A suspected poison pill failed, or the process was killed just after its handler ended.
         return (attempt.is_suspect and not self._last_was_innocent) or process.killed is not None

@@ -16,7 +16,7 @@ from time import monotonic
 from typing import Final
 
 from ...definitions.registry import Registry
-from ..attempts import Attempt, line_up
+from ..attempts import Attempt, add_waiting
 from ..capacity import RunTime
 from ..outages import pause_before_restart
 from ..run.connections.cleanup import close_connections
@@ -87,7 +87,7 @@ class ProcessPool:
         """Run attempts in this order, as processes become free."""
         with self._changed:
             self._last_activity = monotonic()
-            line_up(self._waiting, (one for one in attempts if not one.is_suspect))
+            add_waiting(self._waiting, (one for one in attempts if not one.is_suspect))
             if suspects := [one for one in attempts if one.is_suspect]:
                 self._suspects.extend(suspects)
                 self._admit_suspect()

@@ -26,7 +26,7 @@ from ..run.stopping.halts import halt
 from ..run.stopping.interrupts import CLEANUP_WITHIN
 from ..run.stopping.leftovers import cancel_tasks, leftovers_ended
 from ..run.stopping.origins import fence
-from ..watchdog import run_aside
+from ..watchdog import run_in_thread
 
 #: Seconds that a halted handler gets to return before it counts as stuck.
 _RETURN_WITHIN: Final = CLEANUP_WITHIN + 1.0
@@ -91,7 +91,7 @@ class StuckHandlers:
             )
             fence(attempt.handler_context, with_tasks=False)
             halt(attempt.handler_context)
-        run_aside(self._check, pool)
+        run_in_thread(self._check, pool)
         # Last, because the handler may hold one of logging's locks.
         message = "handler abandoned because it %s: id=%s name=%s stuck=%s"
         log(logging.ERROR, message, reason, job.id, job.job_name, pool.stuck)
@@ -119,5 +119,5 @@ class StuckHandlers:
         """Report an event loop that has died or stays blocked, by ``attempt`` if that is known."""
         if attempt is not None:
             reason = "blocked the event loop for a full lease duration"
-            run_aside(self.abandon, attempt, reason, within=5.0)
+            run_in_thread(self.abandon, attempt, reason, within=5.0)
         self.on_stuck_loop()

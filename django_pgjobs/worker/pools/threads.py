@@ -11,7 +11,7 @@ from queue import SimpleQueue
 from time import monotonic
 
 from ...exceptions import JobTimeout
-from ..attempts import Attempt, line_up, take_all
+from ..attempts import Attempt, add_waiting, take_all
 from ..frames import stack_of_thread
 from ..run.connections.cleanup import close_connections
 from ..run.handler_call import call
@@ -19,7 +19,7 @@ from ..run.slots import repair_slot, return_connections
 from ..run.stacks import Snapshot, cancel_noted_task, is_inside, take_snapshot
 from ..run.stopping.interrupts import Interrupt
 from ..run.stopping.origins import fence
-from ..watchdog import CHECK_EVERY, VitalThread, run_aside
+from ..watchdog import CHECK_EVERY, VitalThread, run_in_thread
 
 
 class ThreadPool:
@@ -85,7 +85,7 @@ class ThreadPool:
     def submit(self, attempts: Sequence[Attempt]) -> None:
         """Run attempts in this order, as threads become free."""
         self._last_activity = monotonic()
-        line_up(self._waiting, attempts)
+        add_waiting(self._waiting, attempts)
         for _ in attempts:
             self._calls.put(True)
 
@@ -137,7 +137,7 @@ class ThreadPool:
         # Neither a library call that finishes nor the handler's cleanup may write.
         refuse_queries = partial(fence, attempt.handler_context, with_tasks=False)
         interrupt = Interrupt(ident, kind, threading.Lock(), is_wanted, on_set=refuse_queries)
-        run_aside(interrupt.send, within=0.5)
+        run_in_thread(interrupt.send, within=0.5)
 
     def _thread_of(self, attempt: Attempt) -> int | None:
         running = self._running.copy()

@@ -19,7 +19,7 @@ from ...terminal import log_to_stderr
 from ..forks import close_in_forks
 from ..monkey_patches import is_patched
 from ..process_changes import changing_logger, undo_with
-from ..watchdog import run_aside
+from ..watchdog import run_in_thread
 from .forked import ForkedProcess
 from .inheritance import (
     OpenFiles,
@@ -111,7 +111,7 @@ class TemplateClient:
             reply = Reply(*receive(status, _REPLY_WITHIN))
         if reply.obstacle and reply.obstacle != self._last_obstacle:
             self._last_obstacle = reply.obstacle
-            run_aside(logger.warning, _FALLBACK, reply.obstacle)
+            run_in_thread(logger.warning, _FALLBACK, reply.obstacle)
         return reply
 
     @contextmanager

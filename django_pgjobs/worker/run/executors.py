@@ -19,7 +19,7 @@ from ...definitions.attempts.timeouts import has_timed_out
 from ...producer.keys.origins import noting_awaits
 from ..process_changes import once, patch
 from .event_loops import track_async_to_sync
-from .outcomes.reporting import errors_logged, log_aside
+from .outcomes.reporting import errors_logged, log_in_thread
 from .stopping.origins import Origin, origins, started_by
 from .stopping.sharing import find_shared
 
@@ -65,4 +65,4 @@ def cancel_calls(job: JobContext) -> None:
         own = (one for one in queued if one not in _process_pools or _process_pools[one] in shared)
         if count := sum(one.cancel() for one in own if id(one) not in shared):
             message = "cancelled the queued calls of an interrupted job: id=%s name=%s calls=%s"
-            log_aside(logging.WARNING, message, job.id, job.name, count)
+            log_in_thread(logging.WARNING, message, job.id, job.name, count)

@@ -18,7 +18,7 @@ from ...definitions.attempts.context import JobContext
 from ..attempts import Attempt
 from ..monkey_patches import has_green_threads
 from .connections.cleanup import QueryMonitor, close_connection, close_connections
-from .outcomes.reporting import errors_logged, log_aside
+from .outcomes.reporting import errors_logged, log_in_thread
 from .stopping.origins import Origin, origins
 from .stopping.programs import kill_programs
 
@@ -38,7 +38,7 @@ def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
         message = (
             "returned the connections of finished threads after a job: id=%s name=%s count=%s"
         )
-        log_aside(logging.INFO, message, attempt.job.id, attempt.job.job_name, count)
+        log_in_thread(logging.INFO, message, attempt.job.id, attempt.job.job_name, count)
     # Green threads see each other's loops.
     if (loop := _get_running_loop()) is None or has_green_threads():
         return
@@ -52,7 +52,7 @@ def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
         if loop.get_task_factory() is None:
             loop.set_task_factory(_resume_loop)
             message = "suspended an event loop that a job has left running: id=%s name=%s"
-            log_aside(logging.WARNING, message, attempt.job.id, attempt.job.job_name)
+            log_in_thread(logging.WARNING, message, attempt.job.id, attempt.job.job_name)
             if has_ended:
                 _kill_programs_of(loop, attempt)
 

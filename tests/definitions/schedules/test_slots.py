@@ -12,7 +12,7 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.definitions.schedules.slots import Defaults, ScheduledSlot, firing_of
 from django_pgjobs.maintenance.cron.due import Missed
 from django_pgjobs.store.schedules import fire_slots
-from django_pgjobs.worker.attempts import context_of
+from django_pgjobs.worker.attempts import build_context
 from tests import factories
 from tests.store import calls
 
@@ -55,7 +55,7 @@ def test_a_worker_passes_the_slot_on(connection):
     fire_slots(connection, [firing_of(schedule.pk, "daily", now, None, DEFAULTS)])
     (job,) = calls.claim_jobs(connection).jobs
 
-    context = context_of(job, "worker-a", Event())
+    context = build_context(job, "worker-a", Event())
 
     assert context.slot == ScheduledSlot(schedule="daily", at=now)
 

@@ -70,7 +70,7 @@ def run_worker(monkeypatch):
     """Return a function that runs a worker, which claims, prefetches and learns the run times."""
 
     def run_worker(seconds, duration, seed=0, running=()):
-        pool, load, waiting = Pool(seconds, seed), capacity.Load(THREADS), deque(running)
+        pool, load, waiting = Pool(seconds, seed), capacity.PoolLoad(THREADS), deque(running)
         monkeypatch.setattr(capacity, "monotonic", lambda: pool.now)
         rivals = [next_job(name, order) for order, name in enumerate(seconds)]
         load.add(running)
@@ -141,7 +141,7 @@ def test_none_of_200_names_starves(run_worker, longest):
 def test_tenants_share_the_slots_by_weight_whatever_their_names():
     rivals = [next_job(name, tenant=1) for name in "abc"] + [next_job("d", tenant=2, weight=4.0)]
 
-    picks = share_slots(rivals, capacity.Load(THREADS), {}, THREADS, Random(1))
+    picks = share_slots(rivals, capacity.PoolLoad(THREADS), {}, THREADS, Random(1))
 
     assert {pick.names[0]: pick.jobs for pick in picks} == {"a": 1, "b": 1, "d": 8}
 
@@ -150,7 +150,7 @@ def test_a_tenants_share_counts_its_running_jobs_of_every_name():
     rivals = [next_job("a", tenant=1), next_job("a", tenant=2)]
     held = {(1, name): 1 for name in "abcde"}
 
-    picks = share_slots(rivals, capacity.Load(THREADS), held, 5, Random(1))
+    picks = share_slots(rivals, capacity.PoolLoad(THREADS), held, 5, Random(1))
 
     assert [(pick.tenant_id, pick.jobs) for pick in picks] == [(2, 5)]
 
@@ -158,7 +158,7 @@ def test_a_tenants_share_counts_its_running_jobs_of_every_name():
 def test_a_capped_tenant_gets_one_pick_with_its_share_of_the_cap():
     rivals = [next_job(name, room=4) for name in "ab"]
 
-    (pick,) = share_slots(rivals, capacity.Load(THREADS), {}, THREADS, Random(1))
+    (pick,) = share_slots(rivals, capacity.PoolLoad(THREADS), {}, THREADS, Random(1))
 
     assert (pick.names, pick.jobs) == (["a"], 2)
 
@@ -188,7 +188,7 @@ def test_a_claim_in_order_goes_to_all_names_of_the_tenant_that_lacks_its_share()
 
 
 def test_prefetched_jobs_count_toward_a_share_by_the_slots_that_they_keep_busy():
-    load, rivals = capacity.Load(THREADS), [next_job("a", tenant=1), next_job("a", tenant=2)]
+    load, rivals = capacity.PoolLoad(THREADS), [next_job("a", tenant=1), next_job("a", tenant=2)]
     load.times.note([("fast", 0.005)])
 
     picks = share_slots(rivals, load, {(1, "fast"): 16, (2, "slow"): 5}, 4, Random(1))

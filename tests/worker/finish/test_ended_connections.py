@@ -22,7 +22,7 @@ from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.finish import Ending, Success
 from django_pgjobs.store.outages import is_transient, is_unavailable
 from django_pgjobs.worker.attempts import AttemptsInFlight
-from django_pgjobs.worker.capacity import Load
+from django_pgjobs.worker.capacity import PoolLoad
 from tests import factories
 from tests.chaos.proxy import Proxy
 from tests.worker.finishing import claim, new_finisher
@@ -72,7 +72,7 @@ def attempts(connection):
 
 def finish(attempts, outcomes, text=None):
     """Write outcomes as the finisher's thread does, but without its pauses."""
-    in_flight = AttemptsInFlight({"threads": Load(10)})
+    in_flight = AttemptsInFlight({"threads": PoolLoad(10)})
     in_flight.add(attempts)
     with closing(Session("default", "pgjobs test")) as session:
         finisher = new_finisher(in_flight, session)

@@ -16,7 +16,7 @@ from django_pgjobs.states import EXPECTED, Outcome
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.finish import Ending, Recorded, Success
 from django_pgjobs.worker.attempts import AttemptsInFlight
-from django_pgjobs.worker.capacity import Load
+from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.run.atomic import run_atomically
 from django_pgjobs.worker.unblocker import Unblocker
 from tests import factories
@@ -42,7 +42,7 @@ def lost():
 
 
 def test_an_old_attempt_is_told_from_the_new_one_of_its_job(connection, lost):
-    in_flight = AttemptsInFlight({"threads": Load(10)})
+    in_flight = AttemptsInFlight({"threads": PoolLoad(10)})
     factories.pending_job()
     old = claim(connection)
     # Its lease was lost, and the same worker claims the job again.
@@ -63,7 +63,7 @@ def test_an_old_attempt_is_told_from_the_new_one_of_its_job(connection, lost):
 
 
 def test_a_result_that_the_server_rejects_leaves_a_note_and_the_success(connection):
-    in_flight = AttemptsInFlight({"threads": Load(10)})
+    in_flight = AttemptsInFlight({"threads": PoolLoad(10)})
     factories.pending_job()
     refused = claim(connection)
     factories.pending_job()
@@ -81,7 +81,7 @@ def test_a_result_that_the_server_rejects_leaves_a_note_and_the_success(connecti
 
 def test_an_attempt_that_was_never_in_flight_frees_no_slot(connection):
     """A job that its limits refuse is released before it gets one, and its row may be locked."""
-    load = Load(10)
+    load = PoolLoad(10)
     in_flight = AttemptsInFlight({"threads": load})
     factories.pending_job()
     begun = claim(connection)
@@ -89,7 +89,7 @@ def test_an_attempt_that_was_never_in_flight_frees_no_slot(connection):
     refused = claim(connection)
     in_flight.add([begun])
 
-    in_flight.set_aside([refused])
+    in_flight.free_slots([refused])
 
     assert load.free == 9
 
@@ -124,7 +124,7 @@ def test_an_error_that_the_encoding_lacks_is_recorded_with_escapes(connection):
         "CHECK (convert_to(error_message, 'LATIN1') <> '')"
     )
     try:
-        write(AttemptsInFlight({"threads": Load(10)}), [(attempt, failure)])
+        write(AttemptsInFlight({"threads": PoolLoad(10)}), [(attempt, failure)])
     finally:
         connection.execute("ALTER TABLE job_attempts DROP CONSTRAINT latin1")
 
@@ -134,7 +134,7 @@ def test_an_error_that_the_encoding_lacks_is_recorded_with_escapes(connection):
 
 @pytest.fixture
 def load():
-    return Load(10)
+    return PoolLoad(10)
 
 
 @pytest.fixture

@@ -20,8 +20,8 @@ from django_pgjobs.definitions.attempts.inspections import inspection_of
 from django_pgjobs.models import ActiveJob, JobWorker
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.hung_jobs import request_inspection
-from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
-from django_pgjobs.worker.capacity import Load
+from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, build_context
+from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.finish.heartbeat import Heartbeat
 from django_pgjobs.worker.finish.measurements import Measurements
 from django_pgjobs.worker.run.stacks import Snapshot
@@ -35,7 +35,7 @@ pytestmark = pytest.mark.quick
 
 @pytest.fixture
 def in_flight():
-    return AttemptsInFlight({"threads": Load(10)})
+    return AttemptsInFlight({"threads": PoolLoad(10)})
 
 
 @pytest.fixture
@@ -85,7 +85,7 @@ def attempt(connection, in_flight):
     """Return an attempt that has just been claimed."""
     factories.pending_job()
     (job,) = claim_jobs(connection).jobs
-    attempt = Attempt(job, context_of(job, WORKER, threading.Event()), "threads")
+    attempt = Attempt(job, build_context(job, WORKER, threading.Event()), "threads")
     in_flight.add([attempt])
     return attempt
 
@@ -385,7 +385,9 @@ def test_a_failed_inspection_does_not_prevent_the_next(
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
     factories.pending_job(tenant_id=7)
     (job,) = claim_jobs(connection).jobs
-    in_flight.add([other := Attempt(job, context_of(job, WORKER, threading.Event()), "threads")])
+    in_flight.add(
+        [other := Attempt(job, build_context(job, WORKER, threading.Event()), "threads")]
+    )
     heartbeat._inspect = lambda one: {other: Snapshot("stack", "log")}[one]
     for one in (attempt, other):
         request_inspection(connection, one.job.id, duration=timedelta(hours=1))

@@ -21,7 +21,7 @@ from django_pgjobs.store.monitoring.statistics import (
     read_history,
     read_statistics,
 )
-from django_pgjobs.worker.attempts import Attempt, context_of
+from django_pgjobs.worker.attempts import Attempt, build_context
 from django_pgjobs.worker.finish.measurements import Measurements
 from tests import factories
 from tests.factories import WORKER
@@ -39,7 +39,7 @@ def attempts(connection):
     for priority in (0, 3):
         factories.pending_job(scheduled_at=due, priority=priority)
     jobs = claim_jobs(connection, limit=2).jobs
-    return [Attempt(job, context_of(job, WORKER, threading.Event()), "threads") for job in jobs]
+    return [Attempt(job, build_context(job, WORKER, threading.Event()), "threads") for job in jobs]
 
 
 def measured(attempts, *endings):

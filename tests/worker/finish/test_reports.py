@@ -15,7 +15,7 @@ from django_pgjobs import operations
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.finish import Success, complete_jobs
 from django_pgjobs.worker.attempts import AttemptsInFlight
-from django_pgjobs.worker.capacity import Load
+from django_pgjobs.worker.capacity import PoolLoad
 from tests import factories
 from tests.factories import WORKER
 from tests.fixtures.workers import PATIENCE, wait_until
@@ -164,6 +164,6 @@ def test_an_outcome_is_reported_although_the_response_to_its_write_was_lost(conn
     attempt.report, success = reported.append, Success(*attempt.key, None)
     complete_jobs(connection, [success], worker_id=WORKER)
 
-    write(AttemptsInFlight({"threads": Load(1)}), [(attempt, success)])
+    write(AttemptsInFlight({"threads": PoolLoad(1)}), [(attempt, success)])
 
     assert [(job.status, job.outcome) for job in reported] == [("completed", "completed")]

@@ -25,7 +25,7 @@ from django_pgjobs.store.claim import find_work_left
 from django_pgjobs.store.finish import Ending
 from django_pgjobs.store.gates.admission import exhaust_limits, find_exhausted
 from django_pgjobs.testing import advance, run_jobs
-from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
+from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, build_context
 from django_pgjobs.worker.capacity import Capacity
 from django_pgjobs.worker.claim.chores import ExhaustionWatch
 from tests import factories
@@ -312,7 +312,7 @@ class TestWorkers:
 
     def test_another_worker_withdraws_its_prefetched_jobs(self, connection, worker):
         reporter, job = worker.begin()
-        attempt = Attempt(job, context_of(job, "worker-b", threading.Event()), "threads")
+        attempt = Attempt(job, build_context(job, "worker-b", threading.Event()), "threads")
         capacity = Capacity({"threads": 0}, [])
         in_flight = AttemptsInFlight(capacity.loads)
         in_flight.add([attempt])

@@ -21,13 +21,13 @@ from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import JobTimeout
-from django_pgjobs.worker.capacity import SPARE, Load
+from django_pgjobs.worker.capacity import SPARE, PoolLoad
 from django_pgjobs.worker.pools import factory, stuck_handlers
 from django_pgjobs.worker.pools.stuck_handlers import StuckHandlers
 from django_pgjobs.worker.run.stopping.halts import Halted
 from django_pgjobs.worker.run.stopping.origins import is_fenced
 from django_pgjobs.worker.run.stopping.sharing import share_nothing
-from django_pgjobs.worker.watchdog import run_aside
+from django_pgjobs.worker.watchdog import run_in_thread
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.attempts import chunk_of, new_attempt
 from tests.worker.registries import coroutine
@@ -54,7 +54,7 @@ class Pools:
             on_exhaustion=self.exhausted.set,
             may_start=lambda timeout: True,
         )
-        loads = {name: Load(1) for name in ("threads", "async", "processes")}
+        loads = {name: PoolLoad(1) for name in ("threads", "async", "processes")}
         self.group = factory.build_pools(loads, needs)
         self.watch = self.group._watch
 
@@ -184,7 +184,7 @@ class TestCleanupsAtTheShutdownTimeout:
 
         def hang():
             gates.append(gate := threading.Event())
-            return gate, run_aside(gate.wait, PATIENCE)
+            return gate, run_in_thread(gate.wait, PATIENCE)
 
         yield hang
         for gate in gates:

@@ -32,7 +32,7 @@ from ....outcomes import Retry
 from ....states import FAILURES, Outcome
 from ....store.finish import AttemptOutcome, Ending, Success
 from ...attempts import Attempt, Phase
-from ...watchdog import run_aside
+from ...watchdog import run_in_thread
 from ..connections.cleanup import close_connections
 from .failures import classify, released
 from .legacy_results import adapt_result
@@ -66,7 +66,7 @@ def end(
             decide(attempt, outcome_of(attempt), error)
     if owing := [one for one in attempts if one.unsent_signals]:
         delay, within = (_RETURN_WITHIN, 0.0) if is_running else (0.0, _RECEIVE_WITHIN)
-        run_aside(_send_later, owing, delay, within=within)
+        run_in_thread(_send_later, owing, delay, within=within)
     submitted = [attempt.submit() for attempt in attempts]
     return any(submitted[:1])
 

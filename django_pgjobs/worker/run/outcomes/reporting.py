@@ -32,7 +32,7 @@ from ....store.execute import WorkerId
 from ....store.finish import AttemptOutcome, EndedJob, Ending
 from ....store.maintenance.upkeep import ReapedAttempt
 from ...attempts import Attempt
-from ...watchdog import run_aside
+from ...watchdog import run_in_thread
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -183,7 +183,7 @@ def cancel_lost(attempt: Attempt, reason: StopReason) -> None:
     """Mark an attempt whose lease this worker has lost as cancelled, and send ``lease_lost``."""
     if (end_leftovers := attempt.end_leftovers) is not None:
         attempt.end_leftovers = None
-        run_aside(end_leftovers, attempt.handler_context)
+        run_in_thread(end_leftovers, attempt.handler_context)
     was_lost = attempt.is_lost
     # After an outage, the server's answer replaces ISOLATED, so that the handler stops sooner.
     tell_to_stop(attempt.context, reason)
@@ -217,6 +217,6 @@ def log(level: int, message: str, *args: object, **options: Any) -> None:
         logger.log(level, message, *args, stacklevel=2, **options)
 
 
-def log_aside(level: int, message: str, *args: object) -> None:
+def log_in_thread(level: int, message: str, *args: object) -> None:
     """Log in another thread, and wait at most a second: a stuck job may hold a logging lock."""
-    run_aside(log, level, message, *args, within=1.0)
+    run_in_thread(log, level, message, *args, within=1.0)

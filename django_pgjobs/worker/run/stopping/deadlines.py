@@ -33,7 +33,7 @@ from ....exceptions import JobTimeout
 from ...attempts import Attempt
 from ...process_changes import once, patch
 from ...project_code import is_our_code, is_project_code
-from ...watchdog import StallDetector, VitalThread, run_aside
+from ...watchdog import StallDetector, VitalThread, run_in_thread
 from ..executors import cancel_late_calls
 from .interrupts import Interrupt
 from .programs import kill_programs, waits_ended
@@ -150,7 +150,7 @@ class Deadline:
                 return
             self.has_passed, self._expired_at = True, monotonic()
             _interrupted[thread_id] = self
-        run_aside(self._send, self._interrupt_for(thread_id))
+        run_in_thread(self._send, self._interrupt_for(thread_id))
 
     def raise_again(self, frame: FrameType) -> None:
         """Raise JobTimeout again, after this thread has lost it in ``frame`` or a callback."""
@@ -159,7 +159,7 @@ class Deadline:
         # interrupted condition were false.
         self._traps.append(interrupt.trap)
         interrupt.set_own_trap(frame)
-        alarm = Alarm(lambda: run_aside(self._send, interrupt))
+        alarm = Alarm(lambda: run_in_thread(self._send, interrupt))
         self._watch.add(monotonic() + _RAISE_AGAIN_AFTER, alarm)
 
     def _interrupt_for(self, thread_id: int) -> Interrupt:
@@ -324,9 +324,12 @@ class SlotTimer:
             around=lambda thread_id: waits_ended(self._attempt.handler_context),
             afterwards=(
                 # These free a handler that only waits for a program or an executor.
-                (grace / 2, lambda: run_aside(kill_programs, self._attempt.handler_context)),
-                (grace / 2, lambda: run_aside(cancel_late_calls, self._attempt.handler_context)),
-                (grace, lambda: run_aside(on_overdue, self._attempt)),
+                (grace / 2, lambda: run_in_thread(kill_programs, self._attempt.handler_context)),
+                (
+                    grace / 2,
+                    lambda: run_in_thread(cancel_late_calls, self._attempt.handler_context),
+                ),
+                (grace, lambda: run_in_thread(on_overdue, self._attempt)),
             ),
         )
 

@@ -26,7 +26,7 @@ from ....definitions.attempts.timeouts import has_timed_out, monotonic, uninterr
 from ....definitions.steps.branches import call_wrapper
 from ....definitions.steps.records import bind_to_step
 from ...frames import Frame, frames_of_thread
-from ...watchdog import VitalThread, run_aside
+from ...watchdog import VitalThread, run_in_thread
 from .interrupts import Interrupt, may_raise_in
 from .origins import Origin, current_branch
 from .safe_points import can_raise
@@ -100,7 +100,7 @@ class Haltable:
         # A new interrupt would wait for cleanup code all over again.
         if self._sending is None or self._sending.done():
             interrupt = Interrupt(self.thread_id, Halted, threading.Lock(), self.is_executing)
-            self._sending = run_aside(interrupt.send, within=_CHECK_EVERY)
+            self._sending = run_in_thread(interrupt.send, within=_CHECK_EVERY)
 
     def halt_again(self) -> None:
         """Raise Halted at the next safe point, after the block has discarded it."""
@@ -207,11 +207,11 @@ async def end_calls(job: JobContext) -> None:
         with suppress(asyncio.CancelledError):
             while _blocks_of(job):
                 if has_timed_out(job, since=grace):
-                    await asyncio.wrap_future(run_aside(halt, job))
+                    await asyncio.wrap_future(run_in_thread(halt, job))
                     return
                 await asyncio.sleep(_CHECK_EVERY)
     if _blocks_of(job):
-        asyncio.get_running_loop().call_later(grace, run_aside, halt, job)
+        asyncio.get_running_loop().call_later(grace, run_in_thread, halt, job)
 
 
 def is_running(job: JobContext) -> bool:

@@ -40,7 +40,7 @@ from ....definitions.attempts.timeouts import (
 from ....outcomes import Cancel, Retry, Snooze
 from ...frames import Frame, frames_of_thread, own_frames
 from ...project_code import is_project_code
-from ...watchdog import run_aside
+from ...watchdog import run_in_thread
 from . import safe_points
 from .library_calls import LOOK_EVERY, LibraryCall, is_futile_wait, is_import
 from .traps import Trap, without_trap
@@ -109,7 +109,7 @@ class Interrupt:
         self.wait()
         if self._second:
             # Our caller may have to end the thread's wait before the first exception can arrive.
-            run_aside(self._second.wait)
+            run_in_thread(self._second.wait)
 
     def wait(self) -> None:
         """Keep looking at the thread until the exception is done with, and remove the trap."""

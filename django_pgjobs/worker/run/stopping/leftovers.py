@@ -15,10 +15,10 @@ from time import sleep
 from typing import Any, Final
 
 from ....definitions.attempts.context import JobContext
-from ...watchdog import run_aside
+from ...watchdog import run_in_thread
 from ..connections.cleanup import cut_off
 from ..executors import cancel_late_calls
-from ..outcomes.reporting import errors_logged, log_aside
+from ..outcomes.reporting import errors_logged, log_in_thread
 from .origins import fence, started_by
 from .programs import awaited_programs_killed, has_programs_in_group, kill_programs
 from .sharing import find_shared
@@ -58,12 +58,12 @@ async def aend_leftovers(job: JobContext) -> None:
     """Like ``end_leftovers``, in an event loop. The attempt's tasks may clean up first."""
     with suppress(asyncio.CancelledError):
         if _running_tasks(job):
-            await asyncio.wrap_future(run_aside(cancel_tasks, job))
+            await asyncio.wrap_future(run_in_thread(cancel_tasks, job))
         if tasks := _running_tasks(job):
             await asyncio.wait(tasks, timeout=_TASKS_END_WITHIN)
     # Not in the loop's executor, whose threads may all be waiting for such programs.
     with suppress(asyncio.CancelledError):
-        await asyncio.wrap_future(run_aside(end_leftovers, job))
+        await asyncio.wrap_future(run_in_thread(end_leftovers, job))
 
 
 def _running_tasks(job: JobContext) -> list[asyncio.Task[Any]]:
@@ -88,7 +88,7 @@ def cancel_tasks(job: JobContext) -> None:
                 task.get_loop().call_soon_threadsafe(task.cancel)
         if names:
             message = "cancelled the tasks of an interrupted job: id=%s name=%s tasks=%s"
-            log_aside(logging.WARNING, message, job.id, job.name, names)
+            log_in_thread(logging.WARNING, message, job.id, job.name, names)
 
 
 def needs_new_process(job: JobContext, threads: list[threading.Thread]) -> bool:
@@ -106,7 +106,7 @@ def needs_new_process(job: JobContext, threads: list[threading.Thread]) -> bool:
         # A killed process takes a moment to go.
         sleep(0.01)
     message = "replacing a process to end an interrupted job's threads and programs: id=%s name=%s"
-    log_aside(logging.WARNING, message, job.id, job.name)
+    log_in_thread(logging.WARNING, message, job.id, job.name)
     return True
 
 

@@ -27,7 +27,7 @@ from ....definitions.attempts.timeouts import uninterruptible
 from ....exceptions import JobTimeout, LeaseLost
 from ...frames import frames_of_thread, local_of
 from ...process_changes import once, patch
-from ..outcomes.reporting import log_aside
+from ..outcomes.reporting import log_in_thread
 from ..stacks import is_inside
 from .halts import Halted
 from .interrupts import stop_sparing_libraries
@@ -143,7 +143,7 @@ def _killed(job: JobContext, programs: list[Any]) -> Iterator[None]:
         # Several threads may be killing the same programs. One of them logs it.
         if [one for one in programs if origins.pop(one, None)] and names:
             message = "killed the programs of an interrupted job: id=%s name=%s programs=%s"
-            log_aside(logging.WARNING, message, job.id, job.name, names)
+            log_in_thread(logging.WARNING, message, job.id, job.name, names)
 
 
 def _wait_until_suspended(pid: int) -> None:

@@ -16,7 +16,7 @@ from django_pgjobs.store import migrations
 from django_pgjobs.store.finish import Ending, end_attempts
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import AttemptsInFlight
-from django_pgjobs.worker.capacity import Load
+from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.run.execution import begin
 from django_pgjobs.worker.run.outcomes.failures import released
 from tests import factories
@@ -224,6 +224,6 @@ def test_a_failure_counts_although_the_database_rejects_its_message(connection):
     error = {"error_class": "ValueError", "error_message": "\0"}
     failure = Ending(id=job_id, fence_token=token, outcome=Outcome.FAILED, **error)
 
-    write(AttemptsInFlight({"threads": Load(1)}), [(attempt, failure)])
+    write(AttemptsInFlight({"threads": PoolLoad(1)}), [(attempt, failure)])
 
     assert (last_attempt().outcome, last_attempt().error_class) == ("failed", "ValueError")

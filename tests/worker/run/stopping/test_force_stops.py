@@ -10,7 +10,7 @@ import pytest
 
 from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.exceptions import JobTimeout
-from django_pgjobs.worker.attempts import Attempt, context_of
+from django_pgjobs.worker.attempts import Attempt, build_context
 from django_pgjobs.worker.pools.factory import ForceStops
 from django_pgjobs.worker.pools.threads import ThreadPool
 from django_pgjobs.worker.run.stopping.halts import Halted
@@ -24,7 +24,7 @@ from tests.store import calls
 def attempt(connection):
     noop.enqueue()
     (job,) = calls.claim_jobs(connection).jobs
-    return Attempt(job, context_of(job, "worker-a", Event()), "threads")
+    return Attempt(job, build_context(job, "worker-a", Event()), "threads")
 
 
 def test_a_stop_that_arrives_during_another_does_nothing(attempt):
