@@ -29,7 +29,14 @@ from ..states import JobStatus
 from ..store.claim import ClaimedJob
 from ..store.enqueue import NewJob, enqueue_jobs, reserve_ids
 from ..store.execute import FenceToken, JobId, WorkerId
-from ..store.finish import EndedJob, Ending, Success, adopt_job, end_attempts, record_job
+from ..store.finish import (
+    EndedJob,
+    Success,
+    UnsuccessfulEnding,
+    adopt_job,
+    end_attempts,
+    record_job,
+)
 from ..worker.attempts import Attempt, build_context
 from ..worker.run.execution import Execution
 from ..worker.run.handler_call import sync_chain
@@ -83,14 +90,16 @@ def _run(job: NewJob, worker_id: WorkerId) -> None:
         case Success() as success:
             record_job(connection, job, success, worker_id=worker_id, began_at=reserved.now)
             stored = [EndedJob(success.id, JobStatus.COMPLETED, None)]
-        case Ending() as ending:
+        case UnsuccessfulEnding() as ending:
             stored = _adopt(job, ending, worker_id, reserved.now)
     report, attempt.report = attempt.report, None
     if stored and report:
         report(stored[0])
 
 
-def _adopt(job: NewJob, ending: Ending, worker_id: WorkerId, began_at: datetime) -> list[EndedJob]:
+def _adopt(
+    job: NewJob, ending: UnsuccessfulEnding, worker_id: WorkerId, began_at: datetime
+) -> list[EndedJob]:
     """Insert a job with its first attempt, unless a duplicate delivery has already done so."""
     settings = get_settings()
     connection = get_connection()

@@ -12,7 +12,7 @@ from ..definitions.attempts.lifecycle import Lifecycle
 from ..definitions.attempts.stderr import message_without_arguments
 from ..outcomes import Snooze
 from ..states import EXPECTED
-from ..store.finish import Ending
+from ..store.finish import UnsuccessfulEnding
 
 #: An attribute of a task's exception: whether it is in the task's ``throws``.
 IS_IN_THROWS: Final = "is_in_throws_for_pgjobs"
@@ -47,7 +47,9 @@ class TaskLifecycle(Lifecycle):
         """A task without ``acks_late`` is declared with one attempt."""
         return max_attempts == 1
 
-    def amend(self, ending: Ending, context: JobContext, error: BaseException) -> Ending:
+    def amend(
+        self, ending: UnsuccessfulEnding, context: JobContext, error: BaseException
+    ) -> UnsuccessfulEnding:
         """Store a retry's message, and skip the hook for an error that Celery has dealt with."""
         if vars(error).get(IS_IN_THROWS):
             ending = replace(ending, fingerprint=EXPECTED)

@@ -18,7 +18,7 @@ from ..states import FINAL, JobStatus, Outcome
 from ..store.claim import ClaimedJob, claim_jobs_of_tenant
 from ..store.connections.sessions import new_process_id
 from ..store.execute import JobId, WorkerId
-from ..store.finish import Ending, Success, complete_jobs, end_attempts
+from ..store.finish import Success, UnsuccessfulEnding, complete_jobs, end_attempts
 from .runs import helper_calls
 
 #: How long a delayed, retrying or snoozed job waits.
@@ -102,7 +102,9 @@ def _run(job_id: JobId, wanted: JobStatus) -> None:
         success = Success(claimed.id, claimed.fence_token, None)
         complete_jobs(connection, [success], worker_id=worker_id)
     elif wanted != JobStatus.RUNNING:
-        ending = Ending(id=claimed.id, fence_token=claimed.fence_token, **_ENDINGS[wanted])
+        ending = UnsuccessfulEnding(
+            id=claimed.id, fence_token=claimed.fence_token, **_ENDINGS[wanted]
+        )
         end_attempts(
             connection,
             [ending],

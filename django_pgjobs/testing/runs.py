@@ -26,7 +26,7 @@ from ..parsing.errors import shorten
 from ..producer.handles.enqueued import get_job
 from ..shards import ask_for, shards_in_reach
 from ..states import Outcome
-from ..store.finish import AttemptOutcome, Ending
+from ..store.finish import AttemptOutcome, UnsuccessfulEnding
 from ..worker.attempts import Attempt
 from .clock import count_time_once
 from .replays import ReplayingJournal, Stop, find_difference
@@ -272,7 +272,7 @@ def _failure(
             return errors[attempt.job.id]
         case Outcome.RELEASED if isinstance(errors.get(attempt.job.id), StorageUnavailable):
             return errors[attempt.job.id]
-        case Outcome.RELEASED if isinstance(outcome, Ending):
+        case Outcome.RELEASED if isinstance(outcome, UnsuccessfulEnding):
             if outcome.traceback and attempt.job.id in errors:
                 # The handler failed, but an outage, a migration or another job may be to blame.
                 return errors[attempt.job.id]

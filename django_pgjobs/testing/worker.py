@@ -42,7 +42,7 @@ from ..states import JobStatus, Outcome
 from ..store.breakers import list_holders
 from ..store.claim import list_queues, stage_jobs
 from ..store.connections.sessions import Session
-from ..store.finish import AttemptOutcome, Ending
+from ..store.finish import AttemptOutcome, UnsuccessfulEnding
 from ..store.maintenance.upkeep import end_pauses, read_clock, reap_leases
 from ..worker.attempts import Attempt, Submission
 from ..worker.claim.queue_order import QueueOrder
@@ -189,7 +189,7 @@ class InlineWorker(Worker):
                     self._database_worker.claimer.take_step()
             if self._pools.attempts:
                 return self._pools.attempts.pop()
-            if self._is_empty and not self._release_held():
+            if self._is_empty and not self._unblock_held():
                 count_for_quotas()
                 return None
 
@@ -236,7 +236,7 @@ class InlineWorker(Worker):
             )
         self._database_worker.finisher.take_step()
         # Flush the counts now, so that breakers and retry budgets react deterministically.
-        self._database_worker.tally.exchange(self._session.connection)
+        self._database_worker.outcome_counter.exchange(self._session.connection)
 
     def execute_uncommitted(self, attempt: Attempt) -> Sequence[Submission]:
         """Like ``execute``, but roll back an atomic job's transaction, as a crash would."""
@@ -270,7 +270,7 @@ class InlineWorker(Worker):
 
     def _with_longest_backoff(self, attempt: Attempt, ending: AttemptOutcome) -> AttemptOutcome:
         """Replace a failure's random backoff with its maximum, to keep tests deterministic."""
-        if not isinstance(ending, Ending) or ending.delay is not None:
+        if not isinstance(ending, UnsuccessfulEnding) or ending.delay is not None:
             return ending
         if ending.outcome not in {Outcome.FAILED, Outcome.TIMEOUT}:
             return ending
@@ -280,7 +280,7 @@ class InlineWorker(Worker):
         delay = longest_backoff(base, cap, attempt.context.attempt)
         return replace(ending, delay=delay, is_delay_fixed=True)
 
-    def _release_held(self) -> bool:
+    def _unblock_held(self) -> bool:
         """Unblock jobs as the maintenance process would. Return whether any were unblocked."""
         connection = self._session.connection
         blocked = self._session.count_blocked()

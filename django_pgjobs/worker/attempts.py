@@ -24,7 +24,7 @@ from ..schema.job_columns import CONTEXT, columns_of
 from ..states import SUSPECT_AFTER, Outcome
 from ..store.claim import ClaimedJob
 from ..store.execute import FenceToken, JobId, WorkerId
-from ..store.finish import AttemptOutcome, EndedJob, Ending
+from ..store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from .capacity import PoolLoad
 
 #: The maximum number of jobs to list in one log line.
@@ -351,7 +351,9 @@ class AttemptsInFlight:
                 {attempt.job.tenant_id for attempt in gone if attempt.job.is_capped}
             )
             # A retry may be due before the claimer's next poll.
-            self._is_woken |= any(isinstance(attempt.outcome, Ending) for attempt in gone)
+            self._is_woken |= any(
+                isinstance(attempt.outcome, UnsuccessfulEnding) for attempt in gone
+            )
 
     def give_up(self, attempt: Attempt) -> None:
         """Remove an attempt whose outcome can't be recorded, and leave its job to the reaper.

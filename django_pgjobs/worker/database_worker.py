@@ -39,7 +39,7 @@ from .declarations import Declarations
 from .finish.finisher import Finisher
 from .finish.heartbeat import Heartbeat
 from .finish.measurements import Measurements
-from .finish.tally import Tally
+from .finish.outcome_counter import OutcomeCounter
 from .listener import Listener
 from .options import WorkerOptions
 from .pools.pool import Routing
@@ -101,7 +101,7 @@ class DatabaseWorker:
         worker.in_flight.append(self.in_flight)
         self._left = find_left_queues(worker.options, registry)
         self.order = self._new_order(registry)
-        self.tally = Tally(registry, worker.id)
+        self.outcome_counter = OutcomeCounter(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
         self.finisher = self._new_finisher(registry)
         self._sink = self._new_sink()
@@ -146,7 +146,7 @@ class DatabaseWorker:
             backoff_base=self._settings.backoff_base,
             backoff_cap=self._settings.backoff_cap,
             random=self._worker.random,
-            tally=self.tally,
+            outcome_counter=self.outcome_counter,
             measurements=self._measurements,
             unblocker=self.unblocker,
             registry=registry,
@@ -247,7 +247,7 @@ class DatabaseWorker:
             takeover=Takeover(finder, registry),
             chunks=self._chunks,
             admission=self.admission,
-            tally=self.tally,
+            outcome_counter=self.outcome_counter,
             measurements=self._measurements,
             start=self._start_jobs,
             on_empty=partial(worker.on_empty, self) if worker.options.until_empty else None,

@@ -44,7 +44,7 @@ from .pools.factory import PoolDependencies, build_pools
 from .pools.pool import PoolGroup, Routing, pools_wanted
 from .process_hooks import prepare_process
 from .run.outcomes.end_attempt import end
-from .run.outcomes.failures import released
+from .run.outcomes.failures import requeued
 from .run.outcomes.reporting import log_in_thread
 from .shutdown import ExitReason, Shutdown, seconds_until
 from .watchdog import CHECK_EVERY, StallDetector, thread_deaths, vital_loops
@@ -312,7 +312,7 @@ class Worker:
                 return reason
             checks += 1
             self._pools.check_gil()
-            self._release_stalled()
+            self._requeue_stalled()
             trimmer.check(self._capacity.running)
             if len(self._database_workers) > 1:
                 for database_worker in self._database_workers:
@@ -453,7 +453,7 @@ class Worker:
             self._capacity.loads[pool].note_payloads(sum(sizes) // len(calls))
         self._pools.submit(attempts)
 
-    def _release_stalled(self) -> None:
+    def _requeue_stalled(self) -> None:
         """Requeue prefetched jobs that are stuck behind slow ones, for other workers to run."""
         attempts = self._pools.remove_stalled(MAX_PREFETCH_WAIT)
         for pool in {attempt.pool for attempt in attempts}:
@@ -464,4 +464,4 @@ class Worker:
             log_in_thread(logging.INFO, message, len(attempts))
         # Suspects wait for the process pool, but claims don't check that pool for room. Without
         # a delay, this worker would reclaim them at once for as long as that pool is busy.
-        end(attempts, lambda one: released(one, delay=one.is_suspect * _SUSPECT_DELAY))
+        end(attempts, lambda one: requeued(one, delay=one.is_suspect * _SUSPECT_DELAY))

@@ -22,7 +22,7 @@ from django_pgjobs.observability.durations import duration
 from django_pgjobs.observability.status.health import read_health
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.finish import Ending, Success, complete_jobs, end_attempts
+from django_pgjobs.store.finish import Success, UnsuccessfulEnding, complete_jobs, end_attempts
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.docs.blocks import DOCS
@@ -203,7 +203,7 @@ def test_an_outage_of_an_hour_kills_none_of_a_thousand_jobs(echo):
         for job in claimed:
             key = {"id": job.id, "fence_token": job.fence_token}
             if clocks[job.id] < timedelta(hours=1):
-                failures.append(Ending(**key, outcome=Outcome.FAILED))
+                failures.append(UnsuccessfulEnding(**key, outcome=Outcome.FAILED))
             else:
                 successes.append(Success(**key, result=None))
         complete_jobs(connection, successes, **worker)

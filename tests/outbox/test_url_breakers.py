@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.models import ActiveJob, Breaker
-from django_pgjobs.worker.finish import tally
+from django_pgjobs.worker.finish import outcome_counter
 from tests.outbox.webhooks import configure, deliver, problems, receiver, start_receiver, wait
 
 __all__ = ["configure", "receiver", "start_receiver"]
@@ -82,7 +82,7 @@ def test_the_backlog_of_broken_urls_does_not_keep_their_host_blocked(receiver):
 
 
 def test_failing_urls_leave_room_for_the_breakers_of_hosts(receiver, monkeypatch):
-    monkeypatch.setattr(tally, "_KEYS_AT_MOST", 2)
+    monkeypatch.setattr(outcome_counter, "_KEYS_AT_MOST", 2)
     deliver(*urls(receiver, 403, 2))
 
     deliver(*urls(receiver, 500, 12))

@@ -11,7 +11,13 @@ import pytest
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.finish import Ending, Success, complete_jobs, end_attempts, renew_leases
+from django_pgjobs.store.finish import (
+    Success,
+    UnsuccessfulEnding,
+    complete_jobs,
+    end_attempts,
+    renew_leases,
+)
 from django_pgjobs.store.maintenance.epochs import (
     move_epoch,
     prune_floors,
@@ -50,7 +56,7 @@ def work(connection, number: int) -> None:
         complete_jobs(connection, successes, worker_id=name)
         outcomes = [Outcome.FAILED, Outcome.SNOOZED, Outcome.RELEASED, Outcome.CANCELLED]
         endings = [
-            Ending(
+            UnsuccessfulEnding(
                 id=job.id,
                 fence_token=job.fence_token,
                 outcome=random.choice(outcomes),

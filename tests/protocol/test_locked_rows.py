@@ -26,7 +26,7 @@ from django_pgjobs.models import Breaker as BreakerRow
 from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.claim import mark_idle, stage_jobs
-from django_pgjobs.store.finish import Ending, Success
+from django_pgjobs.store.finish import Success, UnsuccessfulEnding
 from django_pgjobs.store.maintenance.epochs import move_epoch, restamp_pending, restamp_running
 from django_pgjobs.store.maintenance.upkeep import (
     delete_lost_workers,
@@ -40,7 +40,7 @@ from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.finish.finisher import Finisher
 from django_pgjobs.worker.finish.heartbeat import Heartbeat
 from django_pgjobs.worker.finish.measurements import Measurements
-from django_pgjobs.worker.finish.tally import Tally
+from django_pgjobs.worker.finish.outcome_counter import OutcomeCounter
 from django_pgjobs.worker.unblocker import Unblocker
 from tests import factories
 from tests.factories import WORKER
@@ -87,7 +87,7 @@ class TestFinisher:
             backoff_base=MINUTE,
             backoff_cap=MINUTE,
             random=Random(1),
-            tally=Tally(Registry(), WORKER),
+            outcome_counter=OutcomeCounter(Registry(), WORKER),
             measurements=Measurements(),
             unblocker=Unblocker(lambda queue: 0, listen=False),
         )
@@ -151,7 +151,7 @@ class TestFinisher:
 def outcome_of(attempt, outcome):
     if outcome == Outcome.COMPLETED:
         return Success(*attempt.key, None)
-    return Ending(
+    return UnsuccessfulEnding(
         id=attempt.job.id,
         fence_token=attempt.job.fence_token,
         outcome=outcome,
@@ -354,7 +354,7 @@ class TestBreakers:
         breaker = Breaker(name="bank", failure_ratio=0.5)
         registry.add(JobDefinition(name="pay", function=pay, breaker=breaker))
 
-        Tally(registry, WORKER).exchange_if_due(session.connection)
+        OutcomeCounter(registry, WORKER).exchange_if_due(session.connection)
 
         assert BreakerRow.objects.get().job_names == ["old"]
 

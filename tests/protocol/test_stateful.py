@@ -31,7 +31,13 @@ from django_pgjobs.states import FINAL, JobStatus, Outcome
 from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.enqueue import enqueue_job
-from django_pgjobs.store.finish import Ending, Success, complete_jobs, end_attempts, renew_leases
+from django_pgjobs.store.finish import (
+    Success,
+    UnsuccessfulEnding,
+    complete_jobs,
+    end_attempts,
+    renew_leases,
+)
 from django_pgjobs.store.gates.admission import Refusal, block_jobs
 from django_pgjobs.store.maintenance.upkeep import expire_jobs, reap_leases
 from django_pgjobs.store.redrives import redrive_jobs
@@ -259,7 +265,7 @@ class Protocol(RuleBasedStateMachine):
             "release": Outcome.RELEASED,
             "cancel": Outcome.CANCELLED,
         }[action]
-        ending = Ending(
+        ending = UnsuccessfulEnding(
             id=job_id,
             fence_token=token,
             outcome=outcome,

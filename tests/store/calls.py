@@ -9,7 +9,7 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.store import claim as claims
 from django_pgjobs.store import finish
 from django_pgjobs.store.enqueue import NewJob
-from django_pgjobs.store.finish import Ending, Success
+from django_pgjobs.store.finish import Success, UnsuccessfulEnding
 from django_pgjobs.store.maintenance import upkeep as maintain
 from django_pgjobs.store.schedules import Firing
 from django_pgjobs.worker.claim.chores import OrphanedClaims
@@ -55,7 +55,7 @@ def complete(connection, *jobs, worker=WORKER, now=None, result=None):
 
 
 def end(connection, job, outcome=Outcome.FAILED, *, worker=WORKER, now=None, **values):
-    ending = Ending(
+    ending = UnsuccessfulEnding(
         id=job.id,
         fence_token=values.pop("fence_token", job.fence_token),
         outcome=outcome,

@@ -10,7 +10,7 @@ from django.db import connection
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.states import EXPECTED, EXPIRED, JobStatus, Outcome
 from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.finish import Ending, end_attempts
+from django_pgjobs.store.finish import UnsuccessfulEnding, end_attempts
 from tests import factories
 from tests.factories import WORKER, running_job
 from tests.fixtures.database import wait_until_blocked
@@ -103,7 +103,7 @@ def test_a_retry_budget_does_not_delay_a_failure_that_a_breaker_excuses():
 
 def test_a_jobs_own_cap_limits_the_backoff():
     job = running_job()
-    ending = Ending(
+    ending = UnsuccessfulEnding(
         id=job.id, fence_token=job.fence_token, outcome=Outcome.FAILED, backoff_cap=timedelta(0)
     )
 
@@ -212,7 +212,7 @@ class TestEndAttempts:
     def test_the_backoff_of_a_job_wins_over_the_workers(self):
         now = factories.server_now()
         job = factories.running_job()
-        ending = Ending(
+        ending = UnsuccessfulEnding(
             id=job.id,
             fence_token=job.fence_token,
             outcome=Outcome.FAILED,
@@ -362,7 +362,7 @@ class TestEndAttempts:
         outcomes = [Outcome.FAILED, Outcome.SNOOZED, Outcome.CANCELLED, Outcome.TIMEOUT]
         jobs = [factories.running_job() for _ in outcomes]
         endings = [
-            Ending(id=job.id, fence_token=job.fence_token, outcome=outcome)
+            UnsuccessfulEnding(id=job.id, fence_token=job.fence_token, outcome=outcome)
             for job, outcome in zip(jobs, outcomes, strict=True)
         ]
 

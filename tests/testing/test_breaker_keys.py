@@ -11,7 +11,7 @@ from django_pgjobs.conf import get_settings
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.observability.status.health import read_health
 from django_pgjobs.testing import advance, run_jobs
-from django_pgjobs.worker.finish import tally
+from django_pgjobs.worker.finish import outcome_counter
 
 pytestmark = pytest.mark.django_db
 
@@ -100,7 +100,7 @@ def test_each_tenant_can_have_a_breaker_for_itself(declare):
 
 
 def test_a_breaker_has_a_bounded_number_of_keys(post, down, monkeypatch):
-    monkeypatch.setattr(tally, "_KEYS_AT_MOST", 3)
+    monkeypatch.setattr(outcome_counter, "_KEYS_AT_MOST", 3)
     hosts = [f"{number}.example" for number in range(5)]
     down.update(hosts)
     for host in hosts:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import ClaimedJob
-from django_pgjobs.store.finish import Ending
+from django_pgjobs.store.finish import UnsuccessfulEnding
 from django_pgjobs.store.monitoring.statistics import read_history
 
 
@@ -15,7 +15,7 @@ def totals(connection):
 
 
 def ending(outcome=Outcome.FAILED, **values):
-    return Ending(id=1, fence_token=1, outcome=outcome, **values)
+    return UnsuccessfulEnding(id=1, fence_token=1, outcome=outcome, **values)
 
 
 def claimed(name):

@@ -10,11 +10,11 @@ from types import SimpleNamespace
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.connections.sessions import Session
-from django_pgjobs.store.finish import Ending
+from django_pgjobs.store.finish import UnsuccessfulEnding
 from django_pgjobs.worker.attempts import Attempt, build_context
-from django_pgjobs.worker.finish.finisher import Finisher, parts_of
+from django_pgjobs.worker.finish.finisher import Finisher, split_batch
 from django_pgjobs.worker.finish.measurements import Measurements
-from django_pgjobs.worker.finish.tally import Tally
+from django_pgjobs.worker.finish.outcome_counter import OutcomeCounter
 from django_pgjobs.worker.unblocker import Unblocker
 from tests.factories import WORKER
 from tests.store.calls import claim_jobs
@@ -28,7 +28,7 @@ def new_finisher(in_flight, session):
         backoff_base=timedelta(seconds=1),
         backoff_cap=timedelta(seconds=1),
         random=Random(1),
-        tally=Tally(Registry(), WORKER),
+        outcome_counter=OutcomeCounter(Registry(), WORKER),
         measurements=Measurements(),
         unblocker=Unblocker(lambda queue: 0, listen=False),
     )
@@ -46,7 +46,7 @@ def write(in_flight, ended):
 def split(outcomes):
     """Return the ids of jobs in each part of a batch."""
     batch = [(SimpleNamespace(job=SimpleNamespace(id=job_id)), one) for job_id, one in outcomes]
-    return [[attempt.job.id for attempt, _ in part] for part in parts_of(batch)]
+    return [[attempt.job.id for attempt, _ in part] for part in split_batch(batch)]
 
 
 def claim(connection):
@@ -57,4 +57,4 @@ def claim(connection):
 
 def ending_of(attempt, outcome=Outcome.FAILED, **values):
     job_id, token = attempt.key
-    return Ending(id=job_id, fence_token=token, outcome=outcome, **values)
+    return UnsuccessfulEnding(id=job_id, fence_token=token, outcome=outcome, **values)

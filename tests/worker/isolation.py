@@ -11,7 +11,12 @@ from django_pgjobs import JobContext
 from django_pgjobs.definitions.pools import THREADS
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.administer import cancel_jobs
-from django_pgjobs.store.finish import Ending, end_attempts, renew_leases, report_progress
+from django_pgjobs.store.finish import (
+    UnsuccessfulEnding,
+    end_attempts,
+    renew_leases,
+    report_progress,
+)
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.run.atomic import run_atomically
@@ -54,7 +59,9 @@ class Running:
         reap_leases(self.connection, limit=1, now=tomorrow, **BACKOFF)
 
     def release(self):
-        ending = Ending(id=self.key[0], fence_token=self.key[1], outcome=Outcome.RELEASED)
+        ending = UnsuccessfulEnding(
+            id=self.key[0], fence_token=self.key[1], outcome=Outcome.RELEASED
+        )
         end_attempts(self.connection, [ending], **WORKER, **BACKOFF)
 
     def skew(self):

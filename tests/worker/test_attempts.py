@@ -9,7 +9,7 @@ import pytest
 
 from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import Ending
+from django_pgjobs.store.finish import UnsuccessfulEnding
 from django_pgjobs.worker.attempts import AttemptsInFlight, add_waiting, take_all
 from django_pgjobs.worker.capacity import PoolLoad
 from tests.worker.attempts import chunk_of, new_attempt
@@ -101,7 +101,7 @@ def test_the_free_slots_of_several_capped_tenants_add_up(in_flight):
 
 def test_a_failure_wakes_the_claimer_for_its_retry(in_flight):
     in_flight.add([attempt := new_attempt(), new_attempt(2)])
-    attempt.outcome = Ending(id=1, fence_token=1, outcome=Outcome.FAILED)
+    attempt.outcome = UnsuccessfulEnding(id=1, fence_token=1, outcome=Outcome.FAILED)
 
     in_flight.remove(in_flight.all())
 

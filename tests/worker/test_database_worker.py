@@ -181,7 +181,7 @@ class TestOutcomes:
         assert timedelta(0) == usual < capped <= HOUR
 
     def test_a_failure_is_counted_for_its_breaker(self, new_worker, monkeypatch):
-        monkeypatch.setattr("django_pgjobs.worker.finish.tally._EVERY", 0)
+        monkeypatch.setattr("django_pgjobs.worker.finish.outcome_counter._EVERY", 0)
         worker = new_worker(registry_of(breaker="bank"))
         pending_job()
         (attempt,) = worker.claim()

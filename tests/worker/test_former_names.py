@@ -14,7 +14,7 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import DuplicateJobName, InvalidHandler, OperationError
 from django_pgjobs.models import CronSchedule
 from django_pgjobs.testing import run_jobs
-from django_pgjobs.worker.finish.tally import Tally
+from django_pgjobs.worker.finish.outcome_counter import OutcomeCounter
 from tests import factories
 from tests.worker.counts import claimed, counts, ending
 
@@ -131,10 +131,10 @@ def test_a_schedule_is_not_run_while_a_former_name_holds_the_key(db, rename):
 
 def test_all_names_share_a_breaker_and_a_retry_budget(connection, deploy):
     job(name="new", former_names=["old"], breaker="bank", retry_budget=0.5)(echo)
-    tally = Tally(registry, "worker-a")
+    outcome_counter = OutcomeCounter(registry, "worker-a")
 
-    tally.note([(claimed("old"), ending()), (claimed("new"), ending())])
-    tally.exchange_if_due(connection)
+    outcome_counter.note([(claimed("old"), ending()), (claimed("new"), ending())])
+    outcome_counter.exchange_if_due(connection)
 
     assert counts(connection) == [("breaker bank", 0, 2), ("job new", 0, 2)]
 

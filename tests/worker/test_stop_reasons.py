@@ -12,7 +12,7 @@ import pytest
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import Ending, Success
+from django_pgjobs.store.finish import Success, UnsuccessfulEnding
 from django_pgjobs.worker.options import WorkerOptions
 from django_pgjobs.worker.watchdog import VitalThread
 from django_pgjobs.worker.worker import ExitReason, Worker
@@ -52,7 +52,7 @@ def start(tables, settings, monkeypatch, background):
 
 @pytest.fixture
 def busy(start):
-    """Return a worker whose only thread runs a job until ``released`` is set."""
+    """Return a worker whose only thread runs a job until ``requeued`` is set."""
     started, released = threading.Event(), threading.Event()
 
     def pay(context):
@@ -179,8 +179,8 @@ def test_a_hung_thread_stops_the_worker_and_fails_its_liveness_probe(monkeypatch
     ("outcome", "waits"),
     [
         (Success(1, 1, None), True),
-        (Ending(id=1, fence_token=1, outcome=Outcome.FAILED), True),
-        (Ending(id=1, fence_token=1, outcome=Outcome.RELEASED), False),
+        (UnsuccessfulEnding(id=1, fence_token=1, outcome=Outcome.FAILED), True),
+        (UnsuccessfulEnding(id=1, fence_token=1, outcome=Outcome.RELEASED), False),
     ],
 )
 def test_an_isolated_worker_waits_to_record_a_job_that_ran_until_it_is_told_to_stop(

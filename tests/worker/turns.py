@@ -39,7 +39,7 @@ class Turns:
         connection: of its own.
         registry: the jobs that it knows.
         name: of the worker.
-        released: jobs that it could neither start nor block.
+        requeued: jobs that it could neither start nor block.
         places: its free slots.
         prefetches: as the setting PREFETCH.
     """

@@ -21,7 +21,7 @@ from ...states import JobStatus, Outcome
 from ...store.administer import cancel_jobs
 from ...store.connections.pgpool import is_pgpool
 from ...store.execute import JobId
-from ...store.finish import Ending, end_attempts
+from ...store.finish import UnsuccessfulEnding, end_attempts
 from ...store.hung_jobs import cancel_job_queries, end_sessions
 from ...store.keys import find_next_runs
 from ...store.monitoring.jobs import find_locker
@@ -138,7 +138,7 @@ def _restart(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
 
 def _end_attempt(job: Any, text: str, *, runs_hook: bool = True) -> None:
     inspection, settings = inspection_of(job), get_settings()
-    ending = Ending(
+    ending = UnsuccessfulEnding(
         id=job.pk,
         fence_token=job.fence_token,
         outcome=Outcome.CANCELLED,

@@ -23,7 +23,7 @@ from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, Success
 from ...worker.attempts import Attempt, Phase, build_context
 from ...worker.process_hooks import prepare_process
-from ...worker.run.outcomes.failures import classify, released
+from ...worker.run.outcomes.failures import classify, requeued
 from .. import internals
 from ..bookkeeping import note_return
 from ..connections import keep_connections
@@ -74,8 +74,8 @@ class Assignment(NamedTuple):
         """
         attempt = Attempt(self.job, build_context(self.job, self.worker_id, Event()), PROCESSES)
         if not prepare_process():
-            requeued = released(attempt, delay=_UNPREPARED_DELAY)
-            return Report(None, replace(requeued, has_started=False))
+            ending = requeued(attempt, delay=_UNPREPARED_DELAY)
+            return Report(None, replace(ending, has_started=False))
         run = TaskRun(app.tasks[self.job.job_name], attempt.context, self.envelope)
         run.is_encrypted = self.is_encrypted
         result = None

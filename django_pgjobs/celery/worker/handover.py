@@ -18,7 +18,7 @@ from ...definitions.definition import JobDefinition
 from ...exceptions import JobTimeout, ProcessDied
 from ...store.finish import AttemptOutcome
 from ...worker.attempts import Attempt
-from ...worker.run.outcomes.failures import classify, process_died, released
+from ...worker.run.outcomes.failures import classify, process_died, requeued
 from ...worker.run.outcomes.uncounted_attempts import uncounted_after_shutdown
 from .. import internals
 from ..runs import revocation
@@ -91,7 +91,7 @@ class Handover:
             try:
                 internals.announce_revoked(self.request, was_running=False)
             finally:
-                self.end(released(self.attempt))
+                self.end(requeued(self.attempt))
         else:
             self.end(report.outcome)
             if report.result is None:
@@ -114,7 +114,7 @@ class Handover:
                 self._time_out(is_reported=is_reported)
             elif isinstance(error, Terminated):
                 # By a cold shutdown. After revoke(terminate=True), the job has ended by now.
-                self.end(released(self.attempt))
+                self.end(requeued(self.attempt))
             elif isinstance(error, WorkerLostError) or not isinstance(error, Exception):
                 self.fail(death, is_reported=is_reported and not internals.requeues_lost(task))
             else:
@@ -137,10 +137,10 @@ class Handover:
     def _on_interruption(self, death: ProcessDied) -> None:
         """End without telling Celery. If the job doesn't run again, settling.py does that."""
         if self.is_killed:
-            self.end(released(self.attempt))
+            self.end(requeued(self.attempt))
             self.request.send_event("task-revoked", terminated=True, signum=None, expired=False)
         elif internals.is_cancelled(self.request):
-            self.end(released(self.attempt))
+            self.end(requeued(self.attempt))
         elif internals.is_terminated(self.request):
             # A greenlet dies while Celery is still storing its revocation.
             self.fail(revocation(has_expired=False), is_reported=True)

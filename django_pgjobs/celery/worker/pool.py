@@ -31,7 +31,7 @@ from ...worker.capacity import MAX_IN_FLIGHT, PoolLoad
 from ...worker.pools.factory import PoolDependencies
 from ...worker.run.execution import decode
 from ...worker.run.outcomes.end_attempt import end
-from ...worker.run.outcomes.failures import classify, released
+from ...worker.run.outcomes.failures import classify, requeued
 from ...worker.run.stacks import Snapshot
 from .. import internals
 from ..broker.sending import time_in
@@ -140,7 +140,7 @@ class CeleryPool:
         """Requeue the jobs that haven't been delivered, and those that Celery has dropped."""
         end(self.begin_drain())
         for handover in filter(is_dropped, list(self._delivered.values())):
-            handover.end(released(handover.attempt))
+            handover.end(requeued(handover.attempt))
 
     def deliver(self) -> bool:
         """Pass the next job to Celery if a slot is free. Return whether there was one."""
@@ -152,7 +152,7 @@ class CeleryPool:
         receive = self.receivers.get(attempt.job.queue_name)
         delay = self._postponement(attempt.job, attempt.context.database)
         if receive is None or delay or attempt.is_lost:
-            self._end(attempt, released(attempt, delay=timedelta(seconds=delay)))
+            self._end(attempt, requeued(attempt, delay=timedelta(seconds=delay)))
             return True
         definition = attempt.definition = self._needs.registry.get(attempt.job.job_name)
         task = self._consumer.app.tasks[definition.name]

@@ -42,7 +42,7 @@ class Split:
     verdict: str | None = None
 
     def as_json(self) -> str:
-        """Return the value for ``Ending.split``."""
+        """Return the value for ``UnsuccessfulEnding.split``."""
         return json.dumps(asdict(self))
 
 

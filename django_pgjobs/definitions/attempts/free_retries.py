@@ -44,7 +44,7 @@ class FreeRetry:
 
     Attributes:
         number: Its number among those with the same cause, starting at 1.
-        counts: The new value for ``Ending.outages``.
+        counts: The new value for ``UnsuccessfulEnding.outages``.
         is_allowed: Whether it is within the limit for its cause.
         is_first_excess: Whether it is the first one beyond that limit.
     """

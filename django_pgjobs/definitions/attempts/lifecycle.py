@@ -14,7 +14,7 @@ from ..steps.unreached import check_reached, may_have_unreached
 from .shutdowns import signal_codes, wait_for_shutdown
 
 if TYPE_CHECKING:
-    from ...store.finish import Ending
+    from ...store.finish import UnsuccessfulEnding
     from ..steps.records import StepRetry
     from .context import JobContext
 
@@ -68,7 +68,9 @@ class Lifecycle:
         if context._journal is not None:
             context._journal.check_not_suspended()
 
-    def amend(self, ending: Ending, context: JobContext, error: BaseException) -> Ending:
+    def amend(
+        self, ending: UnsuccessfulEnding, context: JobContext, error: BaseException
+    ) -> UnsuccessfulEnding:
         """Return the ending to record after ``error``."""
         if context._has_unreached_step:  # noqa: SLF001
             # The hook would undo the work that the handler has finished.

@@ -83,7 +83,7 @@ def _find_holders(
 def _take_keys(
     connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], released: list[JobId]
 ) -> Sequence[KeyHolder]:
-    """Take the free keys. Add the holders that no longer count to ``released``, for a retry."""
+    """Take the free keys. Add the holders that no longer count to ``requeued``, for a retry."""
     holders = take_keys(connection, jobs, released=released)
     child_ids = [holder.job_id for holder in holders if holder.job_id and holder.is_child]
     if disowned := disown_cancelled(connection, child_ids, may_wait=len(jobs) == 1):

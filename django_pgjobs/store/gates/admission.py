@@ -24,7 +24,7 @@ from ..execute import (
     fetch_values,
     run_after_lock,
 )
-from ..finish import Ending
+from ..finish import UnsuccessfulEnding
 from ..job_rows import Payment
 
 #: How long to wait for a gate's lock. Workers only hold one briefly.
@@ -245,7 +245,7 @@ def _entry_params(entries: Sequence[Entry]) -> dict[str, Any]:
 
 
 def exhaust_limits(
-    connection: Executor, endings: Sequence[Ending], *, worker_id: WorkerId
+    connection: Executor, endings: Sequence[UnsuccessfulEnding], *, worker_id: WorkerId
 ) -> None:
     """Close the limits that these endings report."""
     params = {

@@ -18,7 +18,7 @@ from ...states import Outcome
 from ...store.claim import find_orphaned_claims
 from ...store.connections.sessions import Session
 from ...store.execute import Executor, FenceToken, WorkerId
-from ...store.finish import Ending, end_attempts
+from ...store.finish import UnsuccessfulEnding, end_attempts
 from ...store.gates.admission import find_exhausted
 from ..attempts import Attempt, AttemptsInFlight
 from ..capacity import Capacity
@@ -35,7 +35,9 @@ _ARRIVED_AFTER: Final = 30.0
 _MAX_ORPHANS: Final = 1_000
 
 #: After a failover, an orphan may be an attempt that has run and whose outcome was lost.
-_requeue: Final = partial(Ending, outcome=Outcome.RELEASED, delay=timedelta(0), has_started=None)
+_requeue: Final = partial(
+    UnsuccessfulEnding, outcome=Outcome.RELEASED, delay=timedelta(0), has_started=None
+)
 
 
 @dataclass(slots=True)
@@ -91,7 +93,7 @@ class OrphanedClaims:
         longest = self.settings.statement_timeout.total_seconds()
         self._search_at = [now, now + _ARRIVED_AFTER + longest]
 
-    def release_if_due(self, session: Session, in_flight: AttemptsInFlight) -> None:
+    def requeue_if_due(self, session: Session, in_flight: AttemptsInFlight) -> None:
         """Call ``release`` if it is time to search. After a database error, it stays due."""
         if not self._search_at or monotonic() < self._search_at[0]:
             return

@@ -17,7 +17,7 @@ from typing import Final
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE, was_refused
 from ...definitions.attempts.free_retries import UNBUILT
 from ...definitions.registry import Registry
-from ...store.finish import AttemptOutcome, Ending
+from ...store.finish import AttemptOutcome, UnsuccessfulEnding
 from ...store.monitoring.server import read_now
 from ...store.takeover import RefusedJob, list_next_refused_jobs, stage_refused_jobs
 from ..attempts import Attempt
@@ -54,7 +54,7 @@ class Takeover:
     def note_outcome(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
         """Note the end of one of the worker's attempts. Thread-safe."""
         self._has_new_outcome = True
-        if not (isinstance(outcome, Ending) and was_refused(outcome.fingerprint)):
+        if not (isinstance(outcome, UnsuccessfulEnding) and was_refused(outcome.fingerprint)):
             return
         if self._registry.peek(attempt.job.job_name):
             self._refused.add(outcome.fingerprint)

@@ -32,9 +32,9 @@ from ...store.execute import JobId, WorkerId
 from ...store.finish import (
     AttemptOutcome,
     EndedJob,
-    Ending,
     Recorded,
     Success,
+    UnsuccessfulEnding,
     complete_jobs,
     end_attempts,
     find_row_locked_jobs,
@@ -44,15 +44,15 @@ from ..attempts import Attempt, AttemptsInFlight, Submission
 from ..outages import PoisonRowDetector, describe
 from ..service_thread import ServiceThread
 from ..stages import after_write, before_write
-from ..stages.finishing import Finishing, PendingEnding, RecordedAttempt
+from ..stages.finishing import FinishContext, PendingEnding, RecordedAttempt
 from ..stages.integrations import Integrations
 from ..unblocker import Unblocker, gates_held_by
-from .gathering import Gathering
 from .heartbeat import resolve_rejected
 from .measurements import Measurements
+from .outcome_batcher import OutcomeBatcher
+from .outcome_counter import OutcomeCounter
 from .output import OutputWriter
 from .reports import ReportThread
-from .tally import Tally
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -101,7 +101,7 @@ class Finisher(ServiceThread):
         backoff_base: timedelta,
         backoff_cap: timedelta,
         random: Random,
-        tally: Tally,
+        outcome_counter: OutcomeCounter,
         measurements: Measurements,
         unblocker: Unblocker,
         registry: Registry = default_registry,
@@ -121,9 +121,9 @@ class Finisher(ServiceThread):
             session, lambda on: complete_jobs(on, [], worker_id=worker_id)
         )
         self.reports = ReportThread()
-        self._finishing = Finishing(
+        self._finish_context = FinishContext(
             worker_id=worker_id,
-            tally=tally,
+            outcome_counter=outcome_counter,
             measurements=measurements,
             reports=self.reports,
             integrations=Integrations(registry),
@@ -132,7 +132,7 @@ class Finisher(ServiceThread):
         self._submitted: SimpleQueue[Submission | _Wake | None] = SimpleQueue()
         wake = partial(self._submitted.put, _Wake.FOR_OUTPUT)
         self.output = OutputWriter(session, worker_id, wake=wake)
-        self._gathering = Gathering(in_flight)
+        self._batcher = OutcomeBatcher(in_flight)
         self._batches: deque[Sequence[Submission]] = deque()
         self._locked: list[Submission] = []
         self._retry_locked_at = 0.0
@@ -149,8 +149,8 @@ class Finisher(ServiceThread):
         """Queue an outcome to be recorded."""
         self.reports.expect(attempt, outcome)
         self._submitted.put((attempt, outcome))
-        self._gathering.note_outcome(attempt, outcome, queued=self._submitted.qsize())
-        if isinstance(outcome, Ending) and outcome.exhausted_gate:
+        self._batcher.note_outcome(attempt, outcome, queued=self._submitted.qsize())
+        if isinstance(outcome, UnsuccessfulEnding) and outcome.exhausted_gate:
             # The slot takes its next prefetched job before the outcome is written.
             self._in_flight.withdraw({outcome.exhausted_gate})
 
@@ -161,7 +161,7 @@ class Finisher(ServiceThread):
         lost. That job runs again when its lease expires.
         """
         self._submitted.put(None)
-        self._gathering.hurry()
+        self._batcher.hurry()
         self.join(timeout)
         self._stopping.set()
         self.reports.stop(timeout=timeout)
@@ -181,8 +181,8 @@ class Finisher(ServiceThread):
             if self._stop_requested and not self._locked:
                 self._stopping.set()
                 return
-            self._batches.extend(parts_of(self._gather()))
-            self._batches.extend(parts_of(self._take_unlocked()))
+            self._batches.extend(split_batch(self._gather()))
+            self._batches.extend(split_batch(self._take_unlocked()))
         self._save_output()
         while self._batches:
             self._note_progress()
@@ -215,7 +215,7 @@ class Finisher(ServiceThread):
             with self._poison_rows.watch():
                 self._write(batch)
         except errors.LockNotAvailable:
-            unlocked = self._set_locked_aside(batch)
+            unlocked = self._defer_locked(batch)
             if len(unlocked) == len(batch):
                 raise  # The whole table is locked, or the row lock is gone by now: retry.
             instead = [unlocked] if unlocked else []
@@ -240,7 +240,7 @@ class Finisher(ServiceThread):
         finally:
             self._in_flight.remove(ended)
         if queues:
-            self._gathering.note_handoff()
+            self._batcher.note_handoff()
         self._unblocker.announce(self._session.connection, queues)
 
     def _gather(self) -> list[Submission]:
@@ -254,19 +254,19 @@ class Finisher(ServiceThread):
             item = self._submitted.get(timeout=timeout)
             if isinstance(item, tuple):
                 # Again, because the last write has used up some of its pool's reserve.
-                self._gathering.note_outcome(*item, queued=self._submitted.qsize() + 1)
-                self._gathering.wait()
+                self._batcher.note_outcome(*item, queued=self._submitted.qsize() + 1)
+                self._batcher.wait()
             while item is not None:
                 if item is not _Wake.FOR_OUTPUT:
                     batch.append(item)
                 if len(batch) >= BATCH:
-                    self._gathering.hurry()
+                    self._batcher.hurry()
                     return batch
                 item = self._submitted.get_nowait()
             self._stop_requested = True
         return batch
 
-    def _set_locked_aside(self, batch: Sequence[Submission]) -> Sequence[Submission]:
+    def _defer_locked(self, batch: Sequence[Submission]) -> Sequence[Submission]:
         """Keep the outcomes of locked jobs for later, and return the rest."""
         locked = self._find_locked(batch)
         aside, free = _split_by_lock(batch, locked)
@@ -294,9 +294,11 @@ class Finisher(ServiceThread):
         return set(find_row_locked_jobs(self._session.connection, ids))
 
     def _write(self, batch: Sequence[Submission]) -> None:
-        """Write a batch of successes or of other endings, never both. See ``parts_of``."""
+        """Write a batch of successes or of other endings, never both. See ``split_batch``."""
         _, first = batch[0]
-        ended = self._end(batch) if isinstance(first, Ending) else self._complete(batch)
+        ended = (
+            self._end(batch) if isinstance(first, UnsuccessfulEnding) else self._complete(batch)
+        )
         stored = {job.id: job for job in ended}
         # The fencing check has rejected these, or an earlier try has already written them.
         rejected = [attempt for attempt, _ in batch if attempt.job.id not in stored]
@@ -308,7 +310,7 @@ class Finisher(ServiceThread):
             else:
                 recorded.append(RecordedAttempt(attempt, outcome, job))
         self.deaths += sum(item.reported_status == JobStatus.DEAD for item in recorded)
-        after_write(self._finishing, recorded)
+        after_write(self._finish_context, recorded)
 
     def _complete(self, batch: Sequence[Submission]) -> list[EndedJob]:
         """Write successes. Return the jobs whose success is now recorded."""
@@ -332,9 +334,9 @@ class Finisher(ServiceThread):
         endings = [
             PendingEnding(attempt.job, outcome)
             for attempt, outcome in batch
-            if isinstance(outcome, Ending)
+            if isinstance(outcome, UnsuccessfulEnding)
         ]
-        before_write(self._finishing, connection, endings)
+        before_write(self._finish_context, connection, endings)
         return end_attempts(
             connection,
             [pending.ending for pending in endings],
@@ -361,7 +363,10 @@ class Finisher(ServiceThread):
         if isinstance(outcome, Success) and outcome.result not in {None, _REJECTED_RESULT}:
             # The success can still be recorded without its result.
             return [[(attempt, replace(outcome, result=_REJECTED_RESULT, log=None))]]
-        if isinstance(outcome, Ending) and outcome.error_message not in {None, _REJECTED_ERROR}:
+        if isinstance(outcome, UnsuccessfulEnding) and outcome.error_message not in {
+            None,
+            _REJECTED_ERROR,
+        }:
             attempt.outcome = replace(
                 outcome, error_message=_REJECTED_ERROR, traceback=None, log=None
             )
@@ -390,7 +395,7 @@ def _escaped(outcome: AttemptOutcome) -> AttemptOutcome:
     return replace(outcome, **texts)
 
 
-def parts_of(batch: Sequence[Submission]) -> list[Sequence[Submission]]:
+def split_batch(batch: Sequence[Submission]) -> list[Sequence[Submission]]:
     """Split ``batch``, in order, into parts that can each be written by one statement.
 
     A part never has two attempts of one job (possible after a lost lease), because statements
@@ -409,9 +414,12 @@ def parts_of(batch: Sequence[Submission]) -> list[Sequence[Submission]]:
             parts += [successes, endings]
             seen.clear()
         seen.add(job_id)
-        part = endings if isinstance(outcome, Ending) else successes
+        part = endings if isinstance(outcome, UnsuccessfulEnding) else successes
         part.append((attempt, outcome))
-    if any(isinstance(outcome, Ending) and outcome.exhausted_gate for _, outcome in endings):
+    if any(
+        isinstance(outcome, UnsuccessfulEnding) and outcome.exhausted_gate
+        for _, outcome in endings
+    ):
         # Close the limit first, or the successes would hand their permits to further jobs.
         parts[-2:] = endings, successes
     return [part for part in parts if part]

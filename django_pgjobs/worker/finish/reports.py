@@ -21,7 +21,7 @@ from typing import Final
 
 from ...definitions.arguments.files import FILE_MARK
 from ...store.execute import WorkerId
-from ...store.finish import AttemptOutcome, EndedJob, Ending, Success
+from ...store.finish import AttemptOutcome, EndedJob, Success, UnsuccessfulEnding
 from ..attempts import Attempt, build_context
 from ..run.connections.cleanup import close_connections
 from ..run.outcomes.reporting import log, report, was_interrupted
@@ -129,7 +129,7 @@ class ReportThread(VitalThread):
         """Report what was recorded of an attempt, if anything, and release it. Never waits."""
         # Its exception refers to the attempt, and would wait for the garbage collector.
         make_report, attempt.report = attempt.report, None
-        is_unreported = make_report is None and isinstance(attempt.outcome, Ending)
+        is_unreported = make_report is None and isinstance(attempt.outcome, UnsuccessfulEnding)
         if is_unreported and stored and was_interrupted(attempt, stored):
             # A pool that does its own reporting doesn't learn of this.
             make_report = _abridged_report(attempt)
@@ -211,7 +211,7 @@ def _size_of(attempt: Attempt, outcome: AttemptOutcome) -> int:
         return _LARGE
     if isinstance(outcome, Success):
         return len(payload) + len(outcome.result or "")
-    return _LARGE if isinstance(outcome, Ending) else len(payload)
+    return _LARGE if isinstance(outcome, UnsuccessfulEnding) else len(payload)
 
 
 def _abridged_report(attempt: Attempt) -> Callable[[EndedJob], None]:
@@ -221,6 +221,6 @@ def _abridged_report(attempt: Attempt) -> Callable[[EndedJob], None]:
     context.max_attempts = attempt.context.max_attempts
     copy = Attempt(job, context, attempt.pool, seconds=attempt.seconds)
     ending = attempt.outcome
-    if isinstance(ending, Ending):
+    if isinstance(ending, UnsuccessfulEnding):
         copy.outcome = replace(ending, error_message=None, traceback=None, log=None, payload=None)
     return partial(report, copy, None)

@@ -46,7 +46,7 @@ from ..run.connections.reuse import start_reusing, stop_reusing
 from ..run.execution import Execution
 from ..run.handler_call import sync_chain
 from ..run.log_capture import LogCapture
-from ..run.outcomes.failures import released
+from ..run.outcomes.failures import requeued
 from ..run.slots import repair_slot, return_connections
 from ..run.stacks import take_snapshot
 from ..run.stopping.deadlines import DeadlineWatch
@@ -191,7 +191,7 @@ class Child:
             self._relay.send_queued(is_last=True)
             repair_slot(attempt)
             has_leftovers = attempt.is_cut_short and needs_new_process(attempt.context, threads)
-            outcome, memory = attempt.outcome or released(attempt), resident_bytes()
+            outcome, memory = attempt.outcome or requeued(attempt), resident_bytes()
             self._send(Done(outcome, attempt.seconds, memory, exhausted.is_set(), has_leftovers))
             job = self._report_and_receive(attempt)
         stop_reusing()

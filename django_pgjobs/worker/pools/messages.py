@@ -20,7 +20,7 @@ from typing import Any, Final, get_args
 from ...schema.faults import Fault
 from ...states import Outcome
 from ...store.claim import ClaimedJob
-from ...store.finish import AttemptOutcome, EndedJob, Ending
+from ...store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from ...store.job_rows import UrlBreaker
 from ..run.stacks import Snapshot
 
@@ -127,7 +127,7 @@ def _decode(values: dict[str, Any]) -> Any:
     kind = values.pop("$")
     if kind == "timedelta":
         return timedelta(microseconds=values["microseconds"])
-    if kind == Ending.__name__:
+    if kind == UnsuccessfulEnding.__name__:
         values["outcome"] = Outcome(values["outcome"])
         values["fault"] = values["fault"] and Fault(values["fault"])
     if kind == ClaimedJob.__name__:

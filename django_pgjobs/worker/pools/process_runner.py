@@ -22,10 +22,10 @@ from ...definitions.registry import Registry
 from ...exceptions import JobInterrupted, JobTimeout, ProcessDied
 from ...states import FAILURES
 from ...store.execute import WorkerId
-from ...store.finish import EndedJob, Ending
+from ...store.finish import EndedJob, UnsuccessfulEnding
 from ..attempts import Attempt, Phase
 from ..run.outcomes.end_attempt import decide
-from ..run.outcomes.failures import killed_after_cancel, process_died, released, stopped_at
+from ..run.outcomes.failures import killed_after_cancel, process_died, requeued, stopped_at
 from ..run.outcomes.reporting import log_in_thread
 from ..run.stacks import Snapshot
 from ..run.stopping.deadlines import Alarm, DeadlineWatch, explain_timeout
@@ -148,10 +148,10 @@ class ProcessRunner:
         try:
             # Check only after setting _attempt, so that this or interrupt() sees a cancellation.
             if attempt.context._stop_reason or not attempt.may_start:
-                decide(attempt, released(attempt))
+                decide(attempt, requeued(attempt))
             elif attempt.advance(Phase.RUNNING):
                 self._run_in(process, attempt)
-                has_succeeded = not isinstance(attempt.outcome, Ending)
+                has_succeeded = not isinstance(attempt.outcome, UnsuccessfulEnding)
                 self._last_was_innocent = attempt.is_suspect and has_succeeded
         finally:
             with self._lock:
@@ -318,11 +318,11 @@ class ProcessRunner:
 
     def _ending_after(
         self, end: ProcessEnded, attempt: Attempt, *, is_first: bool
-    ) -> tuple[Ending, Exception]:
+    ) -> tuple[UnsuccessfulEnding, Exception]:
         """Return the ending and the error of an attempt whose process has ended."""
         if end.killed is Killed.STOPPED or not end.has_begun:
             error = JobInterrupted(str(end))
-            ending = released(attempt, error=None if end.killed is Killed.STOPPED else error)
+            ending = requeued(attempt, error=None if end.killed is Killed.STOPPED else error)
             return replace(ending, has_started=end.has_begun), error
         if end.killed is Killed.TIMEOUT:
             timeout = JobTimeout(f"The handler kept running after its timeout. {end}")

@@ -21,7 +21,7 @@ from ..capacity import RunTime
 from ..outages import pause_before_restart
 from ..run.connections.cleanup import close_connections
 from ..run.outcomes.end_attempt import end
-from ..run.outcomes.failures import released
+from ..run.outcomes.failures import requeued
 from ..run.outcomes.uncounted_attempts import without_process
 from ..run.stacks import Snapshot
 from ..run.stopping.deadlines import Alarm, DeadlineWatch
@@ -109,7 +109,7 @@ class ProcessPool:
             self._suspects = deque(one for one in self._suspects if one not in late)
         for attempt in late:
             delay = timedelta(seconds=self._random.uniform(*_SUSPECT_DELAY))
-            end([attempt], partial(released, delay=delay))
+            end([attempt], partial(requeued, delay=delay))
 
     def begin_drain(self) -> list[Attempt]:
         """Remove and return the attempts that haven't started, and notify the handlers."""

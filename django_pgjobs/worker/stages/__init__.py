@@ -23,7 +23,7 @@ from . import (
     throttle,
 )
 from .claim import PendingClaim
-from .finishing import Connection, Finishing, PendingEnding, RecordedAttempt
+from .finishing import Connection, FinishContext, PendingEnding, RecordedAttempt
 
 
 def check_claim(claim: PendingClaim) -> None:
@@ -52,24 +52,24 @@ def settle_claim(claim: PendingClaim) -> None:
 
 
 def before_write(
-    finishing: Finishing, connection: Connection, endings: list[PendingEnding]
+    finish_context: FinishContext, connection: Connection, endings: list[PendingEnding]
 ) -> None:
     """Prepare unsuccessful endings for their write. If that fails, this runs again."""
     # Before the write, which frees the attempts' permits.
-    limits.close_exhausted(finishing, connection, endings)
+    limits.close_exhausted(finish_context, connection, endings)
     limits.refund_unstarted(connection, endings)
-    breakers.judge_failures(finishing, endings)
-    finishing.integrations.before_write(finishing, connection, endings)
+    breakers.judge_failures(finish_context, endings)
+    finish_context.integrations.before_write(finish_context, connection, endings)
 
 
-def after_write(finishing: Finishing, recorded: list[RecordedAttempt]) -> None:
+def after_write(finish_context: FinishContext, recorded: list[RecordedAttempt]) -> None:
     """Act on recorded outcomes.
 
     These stages get no connection. A failed statement would make the finisher retry the batch,
     and count and report its attempts twice.
     """
     dependents.note_gates(recorded)
-    reporting.report(finishing, recorded)
-    finishing.integrations.after_write(finishing, recorded)
-    breakers.count_calls(finishing, recorded)
-    reporting.measure(finishing, recorded)
+    reporting.report(finish_context, recorded)
+    finish_context.integrations.after_write(finish_context, recorded)
+    breakers.count_calls(finish_context, recorded)
+    reporting.measure(finish_context, recorded)

@@ -1,4 +1,4 @@
-"""Circuit breakers and retry budgets. ``finish/tally.py`` keeps their counts."""
+"""Circuit breakers and retry budgets. ``finish/outcome_counter.py`` keeps their counts."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from ...schema.gate_names import BREAKER
 from ...store.breakers import check_breakers
 from ..unblocker import gate_arguments
 from .claim import PendingClaim
-from .finishing import Finishing, PendingEnding, RecordedAttempt
+from .finishing import FinishContext, PendingEnding, RecordedAttempt
 
 
 def check_keyed(claim: PendingClaim) -> None:
@@ -34,14 +34,14 @@ def check_keyed(claim: PendingClaim) -> None:
             claim.refuse(job, f"{BREAKER}{job.breaker}")
 
 
-def judge_failures(finishing: Finishing, endings: list[PendingEnding]) -> None:
+def judge_failures(finish_context: FinishContext, endings: list[PendingEnding]) -> None:
     """Name the breaker that may excuse each failure, and delay retries beyond their budget."""
     for pending in endings:
-        pending.ending = finishing.tally.judge(pending.job, pending.ending)
+        pending.ending = finish_context.outcome_counter.judge(pending.job, pending.ending)
 
 
-def count_calls(finishing: Finishing, recorded: list[RecordedAttempt]) -> None:
+def count_calls(finish_context: FinishContext, recorded: list[RecordedAttempt]) -> None:
     """Count successes and failures for the jobs' breakers and budgets."""
-    finishing.tally.note(
+    finish_context.outcome_counter.note(
         [(item.attempt.job, item.outcome) for item in recorded if not item.is_counted]
     )

@@ -10,11 +10,11 @@ import psycopg
 from ...states import JobStatus
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
-from ...store.finish import AttemptOutcome, EndedJob, Ending
+from ...store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from ..attempts import Attempt
 from ..finish.measurements import Measurements
+from ..finish.outcome_counter import OutcomeCounter
 from ..finish.reports import ReportThread
-from ..finish.tally import Tally
 from ..run.outcomes.reporting import is_expected
 
 if TYPE_CHECKING:
@@ -24,11 +24,11 @@ Connection = psycopg.Connection[Any]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Finishing:
+class FinishContext:
     """The parts of a worker that these stages use."""
 
     worker_id: WorkerId
-    tally: Tally
+    outcome_counter: OutcomeCounter
     measurements: Measurements
     reports: ReportThread
     integrations: Integrations
@@ -39,7 +39,7 @@ class PendingEnding:
     """An unsuccessful attempt that is about to be written. A stage may replace its ``ending``."""
 
     job: ClaimedJob
-    ending: Ending
+    ending: UnsuccessfulEnding
 
 
 @dataclass(slots=True)

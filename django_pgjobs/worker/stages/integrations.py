@@ -12,7 +12,7 @@ from ...definitions.registry import Registry
 from ...store.execute import Executor
 from ..options import WorkerOptions
 from .claim import PendingClaim
-from .finishing import Connection, Finishing, PendingEnding, RecordedAttempt
+from .finishing import Connection, FinishContext, PendingEnding, RecordedAttempt
 
 
 class LeftQueues(Protocol):
@@ -40,11 +40,11 @@ class IntegrationStages:
         """Take part in ``check_claim``."""
 
     def before_write(
-        self, finishing: Finishing, connection: Connection, endings: list[PendingEnding]
+        self, finish_context: FinishContext, connection: Connection, endings: list[PendingEnding]
     ) -> None:
         """Take part in ``before_write``."""
 
-    def after_write(self, finishing: Finishing, recorded: list[RecordedAttempt]) -> None:
+    def after_write(self, finish_context: FinishContext, recorded: list[RecordedAttempt]) -> None:
         """Take part in ``after_write``."""
 
 
@@ -68,16 +68,16 @@ class Integrations:
             stages.check(claim)
 
     def before_write(
-        self, finishing: Finishing, connection: Connection, endings: list[PendingEnding]
+        self, finish_context: FinishContext, connection: Connection, endings: list[PendingEnding]
     ) -> None:
         """Run each integration's ``before_write``."""
         for stages in self._find({pending.job.job_name for pending in endings}):
-            stages.before_write(finishing, connection, endings)
+            stages.before_write(finish_context, connection, endings)
 
-    def after_write(self, finishing: Finishing, recorded: list[RecordedAttempt]) -> None:
+    def after_write(self, finish_context: FinishContext, recorded: list[RecordedAttempt]) -> None:
         """Run each integration's ``after_write``."""
         for stages in self._find({item.attempt.job.job_name for item in recorded}):
-            stages.after_write(finishing, recorded)
+            stages.after_write(finish_context, recorded)
 
     def _find(self, job_names: set[str]) -> list[IntegrationStages]:
         definitions = filter(None, map(self._registry.peek, job_names))

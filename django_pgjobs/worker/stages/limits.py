@@ -29,7 +29,7 @@ from ...store.gates.admission import (
 from ...store.job_rows import Payment
 from ..unblocker import gate_arguments
 from .claim import PendingClaim
-from .finishing import Connection, Finishing, PendingEnding
+from .finishing import Connection, FinishContext, PendingEnding
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -67,11 +67,11 @@ def check_groups_and_limits(claim: PendingClaim) -> None:
 
 
 def close_exhausted(
-    finishing: Finishing, connection: Connection, endings: list[PendingEnding]
+    finish_context: FinishContext, connection: Connection, endings: list[PendingEnding]
 ) -> None:
     """Close the limits for which a handler has raised ``LimitExhausted``."""
     if exhausted := [pending.ending for pending in endings if pending.ending.exhausted_gate]:
-        exhaust_limits(connection, exhausted, worker_id=finishing.worker_id)
+        exhaust_limits(connection, exhausted, worker_id=finish_context.worker_id)
 
 
 def refund_unstarted(connection: Connection, endings: list[PendingEnding]) -> None:

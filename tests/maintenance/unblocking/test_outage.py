@@ -13,9 +13,9 @@ from django_pgjobs.maintenance.unblocking.breakers import BreakerKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.finish import Ending, Success, complete_jobs, end_attempts
-from django_pgjobs.worker.finish import tally as tally_module
-from django_pgjobs.worker.finish.tally import Tally
+from django_pgjobs.store.finish import Success, UnsuccessfulEnding, complete_jobs, end_attempts
+from django_pgjobs.worker.finish import outcome_counter as outcome_counter_module
+from django_pgjobs.worker.finish.outcome_counter import OutcomeCounter
 from tests import factories
 from tests.invariants import check_invariants
 from tests.store.calls import BACKOFF
@@ -37,10 +37,10 @@ class Site:
         guards = {"breaker": "bank", "retry_budget": RetryBudget(ratio=0.2)}
         registry.add(JobDefinition(name="tests.noop", function=pay, **guards))
         self.connection = connection
-        self.tally = Tally(registry, factories.WORKER)
+        self.outcome_counter = OutcomeCounter(registry, factories.WORKER)
         self.claimer = claimer(factories.WORKER)
         self.keeper = BreakerKeeper(listen=False)
-        self.tally.exchange_if_due(connection)
+        self.outcome_counter.exchange_if_due(connection)
 
     def work(self, *, is_down):
         """Run what can be claimed once; return how many jobs ran."""
@@ -49,13 +49,13 @@ class Site:
         jobs = self.claimer.claim(self.connection, 10)
         for job in jobs:
             outcome = self.fail(job) if is_down else self.complete(job)
-            self.tally.note([(job, outcome)])
-        self.tally.exchange_if_due(self.connection)
+            self.outcome_counter.note([(job, outcome)])
+        self.outcome_counter.exchange_if_due(self.connection)
         return len(jobs)
 
     def fail(self, job):
-        ending = Ending(id=job.id, fence_token=job.fence_token, outcome=Outcome.FAILED)
-        ending = self.tally.judge(job, ending)
+        ending = UnsuccessfulEnding(id=job.id, fence_token=job.fence_token, outcome=Outcome.FAILED)
+        ending = self.outcome_counter.judge(job, ending)
         assert end_attempts(self.connection, [ending], worker_id=factories.WORKER, **BACKOFF)
         return ending
 
@@ -83,7 +83,7 @@ class Site:
 
 @pytest.fixture(autouse=True)
 def _exchange_at_once(monkeypatch):
-    monkeypatch.setattr(tally_module, "_EVERY", 0.0)
+    monkeypatch.setattr(outcome_counter_module, "_EVERY", 0.0)
 
 
 @pytest.mark.exhaustive

@@ -9,7 +9,7 @@ from psycopg.pq import TransactionStatus
 
 from django_pgjobs.models import Limit
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import Ending
+from django_pgjobs.store.finish import UnsuccessfulEnding
 from django_pgjobs.store.gates import admission, unblocking
 from django_pgjobs.store.gates import admission as gates
 from django_pgjobs.store.gates.admission import Entry, Refusal
@@ -178,7 +178,8 @@ def test_a_report_of_exhaustion_continues_only_a_streak_that_has_not_expired():
     rows.add_use("exhausted shop", used_at=earlier, cost=3_600_000, expires_at=PAST)
     attempt = {"id": job.id, "fence_token": job.fence_token, "outcome": Outcome.SNOOZED}
     endings = [
-        Ending(**attempt, exhausted_gate=gate, exhausted_for=2 * HOUR) for gate in (BANK, SHOP)
+        UnsuccessfulEnding(**attempt, exhausted_gate=gate, exhausted_for=2 * HOUR)
+        for gate in (BANK, SHOP)
     ]
 
     admission.exhaust_limits(connection, endings, worker_id=WORKER)

@@ -104,7 +104,7 @@ def test_an_exhausted_limit_does_not_affect_another():
     rows.add_use("exhausted shop", used_at=FUTURE)
     job = running_job()
     report = {"exhausted_gate": BANK, "exhausted_for": HOUR}
-    ending = finish.Ending(
+    ending = finish.UnsuccessfulEnding(
         id=job.id, fence_token=job.fence_token, outcome=Outcome.SNOOZED, **report
     )
     assert admission.find_exhausted(connection, [BANK]) == []

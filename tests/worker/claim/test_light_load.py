@@ -13,7 +13,7 @@ from django_pgjobs.models import JobWorker
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import execute
 from django_pgjobs.store.connections.sessions import Session
-from django_pgjobs.store.finish import Ending
+from django_pgjobs.store.finish import UnsuccessfulEnding
 from django_pgjobs.store.sql import statement
 from tests import factories
 from tests.store.calls import claim_jobs_of_tenant
@@ -127,7 +127,7 @@ def test_a_claim_sets_the_timer_for_a_delayed_job(new_worker):
 def test_a_quick_retry_does_not_wait_for_the_poll(new_worker):
     worker = new_worker()
     attempt = worker.database_worker.in_flight.all()[0]
-    attempt.outcome = Ending(
+    attempt.outcome = UnsuccessfulEnding(
         id=attempt.job.id,
         fence_token=attempt.job.fence_token,
         outcome=Outcome.SNOOZED,

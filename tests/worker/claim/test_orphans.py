@@ -45,7 +45,7 @@ def test_an_error_causes_a_search_and_another_when_no_statement_can_go_on(
         job = factories.pending_job()
         claim_jobs(connection)
         monkeypatch.setattr(chores, "monotonic", lambda now=now: now)
-        orphaned.release_if_due(SimpleNamespace(connection=connection), AttemptsInFlight({}))
+        orphaned.requeue_if_due(SimpleNamespace(connection=connection), AttemptsInFlight({}))
         job.refresh_from_db()
         found.append(job.status == "pending")
 
@@ -60,6 +60,6 @@ def test_a_search_goes_on_while_it_finds_as_many_orphans_as_it_can_take(session,
     orphaned.note_error()
 
     for _ in range(2):
-        orphaned.release_if_due(session, AttemptsInFlight({}))
+        orphaned.requeue_if_due(session, AttemptsInFlight({}))
 
     assert len(claim_jobs(session.connection).jobs) == 3

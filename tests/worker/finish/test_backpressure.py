@@ -14,7 +14,7 @@ from django_pgjobs.definitions.attempts.context import captured_log
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import JobStatus, Outcome
-from django_pgjobs.store.finish import EndedJob, Ending, Recorded, Success
+from django_pgjobs.store.finish import EndedJob, Recorded, Success, UnsuccessfulEnding
 from django_pgjobs.worker.finish.reports import ReportThread
 from django_pgjobs.worker.run.log_capture import LogCapture
 from tests.fixtures.workers import PATIENCE
@@ -107,7 +107,7 @@ def test_stalled_reports_do_not_pause_the_pools_forever(full, monkeypatch):
     assert reports.wait_for_room(0)
 
 
-FAILURE = Ending(id=7, fence_token=99, outcome=Outcome.FAILED)
+FAILURE = UnsuccessfulEnding(id=7, fence_token=99, outcome=Outcome.FAILED)
 
 
 @pytest.fixture

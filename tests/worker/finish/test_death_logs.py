@@ -17,7 +17,7 @@ from django_pgjobs.store.finish import EndedJob
 from django_pgjobs.store.maintenance.upkeep import ReapedAttempt
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.run.outcomes.end_attempt import decide
-from django_pgjobs.worker.run.outcomes.failures import classify, released
+from django_pgjobs.worker.run.outcomes.failures import classify, requeued
 from django_pgjobs.worker.run.outcomes.reporting import sentry_scope
 from tests.factories import WORKER
 from tests.worker.attempts import started
@@ -77,7 +77,7 @@ def test_the_line_of_an_attempt_identifies_it(caplog):
 def test_an_interrupted_run_once_job_is_reported_as_lost(on_signal, caplog):
     attempt, lost = started(number=7, max_attempts=1, claims=5, queue_name="mail"), []
     on_signal(signals.attempt_lost, lambda attempt, **_: lost.append(attempt))
-    decide(attempt, released(attempt))
+    decide(attempt, requeued(attempt))
 
     attempt.report(EndedJob(7, "dead", None, "lost"))
 

@@ -19,7 +19,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.connections.pipelines import execute_pipelined
 from django_pgjobs.store.connections.sessions import Session
-from django_pgjobs.store.finish import Ending, Success
+from django_pgjobs.store.finish import Success, UnsuccessfulEnding
 from django_pgjobs.store.outages import is_transient, is_unavailable
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import PoolLoad
@@ -125,7 +125,7 @@ def test_outcomes_wait_for_the_end_of_an_outage(attempts, sabotage, each, condit
 def test_a_failure_keeps_its_message(attempts, sabotage):
     sabotage("job_attempts", "ROW", "nextval('sabotage.calls') <= 3", fatal())
     job_id, token = attempts[0].key
-    failure = Ending(
+    failure = UnsuccessfulEnding(
         id=job_id, fence_token=token, outcome=Outcome.FAILED, may_retry=False, error_message="Own"
     )
 

@@ -14,7 +14,7 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import EXPECTED, Outcome
 from django_pgjobs.store.connections.sessions import Session
-from django_pgjobs.store.finish import Ending, Recorded, Success
+from django_pgjobs.store.finish import Recorded, Success, UnsuccessfulEnding
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.run.atomic import run_atomically
@@ -108,7 +108,7 @@ def test_no_part_of_a_batch_has_two_attempts_of_one_job(ids, parts):
 
 
 def test_successes_and_failures_are_written_by_statements_of_their_own():
-    failure = Ending(id=0, fence_token=0, outcome=Outcome.FAILED)
+    failure = UnsuccessfulEnding(id=0, fence_token=0, outcome=Outcome.FAILED)
 
     assert split([(1, None), (2, failure), (3, None)]) == [[1, 3], [2]]
 
@@ -118,7 +118,7 @@ def test_an_error_that_the_encoding_lacks_is_recorded_with_escapes(connection):
     attempt = claim(connection)
     job_id, token = attempt.key
     texts = dict.fromkeys(["error_class", "error_message", "traceback", "log"], "5 €")
-    failure = Ending(id=job_id, fence_token=token, outcome=Outcome.FAILED, **texts)
+    failure = UnsuccessfulEnding(id=job_id, fence_token=token, outcome=Outcome.FAILED, **texts)
     connection.execute(
         "ALTER TABLE job_attempts ADD CONSTRAINT latin1 "
         "CHECK (convert_to(error_message, 'LATIN1') <> '')"
@@ -355,7 +355,7 @@ def test_attempts_are_measured_by_what_happened_to_them(connection, finisher, st
     ActiveJob.objects.filter(job_name="cancelled").update(cancel_requested=True)
 
     finisher.take_step()
-    finisher._finishing.measurements.write(connection)
+    finisher._finish_context.measurements.write(connection)
 
     assert select("job_name, kind", "job_statistics") == [(name, name) for name in endings]
 
@@ -364,15 +364,15 @@ def test_only_recorded_failures_count_for_a_breaker(connection, finisher, start)
     def pay():
         pass
 
-    tally = finisher._finishing.tally
-    tally._registry.add(JobDefinition(name="pay", function=pay, breaker="bank"))
+    outcome_counter = finisher._finish_context.outcome_counter
+    outcome_counter._registry.add(JobDefinition(name="pay", function=pay, breaker="bank"))
     lost, *others = (start(job_name="pay") for _ in range(3))
     connection.execute("DELETE FROM jobs_active WHERE id = %s", [lost.job.id])
     for attempt in (lost, *others):
         finisher.submit(attempt, ending_of(attempt))
 
     finisher.take_step()
-    tally.exchange(connection)
+    outcome_counter.exchange(connection)
 
     assert select("subject, failures", "outcome_counts") == [("breaker bank", 2)]
 

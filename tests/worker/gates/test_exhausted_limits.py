@@ -22,7 +22,7 @@ from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.operations import change_limit
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import find_work_left
-from django_pgjobs.store.finish import Ending
+from django_pgjobs.store.finish import UnsuccessfulEnding
 from django_pgjobs.store.gates.admission import exhaust_limits, find_exhausted
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, build_context
@@ -81,7 +81,7 @@ def outcomes():
 
 def report_of(job_id, token, wait=HOUR):
     exhaustion = {"exhausted_gate": "limit api", "exhausted_for": wait}
-    return Ending(id=job_id, fence_token=token, outcome=Outcome.SNOOZED, **exhaustion)
+    return UnsuccessfulEnding(id=job_id, fence_token=token, outcome=Outcome.SNOOZED, **exhaustion)
 
 
 def report(connection, job, wait=HOUR):

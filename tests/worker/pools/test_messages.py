@@ -10,7 +10,7 @@ import pytest
 from django_pgjobs.schema.faults import Fault
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import ClaimedJob
-from django_pgjobs.store.finish import Ending, Recorded, Success
+from django_pgjobs.store.finish import Recorded, Success, UnsuccessfulEnding
 from django_pgjobs.store.job_rows import Payment, UrlBreaker
 from django_pgjobs.worker.pools.messages import Done, Ready, decode, encode
 from tests.store.rows import PAST
@@ -30,7 +30,7 @@ JOB = ClaimedJob(
     payload_version=1,
     meta=None,
 )
-ENDING = Ending(
+ENDING = UnsuccessfulEnding(
     id=7,
     fence_token=99,
     outcome=Outcome.FAILED,

@@ -20,7 +20,7 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import EndedJob, Ending, Success
+from django_pgjobs.store.finish import EndedJob, Success, UnsuccessfulEnding
 from django_pgjobs.worker.run.connections import cleanup as connection_cleanup
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.worker.attempts import attempt_of, raises
@@ -641,6 +641,6 @@ def test_payloads_are_not_logged(run, caplog):
         ending = run(handler, '{"card":"4111111111111111"}')
         run.attempt.report(EndedJob(7, "failed", None, "failed"))
 
-    assert isinstance(ending, Ending)
+    assert isinstance(ending, UnsuccessfulEnding)
     assert "job failed: id=7 name=tests.job" in caplog.text
     assert "4111" not in caplog.text

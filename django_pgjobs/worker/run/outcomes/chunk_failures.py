@@ -17,7 +17,7 @@ from ....definitions.retries import backoff_bounds, longest_backoff
 from ....outcomes import Retry
 from ....states import FAILURES, Outcome
 from ....store.execute import JobId
-from ....store.finish import Ending
+from ....store.finish import UnsuccessfulEnding
 from ...attempts import Attempt
 from .reporting import log
 
@@ -25,7 +25,9 @@ from .reporting import log
 _HEAD_START: Final = timedelta(seconds=1)
 
 
-def isolated(attempt: Attempt, failure: Ending, error: BaseException) -> Ending:
+def isolated(
+    attempt: Attempt, failure: UnsuccessfulEnding, error: BaseException
+) -> UnsuccessfulEnding:
     """Return an ending that doesn't count ``failure`` if another job may have caused it."""
     job = attempt.context
     is_chunked_failure = isinstance(job, ChunkedJob) and failure.outcome in FAILURES
@@ -61,7 +63,7 @@ def _list_failed_together(attempt: Attempt) -> list[JobId]:
     )
 
 
-def _sampled(failure: Ending, failed: list[JobId]) -> Ending:
+def _sampled(failure: UnsuccessfulEnding, failed: list[JobId]) -> UnsuccessfulEnding:
     split = take_samples(failure.id, failed)
     delay = failure.delay or timedelta(0)
     ending = _requeued(failure, delay + _HEAD_START if split.samples else delay, split)
@@ -69,7 +71,9 @@ def _sampled(failure: Ending, failed: list[JobId]) -> Ending:
     return replace(ending, retries_call=failure.id == failed[0])
 
 
-def _kept_together(attempt: Attempt, failure: Ending, split: Split) -> Ending:
+def _kept_together(
+    attempt: Attempt, failure: UnsuccessfulEnding, split: Split
+) -> UnsuccessfulEnding:
     """Retry jobs in one call, because the service may be down."""
     retry = count_retry(attempt.context, UNSAMPLED)
     if attempt.job.verdict == Verdict.UNTRIED and retry.is_allowed:
@@ -85,7 +89,7 @@ def _kept_together(attempt: Attempt, failure: Ending, split: Split) -> Ending:
     return replace(failure, delay=longest * jitter)
 
 
-def _requeued(failure: Ending, delay: timedelta, split: Split) -> Ending:
+def _requeued(failure: UnsuccessfulEnding, delay: timedelta, split: Split) -> UnsuccessfulEnding:
     return replace(
         failure,
         outcome=Outcome.RELEASED,

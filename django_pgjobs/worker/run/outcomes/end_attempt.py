@@ -30,11 +30,11 @@ from ....definitions.attempts.typed_results import encode_returned
 from ....definitions.pools import CHILD_POOLS
 from ....outcomes import Retry
 from ....states import FAILURES, Outcome
-from ....store.finish import AttemptOutcome, Ending, Success
+from ....store.finish import AttemptOutcome, Success, UnsuccessfulEnding
 from ...attempts import Attempt, Phase
 from ...watchdog import run_in_thread
 from ..connections.cleanup import close_connections
-from .failures import classify, released
+from .failures import classify, requeued
 from .legacy_results import adapt_result
 from .reporting import asend, log, prepare_report, send
 
@@ -47,7 +47,7 @@ _RECEIVE_WITHIN: Final = 5.0
 
 def end(
     attempts: Sequence[Attempt],
-    outcome_of: Callable[[Attempt], AttemptOutcome] = released,
+    outcome_of: Callable[[Attempt], AttemptOutcome] = requeued,
     error: BaseException | None = None,
     *,
     is_running: bool = False,
@@ -94,12 +94,12 @@ def decide(attempt: Attempt, outcome: AttemptOutcome, error: BaseException | Non
     if attempt.is_lost and _may_have_stopped_early(attempt, outcome):
         # The handler may have stopped only because it was told that its lease was lost. After an
         # outage the lease may still be valid, and unfinished work must not be recorded as final.
-        outcome = released(attempt)
+        outcome = requeued(attempt)
     report = prepare_report(attempt, outcome, error)
     with attempt.lock:
         if attempt.outcome is not None:
             return
-        if isinstance(outcome, Ending):
+        if isinstance(outcome, UnsuccessfulEnding):
             outcome = _with_start(attempt, outcome)
         if attempt.started_at is not None:
             attempt.seconds = attempt.seconds or perf_counter() - attempt.started_at
@@ -147,7 +147,7 @@ def _has_done_all(attempt: Attempt) -> bool:
 
 def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
     """Return whether an outcome may be only the handler's response to a request to stop."""
-    if isinstance(outcome, Ending):
+    if isinstance(outcome, UnsuccessfulEnding):
         return outcome.outcome is Outcome.CANCELLED
     if not isinstance(outcome, Success) or attempt.lifecycle.is_external:
         return False
@@ -162,7 +162,7 @@ def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
     return is_seen or not outcome.overrides_cancellation
 
 
-def _with_start(attempt: Attempt, ending: Ending) -> Ending:
+def _with_start(attempt: Attempt, ending: UnsuccessfulEnding) -> UnsuccessfulEnding:
     """Set ``has_started`` on an ending whose effect depends on whether the handler was called."""
     is_cut_short = attempt.runs_once and ending.outcome in {Outcome.LOST, Outcome.TIMEOUT}
     if not (is_cut_short or ending.outcome is Outcome.RELEASED):
@@ -211,7 +211,7 @@ def _forecast(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]
         return Outcome.CANCELLED, False
     if reason is StopReason.CANCELLED and not is_irrevocable:
         return Outcome.CANCELLED, False
-    if not isinstance(decided, Ending) or decided.has_started is False:
+    if not isinstance(decided, UnsuccessfulEnding) or decided.has_started is False:
         return outcome, outcome is not Outcome.COMPLETED
     if outcome is Outcome.RELEASED and attempt.runs_once:
         return Outcome.LOST, False

@@ -57,7 +57,7 @@ from ....exceptions import (
 from ....outcomes import Cancel, Expired, Postponed, Retry, Snooze, Suspended, suspension_in
 from ....schema.gate_names import LIMIT
 from ....states import EXPIRED, FAILURES, Outcome
-from ....store.finish import Ending
+from ....store.finish import UnsuccessfulEnding
 from ....store.migrations import awaited_migration
 from ...attempts import Attempt
 from .chunk_failures import isolated
@@ -80,7 +80,7 @@ _USUAL_EXHAUSTIONS: Final = 3
 _MAX_EXHAUSTION_DELAY: Final = timedelta(hours=1)
 
 
-def classify(attempt: Attempt, error: BaseException) -> Ending:
+def classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     """Return the ending of an attempt whose handler raised ``error``. Never raises.
 
     Inspecting an exception runs the project's code, such as ``__str__``. If that raises too, the
@@ -96,7 +96,7 @@ def classify(attempt: Attempt, error: BaseException) -> Ending:
     return ending if kept is None else replace(ending, log=kept)
 
 
-def _classify(attempt: Attempt, error: BaseException) -> Ending:
+def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     job_id, fence_token = attempt.key
     match error := suspension_in(error) or exhaustion_in(error) or error:
         case LimitExhausted():
@@ -104,7 +104,7 @@ def _classify(attempt: Attempt, error: BaseException) -> Ending:
         case Snooze() | Suspended():
             return _with_step_failure(attempt, _snoozed(attempt, error), error)
         case Cancel():
-            return Ending(
+            return UnsuccessfulEnding(
                 id=job_id,
                 fence_token=fence_token,
                 outcome=Outcome.CANCELLED,
@@ -119,16 +119,20 @@ def _classify(attempt: Attempt, error: BaseException) -> Ending:
     return _unbuilt(attempt, error) or isolated(attempt, _failed(attempt, error), error)
 
 
-def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> Ending:
+def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> UnsuccessfulEnding:
     job_id, fence_token = attempt.key
     delay = _checked(error.delay)
-    ending = Ending(id=job_id, fence_token=fence_token, outcome=Outcome.SNOOZED, delay=delay)
+    ending = UnsuccessfulEnding(
+        id=job_id, fence_token=fence_token, outcome=Outcome.SNOOZED, delay=delay
+    )
     if isinstance(error, Postponed):
         ending = _slowed(attempt, ending, "postponed")
     return _with_error(ending, error.__cause__)
 
 
-def _with_step_failure(attempt: Attempt, ending: Ending, error: BaseException) -> Ending:
+def _with_step_failure(
+    attempt: Attempt, ending: UnsuccessfulEnding, error: BaseException
+) -> UnsuccessfulEnding:
     """Add the error of a step that is to be retried, so that it is reported like a job's."""
     retry = attempt.lifecycle.retried_step(attempt.context, error)
     if retry is None or attempt.definition is None:
@@ -147,20 +151,20 @@ def _describe(attempt: Attempt, definition: JobDefinition, error: BaseException)
     }
 
 
-def _with_error(ending: Ending, error: BaseException | None) -> Ending:
+def _with_error(ending: UnsuccessfulEnding, error: BaseException | None) -> UnsuccessfulEnding:
     if error is None:
         return ending
     return replace(ending, error_class=class_path(error), error_message=message_of(error))
 
 
-def _slowed(attempt: Attempt, ending: Ending, cause: str) -> Ending:
+def _slowed(attempt: Attempt, ending: UnsuccessfulEnding, cause: str) -> UnsuccessfulEnding:
     """Count a free retry, and lengthen its delay if the job has had many."""
     retry = count_retry(attempt.context, cause)
     delay = max(ending.delay or timedelta(0), slowdown(retry.number))
     return replace(ending, delay=delay, outages=retry.counts)
 
 
-def _exhausted(attempt: Attempt, error: LimitExhausted) -> Ending:
+def _exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnding:
     """Return an ending that snoozes the job, and blocks the other jobs under the same limit."""
     job = attempt.job
     name = error.limit_name
@@ -174,7 +178,7 @@ def _exhausted(attempt: Attempt, error: LimitExhausted) -> Ending:
         retry.number, after=_USUAL_EXHAUSTIONS, base=duration, cap=_MAX_EXHAUSTION_DELAY
     )
     cause = "" if error.__cause__ is None else f" {message_of(error.__cause__)}"
-    return Ending(
+    return UnsuccessfulEnding(
         id=job.id,
         fence_token=job.fence_token,
         outcome=Outcome.SNOOZED,
@@ -195,24 +199,24 @@ def _unkeyed_gate(name: str) -> str | None:
     return next((one.gate_of(0, {}) for one in limits if not (one.by or one.per_tenant)), None)
 
 
-def _interrupted(attempt: Attempt, error: BaseException) -> Ending | None:
+def _interrupted(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | None:
     """Return the ending of a task that the worker itself has cancelled, which is no failure."""
     if not (isinstance(error, CancelledError) and attempt.pool == ASYNC):
         return None
     if attempt.context.is_cancelled:
         return _classify(attempt, Cancel("The job was cancelled while running."))
-    return released(attempt) if attempt.context.is_stopping else None
+    return requeued(attempt) if attempt.context.is_stopping else None
 
 
-def _failed(attempt: Attempt, error: BaseException) -> Ending:
+def _failed(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     job_id, fence_token = attempt.key
     if (definition := attempt.definition) is None:
-        return Ending(id=job_id, fence_token=fence_token, outcome=Outcome.FAILED)
+        return UnsuccessfulEnding(id=job_id, fence_token=fence_token, outcome=Outcome.FAILED)
     arguments = attempt.context.arguments
     if isinstance(error, TypeError) and (mismatch := definition.find_argument_error(arguments)):
         return _until_upcast(attempt, class_path(mismatch), str(mismatch))
     backoff = definition.backoff if isinstance(definition.backoff, Backoff) else None
-    failure = Ending(
+    failure = UnsuccessfulEnding(
         id=job_id,
         fence_token=fence_token,
         outcome=Outcome.TIMEOUT if isinstance(error, JobTimeout) else Outcome.FAILED,
@@ -237,7 +241,7 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
     return uncounted(attempt, failure, error)
 
 
-def _until_storage_works(attempt: Attempt, error: StorageUnavailable) -> Ending:
+def _until_storage_works(attempt: Attempt, error: StorageUnavailable) -> UnsuccessfulEnding:
     """Requeue a job whose files can't be read, and record if the storage itself has failed."""
     log(logging.WARNING, "%s The job is requeued. id=%s", error, attempt.job.id)
     ending = _postponed(attempt, class_path(error), str(error))
@@ -247,7 +251,7 @@ def _until_storage_works(attempt: Attempt, error: StorageUnavailable) -> Ending:
     return replace(ending, outages=count_retry(attempt.context, STORAGE_OUTAGE).counts)
 
 
-def _until_upcast(attempt: Attempt, error_class: str, problem: str) -> Ending:
+def _until_upcast(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
     """Requeue a job whose arguments don't match its handler. None of the handler has run."""
     problem = with_restart_advice(problem)
     message = "%s The job is requeued. If the arguments have changed, add upcast. id=%s"
@@ -255,7 +259,7 @@ def _until_upcast(attempt: Attempt, error_class: str, problem: str) -> Ending:
     return replace(_postponed(attempt, error_class, problem), has_started=False)
 
 
-def _unbuilt(attempt: Attempt, error: BaseException) -> Ending | None:
+def _unbuilt(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | None:
     """Return the ending of an attempt whose arguments could not be rebuilt, or None if they were.
 
     The job is requeued, because a deploy may fix that. But a validator may always reject the
@@ -268,7 +272,7 @@ def _unbuilt(attempt: Attempt, error: BaseException) -> Ending | None:
     problem = describe_unbuilt(error)
     retry = count_retry(attempt.context, UNBUILT)
     if not retry.is_allowed and get_settings().exact_types:
-        return Ending(
+        return UnsuccessfulEnding(
             id=job.id,
             fence_token=job.fence_token,
             outcome=Outcome.FAILED,
@@ -298,7 +302,9 @@ def _fingerprint(definition: JobDefinition, error: BaseException) -> str:
     return fingerprint_of(error, "" if has_frame else definition.name)
 
 
-def _under_breaker(attempt: Attempt, definition: JobDefinition, failure: Ending) -> Ending:
+def _under_breaker(
+    attempt: Attempt, definition: JobDefinition, failure: UnsuccessfulEnding
+) -> UnsuccessfulEnding:
     """Lengthen the delay of a job that keeps failing as a circuit breaker's probe.
 
     A failed probe doesn't count as an attempt, so the job's usual backoff would never grow.
@@ -314,7 +320,9 @@ def _under_breaker(attempt: Attempt, definition: JobDefinition, failure: Ending)
     return replace(failure, delay=least if least > usual else failure.delay, outages=retry.counts)
 
 
-def _until_migrated(attempt: Attempt, failure: Ending, migration: str) -> Ending:
+def _until_migrated(
+    attempt: Attempt, failure: UnsuccessfulEnding, migration: str
+) -> UnsuccessfulEnding:
     """Requeue a job whose query failed while a migration was unapplied.
 
     The number of such retries is limited, because the error may have another cause.
@@ -342,12 +350,12 @@ def _checked(delay: timedelta) -> timedelta:
     return min(max(delay, timedelta(0)), LONGEST_DURATION)
 
 
-def _uninspectable(attempt: Attempt, failure: BaseException) -> Ending:
+def _uninspectable(attempt: Attempt, failure: BaseException) -> UnsuccessfulEnding:
     """Return the ending of an attempt whose exception raised ``failure`` when inspected."""
     job_id, fence_token = attempt.key
     # Bypass attribute lookup, because the class may override __traceback__.
     frames = vars(BaseException)["__traceback__"].__get__(failure)
-    return Ending(
+    return UnsuccessfulEnding(
         id=job_id,
         fence_token=fence_token,
         outcome=Outcome.FAILED,
@@ -357,19 +365,21 @@ def _uninspectable(attempt: Attempt, failure: BaseException) -> Ending:
     )
 
 
-def released(
+def requeued(
     attempt: Attempt, *, delay: timedelta = timedelta(0), error: Exception | None = None
-) -> Ending:
+) -> UnsuccessfulEnding:
     """Return an ending that requeues the job without counting the attempt."""
     job_id, fence_token = attempt.key
-    ending = Ending(id=job_id, fence_token=fence_token, outcome=Outcome.RELEASED, delay=delay)
+    ending = UnsuccessfulEnding(
+        id=job_id, fence_token=fence_token, outcome=Outcome.RELEASED, delay=delay
+    )
     if error is None and not attempt.has_begun:
         # It was only waiting for a slot.
         return ending
     return _slowed(attempt, _with_error(ending, error), "requeued")
 
 
-def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Ending:
+def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
     """Requeue a job that needs newer code or settings, as happens during a deploy.
 
     The attempt is not counted. ``problem`` is a sentence that says what this process lacks.
@@ -385,9 +395,9 @@ def refusal_delay(claims: int) -> timedelta:
     return min(_REQUEUE_DELAY * claims, MAX_REQUEUE_DELAY)
 
 
-def _postponed(attempt: Attempt, error_class: str, problem: str) -> Ending:
+def _postponed(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
     return replace(
-        released(attempt),
+        requeued(attempt),
         delay=refusal_delay(attempt.job.claims),
         outages=None,
         error_class=error_class,
@@ -397,7 +407,7 @@ def _postponed(attempt: Attempt, error_class: str, problem: str) -> Ending:
     )
 
 
-def stopped_at(attempt: Attempt, error: BaseException, stack: str) -> Ending:
+def stopped_at(attempt: Attempt, error: BaseException, stack: str) -> UnsuccessfulEnding:
     """Return the ending of a handler that was stopped from outside, with its ``stack``.
 
     The handler didn't raise ``error``, so the stack is stored in place of a traceback.
@@ -405,16 +415,18 @@ def stopped_at(attempt: Attempt, error: BaseException, stack: str) -> Ending:
     return replace(classify(attempt, error), traceback=storable(stack, MAX_TRACEBACK) or None)
 
 
-def killed_after_cancel(attempt: Attempt, error: ProcessDied) -> Ending:
+def killed_after_cancel(attempt: Attempt, error: ProcessDied) -> UnsuccessfulEnding:
     """Return the ending of an attempt that was killed after a cancellation or a lost lease.
 
     The attempt is not counted, because the job didn't crash the process. Whatever the ending, the
     database records a cancelled job as cancelled and rejects the outcome of a lost attempt.
     """
-    return released(attempt, error=error)
+    return requeued(attempt, error=error)
 
 
-def process_died(attempt: Attempt, error: ProcessDied, stack: str, *, is_first: bool) -> Ending:
+def process_died(
+    attempt: Attempt, error: ProcessDied, stack: str, *, is_first: bool
+) -> UnsuccessfulEnding:
     """Return the ending of an attempt whose process died. It counts, and the job is retried.
 
     The exception is a job that was already suspected of crashing processes and has now crashed a

@@ -29,7 +29,7 @@ from ....sentry import find_reporter
 from ....sentry.marks import IS_REPORTED
 from ....states import EXPECTED, FAILURES, FINAL, JobStatus, Outcome
 from ....store.execute import WorkerId
-from ....store.finish import AttemptOutcome, EndedJob, Ending
+from ....store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from ....store.maintenance.upkeep import ReapedAttempt
 from ...attempts import Attempt
 from ...watchdog import run_in_thread
@@ -75,7 +75,9 @@ def prepare_report(
     values bound to loggers. Return None for a success that neither Sentry nor the log would get.
     """
     reporter = find_reporter()
-    if not (reporter or isinstance(outcome, Ending) or logger.isEnabledFor(logging.INFO)):
+    if not (
+        reporter or isinstance(outcome, UnsuccessfulEnding) or logger.isEnabledFor(logging.INFO)
+    ):
         return None
     variables = copy_context()
     if reporter:
@@ -140,11 +142,11 @@ def is_report(record: logging.LogRecord) -> bool:
 
 def is_expected(outcome: AttemptOutcome | None) -> bool:
     """Return whether an attempt has failed with an error that should alert no one."""
-    return isinstance(outcome, Ending) and outcome.fingerprint == EXPECTED
+    return isinstance(outcome, UnsuccessfulEnding) and outcome.fingerprint == EXPECTED
 
 
 def _is_step_failure(outcome: AttemptOutcome | None) -> bool:
-    return isinstance(outcome, Ending) and outcome.is_step_failure
+    return isinstance(outcome, UnsuccessfulEnding) and outcome.is_step_failure
 
 
 def was_interrupted(attempt: Attempt, stored: EndedJob) -> bool:

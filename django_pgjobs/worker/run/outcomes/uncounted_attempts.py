@@ -19,7 +19,7 @@ from ....definitions.attempts.errors import MAX_MESSAGE, chain_of, class_path, s
 from ....definitions.attempts.free_retries import SHUTDOWN, count_retry
 from ....exceptions import JobInterrupted, JobTimeout
 from ....states import Outcome
-from ....store.finish import Ending
+from ....store.finish import UnsuccessfulEnding
 from ....store.outages import connection_of, failed_to_connect, is_unavailable
 from ...attempts import Attempt
 from ...outages import describe
@@ -32,7 +32,9 @@ _LONGEST_DELAY: Final = 30
 _PROCESS_DELAY: Final = 15
 
 
-def uncounted(attempt: Attempt, failure: Ending, error: BaseException) -> Ending:
+def uncounted(
+    attempt: Attempt, failure: UnsuccessfulEnding, error: BaseException
+) -> UnsuccessfulEnding:
     """Return an ending that requeues the job after an outage, or else ``failure`` unchanged."""
     outage = next((one for one in chain_of(error) if _is_outage(one, attempt)), None)
     if (kind := _kind_of(attempt, failure, error, outage)) is None:
@@ -58,7 +60,7 @@ def uncounted(attempt: Attempt, failure: Ending, error: BaseException) -> Ending
     )
 
 
-def _denied(failure: Ending, outage: Exception) -> Ending:
+def _denied(failure: UnsuccessfulEnding, outage: Exception) -> UnsuccessfulEnding:
     """Record why the worker couldn't connect, in front of the error that the handler raised."""
     return replace(
         failure,
@@ -67,11 +69,11 @@ def _denied(failure: Ending, outage: Exception) -> Ending:
     )
 
 
-def without_process(attempt: Attempt) -> Ending:
+def without_process(attempt: Attempt) -> UnsuccessfulEnding:
     """Return an ending that requeues a job for which no process could be started."""
     job_id, fence_token = attempt.key
     retry = count_retry(attempt.context, "processless")
-    return Ending(
+    return UnsuccessfulEnding(
         id=job_id,
         fence_token=fence_token,
         outcome=Outcome.RELEASED,
@@ -82,7 +84,7 @@ def without_process(attempt: Attempt) -> Ending:
     )
 
 
-def uncounted_after_shutdown(attempt: Attempt, failure: Ending) -> Ending:
+def uncounted_after_shutdown(attempt: Attempt, failure: UnsuccessfulEnding) -> UnsuccessfulEnding:
     """Like ``uncounted``, after a stop signal. ``retry_on`` and ``discard_on`` don't apply."""
     retry = count_retry(attempt.context, SHUTDOWN)
     if attempt.runs_once or not retry.is_allowed:
@@ -97,13 +99,16 @@ def uncounted_after_shutdown(attempt: Attempt, failure: Ending) -> Ending:
     )
 
 
-def may_repeat(attempt: Attempt, failure: Ending) -> bool:
+def may_repeat(attempt: Attempt, failure: UnsuccessfulEnding) -> bool:
     """Return whether a handler that has started and failed may be called again."""
     return failure.may_retry and not attempt.runs_once
 
 
 def _kind_of(
-    attempt: Attempt, failure: Ending, error: BaseException, outage: BaseException | None
+    attempt: Attempt,
+    failure: UnsuccessfulEnding,
+    error: BaseException,
+    outage: BaseException | None,
 ) -> str | None:
     if not attempt.has_begun:
         return "unstarted" if outage or isinstance(error, JobInterrupted) else None

@@ -10,7 +10,7 @@ import pytest
 from asgiref.sync import sync_to_async
 from django.db import Error, connections, transaction
 
-from django_pgjobs.store.finish import Ending, Success
+from django_pgjobs.store.finish import Success, UnsuccessfulEnding
 from tests.worker.slots import become_read_only, configure, query, session, start_thread, write
 
 __all__ = ["configure"]
@@ -73,7 +73,7 @@ def test_a_working_connection_is_kept(run):
 def test_a_connection_to_a_former_primary_is_replaced(run):
     run(become_read_only)
 
-    assert [type(run(write)) for _ in range(2)] == [Ending, Success]
+    assert [type(run(write)) for _ in range(2)] == [UnsuccessfulEnding, Success]
 
 
 def test_a_transaction_does_not_continue_on_a_new_connection(run, aside, cut):
@@ -90,11 +90,11 @@ def test_the_loss_of_a_session_lock_is_not_hidden(run, cut):
     run(lambda: query("SELECT pg_advisory_lock(1)"))
     cut(run(session).result)
 
-    assert [type(run(session)) for _ in range(2)] == [Ending, Success]
+    assert [type(run(session)) for _ in range(2)] == [UnsuccessfulEnding, Success]
 
 
 def test_a_connection_that_threads_share_is_left_alone(run, aside, cut):
     aside(aside(lambda: connections["default"]).inc_thread_sharing)
     cut(run(session).result)
 
-    assert isinstance(run(session), Ending)
+    assert isinstance(run(session), UnsuccessfulEnding)

@@ -13,12 +13,12 @@ from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.outbox.deadlines import postponed
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import migrations
-from django_pgjobs.store.finish import Ending, end_attempts
+from django_pgjobs.store.finish import UnsuccessfulEnding, end_attempts
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.run.execution import begin
-from django_pgjobs.worker.run.outcomes.failures import released
+from django_pgjobs.worker.run.outcomes.failures import requeued
 from tests import factories
 from tests.store import calls
 from tests.worker.finishing import claim, write
@@ -43,7 +43,7 @@ def repeat(connection):
         delays = []
         while len(delays) < times and ActiveJob.objects.update(status="pending"):
             ending = run(claim(connection))
-            if not isinstance(ending, Ending):
+            if not isinstance(ending, UnsuccessfulEnding):
                 break
             end_attempts(connection, [ending], worker_id=factories.WORKER, **calls.BACKOFF)
             delays.append(None if ending.delay is None else ending.delay.total_seconds())
@@ -199,7 +199,7 @@ def test_a_snooze_stays_as_the_handler_chose_it(declare, repeat):
 def test_a_handler_that_is_always_interrupted_slows_down(repeat, has_begun, delays):
     def interrupt(attempt):
         begin([attempt] if has_begun else [])
-        return released(attempt)
+        return requeued(attempt)
 
     factories.pending_job()
 
@@ -222,7 +222,7 @@ def test_a_failure_counts_although_the_database_rejects_its_message(connection):
     attempt = claim(connection)
     job_id, token = attempt.key
     error = {"error_class": "ValueError", "error_message": "\0"}
-    failure = Ending(id=job_id, fence_token=token, outcome=Outcome.FAILED, **error)
+    failure = UnsuccessfulEnding(id=job_id, fence_token=token, outcome=Outcome.FAILED, **error)
 
     write(AttemptsInFlight({"threads": PoolLoad(1)}), [(attempt, failure)])
 

@@ -40,7 +40,7 @@ from django_pgjobs.worker.run.outcomes.failures import (
     classify,
     killed_after_cancel,
     process_died,
-    released,
+    requeued,
 )
 from django_pgjobs.worker.run.outcomes.reporting import cancel_lost
 from django_pgjobs.worker.run.outcomes.system_exit import is_success
@@ -57,7 +57,7 @@ def test_the_first_outcome_is_submitted_once():
     attempt.record = lambda attempt, outcome: recorded.append(outcome.outcome)
 
     decide(attempt, success(attempt, None))
-    decide(attempt, released(attempt))
+    decide(attempt, requeued(attempt))
 
     assert [end([attempt]), end([attempt])] == [True, False]
     assert recorded == [Outcome.COMPLETED]
@@ -147,7 +147,7 @@ def test_an_isolated_worker_records_a_failure_but_no_cancellation(error, outcome
 def test_the_row_decides_whether_a_child_process_has_started_a_run_once_job(pool, has_started):
     attempt = started(pool=pool, max_attempts=1)
 
-    decide(attempt, released(attempt))
+    decide(attempt, requeued(attempt))
 
     assert attempt.outcome.has_started is has_started
 
@@ -172,7 +172,7 @@ def test_the_signal_says_whether_an_interrupted_job_runs_again(reason, max_attem
 
     signals.job_finished.connect(note)
     try:
-        decide(attempt, released(attempt))
+        decide(attempt, requeued(attempt))
         send_signals([attempt])
         send_signals([attempt])
     finally:
@@ -330,7 +330,7 @@ def test_the_duration_and_start_that_a_child_process_reports_are_kept():
     attempt = started(pool="processes", max_attempts=1)
     attempt.seconds = 1.5
 
-    decide(attempt, replace(released(attempt), has_started=False))
+    decide(attempt, replace(requeued(attempt), has_started=False))
 
     assert (attempt.seconds, attempt.outcome.has_started) == (1.5, False)
 

@@ -39,7 +39,7 @@ from ...store.breakers import (
 )
 from ...store.claim import ClaimedJob
 from ...store.execute import JobId, WorkerId
-from ...store.finish import AttemptOutcome, Ending
+from ...store.finish import AttemptOutcome, UnsuccessfulEnding
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -70,7 +70,7 @@ class _Count:
     is_throttled: bool = False
 
 
-class Tally:
+class OutcomeCounter:
     """Counts this worker's outcomes, and caches the totals of all workers. Thread-safe.
 
     It also opens circuit breakers, because until one opens, each failure costs a job an attempt.
@@ -111,7 +111,7 @@ class Tally:
             self._read_registry()
         return self._definitions
 
-    def judge(self, job: ClaimedJob, ending: Ending) -> Ending:
+    def judge(self, job: ClaimedJob, ending: UnsuccessfulEnding) -> UnsuccessfulEnding:
         """Return ``ending`` with the job's breaker, and the extra delay of its retry budget."""
         if job.breaker is not None:
             ending = replace(ending, breaker=None if ending.fault in OWN_FAULTS else job.breaker)
@@ -302,7 +302,7 @@ def _start_pacing(connection: psycopg.Connection[Any], counts: Mapping[str, _Cou
 
 def calls_of(outcome: AttemptOutcome) -> list[bool]:
     """Return whether each call that an attempt stands for has failed. A wait is not a call."""
-    if not isinstance(outcome, Ending) or outcome.is_refusal:
+    if not isinstance(outcome, UnsuccessfulEnding) or outcome.is_refusal:
         return [False]
     if outcome.fault in OWN_FAULTS:
         return []
@@ -312,7 +312,7 @@ def calls_of(outcome: AttemptOutcome) -> list[bool]:
     return calls
 
 
-def _is_failure(ending: Ending) -> bool:
+def _is_failure(ending: UnsuccessfulEnding) -> bool:
     # A bug in the job, or a snooze, does not indicate an outage of the service it calls.
     return (ending.outcome in _FAILURES and ending.may_retry) or ending.retries_call
 

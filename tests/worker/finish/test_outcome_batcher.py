@@ -8,7 +8,7 @@ import pytest
 
 from django_pgjobs.models import ActiveJob, TenantConfig
 from django_pgjobs.store.finish import Success
-from django_pgjobs.worker.finish import finisher, gathering
+from django_pgjobs.worker.finish import finisher, outcome_batcher
 from tests.factories import pending_jobs
 from tests.worker.finishing import ending_of
 from tests.worker.job_mix import WorkerByName, mixed_registry, noop
@@ -43,7 +43,7 @@ def busy(stepped_worker, due):
     def busy(backlog=16):
         pending_jobs(backlog, job_name="backfill")
         worker = stepped_worker(options_of(prefetch=True), mixed_registry(), WorkerByName)
-        worker.database_worker.finisher._gathering._due = due
+        worker.database_worker.finisher._batcher._due = due
         worker.learn(backfill=0.024, mail=0.024, limited=0.024)
         worker.claim(1)
         return worker
@@ -107,7 +107,7 @@ def test_an_urgent_success_ends_the_wait(busy, due, declare, kind):
 
 
 def test_enough_outcomes_do_not_wait_for_more(busy, due, monkeypatch):
-    monkeypatch.setattr(gathering, "ENOUGH", 3)
+    monkeypatch.setattr(outcome_batcher, "ENOUGH", 3)
     worker = busy()
     record(worker, worker.calls[:3])
 

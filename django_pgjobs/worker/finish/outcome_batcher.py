@@ -23,7 +23,7 @@ ENOUGH: Final = 25
 PAUSE_AFTER_HANDOFF: Final = 1.0
 
 
-class Gathering:
+class OutcomeBatcher:
     """Decides when the finisher takes the queued outcomes."""
 
     def __init__(self, in_flight: AttemptsInFlight) -> None:
