@@ -12,7 +12,7 @@ from typing import Final
 from ..definitions.pools import COMMANDS, THREADS
 from ..store.claim import ClaimedJob
 
-#: The pool of the spare threads, which only the bypass claims for. See claim/bypass.py.
+#: The pool of the spare threads, which only the bypass claims for. See claim/by_name.py.
 SPARE: Final = "spare"
 
 #: Seconds of work to prefetch beyond the running jobs. Enough to cover the time a claim takes, but
@@ -333,7 +333,7 @@ class Capacity:
         """Return how many jobs to claim by name for ``pool``."""
         return 0 if self.is_draining else self.loads[pool].room
 
-    def find_express_lane(self, pool: str) -> str | None:
+    def find_express_pool(self, pool: str) -> str | None:
         """Return where one more job of a full ``pool`` could start soon, if anywhere.
 
         That is in a spare thread, or else in the pool itself, ahead of its prefetched jobs.

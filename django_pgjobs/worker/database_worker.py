@@ -31,10 +31,10 @@ from .claim.admission import Admission
 from .claim.chunks import Chunks
 from .claim.claimer import Claimer
 from .claim.context import ClaimContext
-from .claim.finder import WorkFinder
+from .claim.poller import Poller
 from .claim.queue_order import QueueOrder
-from .claim.served_queues import choose_queues, find_left_queues
-from .claim.takeover import Takeover
+from .claim.refused_jobs import RefusedJobStager
+from .claim.served_queues import choose_queues, find_excluded_queues
 from .declarations import Declarations
 from .finish.finisher import Finisher
 from .finish.heartbeat import Heartbeat
@@ -99,7 +99,7 @@ class DatabaseWorker:
         self._ended: set[Attempt] = set()
         self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.round_robin.changed)
         worker.in_flight.append(self.in_flight)
-        self._left = find_left_queues(worker.options, registry)
+        self._left = find_excluded_queues(worker.options, registry)
         self.order = self._new_order(registry)
         self.outcome_counter = OutcomeCounter(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
@@ -239,12 +239,10 @@ class DatabaseWorker:
             stopping=worker.stopping,
             random=worker.random,
         )
-        finder = WorkFinder(
-            context, discovers_queues=worker.options.queues is None, left=self._left
-        )
+        poller = Poller(context, discovers_queues=worker.options.queues is None, left=self._left)
         return Claimer(
-            finder,
-            takeover=Takeover(finder, registry),
+            poller,
+            refused_job_stager=RefusedJobStager(poller, registry),
             chunks=self._chunks,
             admission=self.admission,
             outcome_counter=self.outcome_counter,
@@ -275,12 +273,12 @@ class DatabaseWorker:
         self.claimer.prefer(queue)
         return self._worker.capacity.free(queue)
 
-    def _start_jobs(self, jobs: list[ClaimedJob], express_lane: str | None) -> list[Attempt]:
+    def _start_jobs(self, jobs: list[ClaimedJob], express_pool: str | None) -> list[Attempt]:
         attempts = self._attempts_of(jobs)
-        for attempt in attempts if express_lane else ():
-            if express_lane == SPARE and attempt.pool == THREADS:
+        for attempt in attempts if express_pool else ():
+            if express_pool == SPARE and attempt.pool == THREADS:
                 attempt.pool = SPARE
-            attempt.is_express = attempt.pool == express_lane
+            attempt.is_express = attempt.pool == express_pool
         self._chunks.form(attempts)
         # In flight before they run: a job that is waiting for a slot also needs its lease renewed.
         self.in_flight.add(attempts)
@@ -289,7 +287,7 @@ class DatabaseWorker:
 
     def _record(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
         # First, or the claimer could take over a job that this worker has just refused.
-        self.claimer.takeover.note_outcome(attempt, outcome)
+        self.claimer.refused_job_stager.note_outcome(attempt, outcome)
         self.finisher.submit(attempt, outcome)
 
     def _attempts_of(self, jobs: list[ClaimedJob]) -> list[Attempt]:

@@ -382,9 +382,9 @@ class Worker:
     def _stop_as_empty(self, database_worker: DatabaseWorker) -> None:
         """Stop once no shard has a job that could run now. Runs in the feed's claimer thread."""
         # In this order, or a rate could get room between the two checks and escape both.
-        limited = database_worker.claimer.finder.count_limited()
+        limited = database_worker.claimer.poller.count_limited()
         room_in = seconds_until_room(limited) if self._settings.wait_for_rate_limits else None
-        has_work_left = room_in is not None or database_worker.claimer.finder.has_work_left()
+        has_work_left = room_in is not None or database_worker.claimer.poller.has_work_left()
         with self._round_robin.changed:
             self._limited[database_worker] = limited
             if has_work_left:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import bypass, claim
+from django_pgjobs.store import by_name, claim
 from tests import factories
 from tests.factories import WORKER, pending_job, running_job
 from tests.store import rows
@@ -22,8 +22,8 @@ def chunk(limit, tenant=1, reach=10):
 
 
 def by_name(limit, tenant=1):
-    picks = [bypass.Pick(tenant, [NAME], limit)]
-    return ids(bypass.claim_jobs_by_name(connection, picks=picks, **CLAIM))
+    picks = [by_name.Pick(tenant, [NAME], limit)]
+    return ids(by_name.claim_jobs_by_name(connection, picks=picks, **CLAIM))
 
 
 @pytest.mark.parametrize("take", [chunk, by_name])
@@ -60,7 +60,7 @@ def test_the_next_job_and_the_room_are_those_of_each_name_and_tenant():
     pending_job(job_name="b", priority=7, queue_name="other")
     pending_job(job_name="b", priority=1)
 
-    found = bypass.list_next_jobs(connection, {"default": -1}, walked=5, default_weight=10)
+    found = by_name.list_next_jobs(connection, {"default": -1}, walked=5, default_weight=10)
 
     assert [(job.job_name, job.priority, job.room) for job in found] == [("a", 9, 2), ("b", 1, 2)]
 
@@ -68,7 +68,7 @@ def test_the_next_job_and_the_room_are_those_of_each_name_and_tenant():
 def test_of_several_names_the_job_that_was_enqueued_first_is_claimed():
     jobs = [pending_job(job_name=name, scheduled_at=PAST) for name in "ba"]
 
-    found = bypass.claim_jobs_by_name(connection, picks=[bypass.Pick(0, ["a", "b"], 1)], **CLAIM)
+    found = by_name.claim_jobs_by_name(connection, picks=[by_name.Pick(0, ["a", "b"], 1)], **CLAIM)
 
     assert ids(found) == [jobs[0].id]
 
@@ -105,6 +105,6 @@ def test_a_next_job_comes_with_the_weight_and_the_room_of_its_tenant():
     for tenant, priority in [(1, 0), (1, 4), (2, 0)]:
         pending_job(tenant_id=tenant, priority=priority)
 
-    found = bypass.list_next_jobs(connection, {"default": -1}, walked=5, default_weight=7)
+    found = by_name.list_next_jobs(connection, {"default": -1}, walked=5, default_weight=7)
 
     assert [(job.priority, job.weight, job.room) for job in found] == [(4, 12, 4), (0, 7, None)]

@@ -99,7 +99,7 @@ class TestClaims:
 
     def test_a_busy_worker_discovers_a_queue_that_it_is_notified_of(self, new_worker):
         worker = new_worker()
-        worker.database_worker.claimer.finder.discover_at = inf
+        worker.database_worker.claimer.poller.discover_at = inf
         pending_job()
         pending_job(queue_name="new")
 

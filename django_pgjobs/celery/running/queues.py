@@ -24,7 +24,9 @@ _RECHECK_AFTER: Final = 30.0
 class CeleryStages(IntegrationStages):
     """What a worker does differently if the project has Celery tasks. See ``worker/stages/``."""
 
-    def find_left_queues(self, options: WorkerOptions, registry: Registry) -> CeleryQueues | None:
+    def find_excluded_queues(
+        self, options: WorkerOptions, registry: Registry
+    ) -> CeleryQueues | None:
         """Return the queues that are left to ``celery worker``."""
         return find_celery_queues(options, registry)
 

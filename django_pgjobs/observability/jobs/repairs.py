@@ -104,10 +104,10 @@ def describe_retry_from(job: BaseJob, step: JobStep) -> list[str]:
     """Say what a redrive from a step runs again, and what it keeps."""
     again = steps_of(job).filter(position__gte=step.position)
     repeated = find_repeated_failure(job)
-    futile = _("This would fail again, because step '%(step)s' keeps its recorded failure.")
+    failed_picks = _("This would fail again, because step '%(step)s' keeps its recorded failure.")
     is_futile = repeated is not None and repeated.position < step.position
     return [
-        *([futile % {"step": repeated.name}] if repeated and is_futile else []),
+        *([failed_picks % {"step": repeated.name}] if repeated and is_futile else []),
         *_list(
             _("Steps that will run again (%(count)s): %(names)s."),
             steps_of(job).filter(Q(position__gte=step.position) | is_unfinished()),

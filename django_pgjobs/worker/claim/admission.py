@@ -73,18 +73,18 @@ class Admission:
         return max(room, self._reach) if room > 0 else room
 
     def admit(
-        self, connection: Connection, jobs: list[ClaimedJob], *, is_bypass: bool = False
+        self, connection: Connection, jobs: list[ClaimedJob], *, is_by_name: bool = False
     ) -> list[ClaimedJob]:
         """Return the jobs that may start, and undo the others' claims.
 
-        ``jobs`` is ordered by urgency. A bypass (see ``bypass.py``) claims only jobs that have
+        ``jobs`` is ordered by urgency. A bypass (see ``by_name.py``) claims only jobs that have
         room, even if their queue has none.
         """
         claim = self._new_claim(connection, jobs)
         check_claim(claim)
         jobs = claim.jobs
         admitted = [job for job in jobs if job.id not in claim.refusals]
-        if self._reach and admitted and not is_bypass:
+        if self._reach and admitted and not is_by_name:
             # The claim was enlarged. Other workers can run the ungated jobs that have no room.
             room = self.room_in(admitted[0].queue_name)
             admitted = admitted[:room] + [job for job in admitted[room:] if job.gates]
@@ -94,7 +94,7 @@ class Admission:
             kept = {job.id for job in admitted}
             self._unclaim(connection, [job for job in jobs if job.id not in kept], claim.refusals)
             self.unblocker.wake_others(connection, jobs[0].queue_name, len(slow))
-        if self.prefetches and not is_bypass:
+        if self.prefetches and not is_by_name:
             self._reach = 0 if admitted else min(2 * len(jobs), _MAX_REACH)
         claim.admitted = admitted
         settle_claim(claim)

@@ -22,7 +22,7 @@ from typing import Final
 
 from ...store.claim import list_queues, mark_idle, wake_idle_workers
 from ...store.connections.poolers import must_poll, report_pooler
-from .bypass import Bypass
+from .by_name import ByNameClaimer
 from .context import ClaimContext
 
 #: Seconds between polls until the worker may sleep. Doubles each time if it does not listen.
@@ -138,10 +138,10 @@ class IdleBackoff:
 class Sleeper(IdleBackoff):
     """Carries out the backoff for a claimer: writes the idle mark, and sleeps."""
 
-    def __init__(self, context: ClaimContext, bypass: Bypass) -> None:
+    def __init__(self, context: ClaimContext, by_name: ByNameClaimer) -> None:
         super().__init__(context.settings.poll_interval, listens=context.settings.listen)
         self._context = context
-        self._bypass = bypass
+        self._by_name = by_name
         self._skipped: frozenset[str] = frozenset()
 
     def before_claim(self) -> None:
@@ -161,7 +161,7 @@ class Sleeper(IdleBackoff):
         self._skipped = frozenset()
 
         def has_new_slot() -> bool:
-            return bool(capacity.with_free_slots(unread)) or self._bypass.is_ready()
+            return bool(capacity.with_free_slots(unread)) or self._by_name.is_ready()
 
         if self.is_marked_for(full):
             # Most jobs finish soon, so wait a moment before withdrawing the mark for full queues.
@@ -172,7 +172,7 @@ class Sleeper(IdleBackoff):
             self._mark(free)
         timeout = min(self.next_wait(free), longest)
         on_sleep()
-        self._bypass.wait_for(has_new_slot, timeout=timeout)
+        self._by_name.wait_for(has_new_slot, timeout=timeout)
 
     def withdraw(self, keep: frozenset[str] = frozenset()) -> None:
         """Withdraw the mark for all queues but ``keep``, and wake other workers.

@@ -58,7 +58,7 @@ class QueueOrder:
         self.backlogged: set[str] = set()
         #: The queues that hold their share, and so come last, with the slots per weight that one
         #: more job would give them. See queue_shares.py.
-        self.satisfied: dict[str, float] = {}
+        self.at_fair_share: dict[str, float] = {}
 
     def weight_of(self, queue: str) -> int:
         """Return a queue's weight."""
@@ -105,10 +105,10 @@ class QueueOrder:
         if self.is_strict:
             return queues
         # Never twice in a row, or a group of back-to-back jobs would starve all other queues.
-        if self._has_just_preferred or preferred in self.satisfied:
+        if self._has_just_preferred or preferred in self.at_fair_share:
             preferred = None
         self._has_just_preferred = preferred is not None
-        expected = self.refilled.difference(self.satisfied) if expects else ()
+        expected = self.refilled.difference(self.at_fair_share) if expects else ()
         return sorted(queues, key=lambda queue: (queue != preferred, queue not in expected))
 
     def rank(self, queues: Iterable[str]) -> list[str]:
@@ -116,7 +116,7 @@ class QueueOrder:
         return sorted(
             self.served.intersection(queues),
             key=lambda queue: (
-                self.satisfied.get(queue, 0.0),
+                self.at_fair_share.get(queue, 0.0),
                 0.0 if self.is_strict else self._positions[queue],
                 self._ranks[queue],
             ),

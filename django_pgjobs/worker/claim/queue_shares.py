@@ -30,7 +30,7 @@ class QueueShares:
     def before_claim(self) -> None:
         """Work out which queues hold their shares, and how much the others lack."""
         order = self.context.order
-        order.satisfied.clear()
+        order.at_fair_share.clear()
         self._room.clear()
         if not self.context.settings.protect_shares or order.is_strict:
             return
@@ -79,6 +79,6 @@ class QueueShares:
             slots = count_slots(held[queue], load)
             lacking = self._share_of(queue, pool, total_weight) - slots
             if lacking <= 0:
-                order.satisfied[queue] = (slots + 1) / order.weight_of(queue)
+                order.at_fair_share[queue] = (slots + 1) / order.weight_of(queue)
             jobs_per_slot = load.jobs_per_slot(self._names[queue])
             self._room[queue] = ceil(max(1, lacking) * jobs_per_slot)

@@ -11,7 +11,7 @@ from typing import Final
 from ...definitions.registry import Registry
 from ...store.execute import Executor
 from ..options import DEFAULT_WEIGHT, MAX_WEIGHT, WorkerOptions
-from ..stages.integrations import Integrations, LeftQueues
+from ..stages.integrations import ExcludedQueues, Integrations
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -24,16 +24,16 @@ class _ExcludedQueues:
     """The queues of ``--exclude-queues``, besides those that an integration serves itself."""
 
     declared: frozenset[str]
-    of_integration: LeftQueues | None
+    of_integration: ExcludedQueues | None
 
     def exclude(self, connection: Executor, queues: Iterable[str]) -> list[str]:
         rest = sorted(set(queues) - self.declared)
         return self.of_integration.exclude(connection, rest) if self.of_integration else rest
 
 
-def find_left_queues(options: WorkerOptions, registry: Registry) -> LeftQueues | None:
+def find_excluded_queues(options: WorkerOptions, registry: Registry) -> ExcludedQueues | None:
     """Return the queues that a worker without ``--queues`` leaves to other workers, if any."""
-    left = Integrations(registry).find_left_queues(options)
+    left = Integrations(registry).find_excluded_queues(options)
     if not options.excluded_queues:
         return left
     names = frozenset(options.excluded_queues).union(left.declared if left else ())
@@ -41,7 +41,7 @@ def find_left_queues(options: WorkerOptions, registry: Registry) -> LeftQueues |
 
 
 def choose_queues(
-    options: WorkerOptions, registry: Registry, left: LeftQueues | None
+    options: WorkerOptions, registry: Registry, left: ExcludedQueues | None
 ) -> dict[str, int]:
     """Return the weight of each queue to serve at startup, and warn of likely mistakes."""
     default = options.settings.default_queue

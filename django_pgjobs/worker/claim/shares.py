@@ -14,36 +14,36 @@ from collections.abc import Callable, Mapping, Sequence
 from math import ceil
 from random import Random
 
-from ...store.bypass import NextJob, Pick
+from ...store.by_name import NextJob, Pick
 from ..capacity import PoolLoad
 
 #: The jobs in flight, by tenant and name.
 Held = Mapping[tuple[int, str], int]
 
 
-def find_rivals(next_jobs: Sequence[NextJob]) -> list[NextJob]:
+def find_candidates(next_jobs: Sequence[NextJob]) -> list[NextJob]:
     """Return the next jobs that no higher priority of their tenant precedes, most urgent first."""
-    rivals = []
+    candidates = []
     highest: dict[int, int] = {}
     for job in sorted(next_jobs, key=lambda job: job.claim_order):
         if job.priority >= highest.get(job.tenant_id, job.priority):
             highest[job.tenant_id] = job.priority
-            rivals.append(job)
-    return rivals
+            candidates.append(job)
+    return candidates
 
 
 def share_slots(
-    rivals: Sequence[NextJob], load: PoolLoad, held: Held, room: int, random: Random
+    candidates: Sequence[NextJob], load: PoolLoad, held: Held, room: int, random: Random
 ) -> list[Pick]:
     """Deal the free slots, as up to ``room`` jobs."""
     slots = min(room, max(1, ceil(load.size - load.taken)))
-    needs = _find_needs(rivals, held, slots, load.jobs_per_slot)
-    slots_of = {job.job_name: load.slots_of(job.job_name) for job in rivals}
+    needs = _find_needs(candidates, held, slots, load.jobs_per_slot)
+    slots_of = {job.job_name: load.slots_of(job.job_name) for job in candidates}
     dealt: Counter[NextJob] = Counter()
     tenant_slots: Counter[int] = Counter()
     for _ in range(slots):
         (tenant,) = random.choices(list(needs), [max(need, 1e-9) for need in needs.values()])
-        own = (job for job in rivals if job.tenant_id == tenant)
+        own = (job for job in candidates if job.tenant_id == tenant)
         job = min(
             own, key=lambda rival: (slots_of[rival.job_name], load.times.turn_of(rival.job_name))
         )

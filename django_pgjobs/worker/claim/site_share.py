@@ -7,7 +7,7 @@ from math import ceil
 from time import monotonic
 from typing import Final
 
-from ...store.bypass import NextJob, list_next_jobs
+from ...store.by_name import NextJob, list_next_jobs
 from ...store.claim import SITE_SHARE, ClaimedJob, claim_jobs_of_tenant
 from ..attempts import count_slots
 from .context import ClaimContext

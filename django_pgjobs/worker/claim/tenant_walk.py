@@ -129,19 +129,19 @@ class TenantWalker:
         limit: int,
         room: Callable[[str], int] | None = None,
         *,
-        is_hurried: Callable[[], bool] = lambda: False,
+        needs_refill: Callable[[], bool] = lambda: False,
         expects: bool = False,
     ) -> list[ClaimedJob]:
         """Claim up to ``limit`` jobs, or ``room(queue)`` if less, from the first queue with any.
 
         The result is empty only if every queue with room is empty, paused, at its caps, or
-        skipped. Recently empty queues are skipped while ``is_hurried`` returns True, which means
+        skipped. Recently empty queues are skipped while ``needs_refill`` returns True, which means
         that a capped tenant's slot is waiting to be refilled.
         """
         is_woken = bool(self.order.woken)
-        for queue in self._queues_to_try(connection, is_hurried, expects=expects):
+        for queue in self._queues_to_try(connection, needs_refill, expects=expects):
             size = limit if room is None else min(limit, room(queue))
-            if size <= 0 or (self.order.was_empty(queue) and is_hurried()):
+            if size <= 0 or (self.order.was_empty(queue) and needs_refill()):
                 continue
             if jobs := self._claim_from(connection, queue, size):
                 self.order.charge(queue, len(jobs))
@@ -161,7 +161,7 @@ class TenantWalker:
                 self.order.note_refilled(queue)
 
     def _queues_to_try(
-        self, connection: Executor, is_hurried: Callable[[], bool], *, expects: bool
+        self, connection: Executor, needs_refill: Callable[[], bool], *, expects: bool
     ) -> Iterator[str]:
         """Yield the queues that may have jobs. One statement rules out any number of others."""
         order = self.order
@@ -174,7 +174,7 @@ class TenantWalker:
             tried = sorted(order.rank(tried), key=lambda queue: -priorities.get(queue, -inf))
         yield from tried
         # The worker may go to sleep next, which it must not do on the word of an old list.
-        if order.has_many and not (lists_first or is_hurried()):
+        if order.has_many and not (lists_first or needs_refill()):
             order.note_listed(list_queues(connection))
             yield from order.rank(order.active.difference(tried))
 

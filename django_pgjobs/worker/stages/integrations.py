@@ -15,7 +15,7 @@ from .claim import PendingClaim
 from .finishing import Connection, FinishContext, PendingEnding, RecordedAttempt
 
 
-class LeftQueues(Protocol):
+class ExcludedQueues(Protocol):
     """The queues of one database that a worker without ``--queues`` leaves to other workers."""
 
     #: Those that are known at startup.
@@ -32,7 +32,9 @@ class IntegrationStages:
     Each claimer and each finisher has its own instance.
     """
 
-    def find_left_queues(self, options: WorkerOptions, registry: Registry) -> LeftQueues | None:
+    def find_excluded_queues(
+        self, options: WorkerOptions, registry: Registry
+    ) -> ExcludedQueues | None:
         """At startup, return the queues that the integration's own workers serve, if any."""
         return None
 
@@ -55,10 +57,10 @@ class Integrations:
         self._registry = registry
         self._by_path: dict[str, IntegrationStages] = {}
 
-    def find_left_queues(self, options: WorkerOptions) -> LeftQueues | None:
+    def find_excluded_queues(self, options: WorkerOptions) -> ExcludedQueues | None:
         """Return the queues that one of the declared jobs' integrations serves itself, if any."""
         for stages in self._find({definition.name for definition in self._registry}):
-            if left := stages.find_left_queues(options, self._registry):
+            if left := stages.find_excluded_queues(options, self._registry):
                 return left
         return None
 

@@ -121,4 +121,4 @@ class TestEnlargedClaims:
         pending_job(job_name="mail")
         jobs = calls.claim_jobs(connection).jobs
 
-        assert worker.admission.admit(connection, jobs, is_bypass=True) == jobs
+        assert worker.admission.admit(connection, jobs, is_by_name=True) == jobs

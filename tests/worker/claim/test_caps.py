@@ -237,15 +237,15 @@ class TestWhileASlotUnderACapIsFree:
         return claims
 
     def test_a_recently_empty_queue_is_skipped(self, connection, claims):
-        assert claims.claim(connection, 1, is_hurried=lambda: True) == []
+        assert claims.claim(connection, 1, needs_refill=lambda: True) == []
         assert claims.claim(connection, 1)
 
     def test_an_empty_queue_is_skipped_only_briefly(self, connection, claims, monkeypatch):
         monkeypatch.setattr(queue_order, "monotonic", lambda: 100.0 + 2 * queue_order.EMPTY_FOR)
 
-        assert claims.claim(connection, 1, is_hurried=lambda: True)
+        assert claims.claim(connection, 1, needs_refill=lambda: True)
 
     def test_a_queue_that_is_known_to_have_a_job_is_not_skipped(self, connection, claims):
         claims.order.prefer("mail")
 
-        assert claims.claim(connection, 1, is_hurried=lambda: True)
+        assert claims.claim(connection, 1, needs_refill=lambda: True)

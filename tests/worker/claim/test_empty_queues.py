@@ -166,7 +166,7 @@ def test_a_discovered_queue_is_served(connection, claims):
     claims.order.add(["new"])
 
     assert "new" in claims.order.served
-    assert claims.claim(connection, 1, is_hurried=lambda: True)
+    assert claims.claim(connection, 1, needs_refill=lambda: True)
 
 
 def test_a_free_slot_under_a_cap_is_not_offered_to_empty_queues(connection, recording, claims):
@@ -177,5 +177,5 @@ def test_a_free_slot_under_a_cap_is_not_offered_to_empty_queues(connection, reco
 
     claims.note_room_under_caps()
 
-    assert claims.claim(recording, 1, is_hurried=lambda: True) == []
+    assert claims.claim(recording, 1, needs_refill=lambda: True) == []
     assert recording.take() == []

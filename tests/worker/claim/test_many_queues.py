@@ -10,7 +10,7 @@ from django.urls import reverse
 from django_pgjobs import monitoring
 from django_pgjobs.maintenance.stager import Stager
 from django_pgjobs.observability.samples import read_samples
-from django_pgjobs.worker.claim.finder import WorkFinder
+from django_pgjobs.worker.claim.poller import Poller
 from django_pgjobs.worker.claim.queue_order import QueueOrder
 from tests.observability.backlogs import add_worker
 
@@ -33,7 +33,7 @@ def _one_job_each(connection):
 def test_a_worker_discovers_every_queue(connection):
     context = SimpleNamespace(session=SimpleNamespace(connection=connection), order=QueueOrder({}))
 
-    WorkFinder(context=context, discovers_queues=True).discover_if_due(force=True)
+    Poller(context=context, discovers_queues=True).discover_if_due(force=True)
 
     assert sorted(context.order.names) == QUEUES
 

@@ -16,7 +16,7 @@ from django_pgjobs import Limit
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.connections.sessions import Session, SessionOptions
-from django_pgjobs.worker.claim import bypass
+from django_pgjobs.worker.claim import by_name
 from django_pgjobs.worker.run.atomic import run_atomically
 from tests.app.jobs import noop
 from tests.fixtures.database import url_of
@@ -42,7 +42,7 @@ def distance(connection, monkeypatch):
 def new_worker(distance, stepped_worker, monkeypatch):
     """Return a function that makes a worker for which a round trip takes ``latency`` seconds."""
     # Don't count the search for other job names. Its tests are in test_bypass.py.
-    monkeypatch.setattr(bypass, "SEARCH_EVERY", 3600.0)
+    monkeypatch.setattr(by_name, "SEARCH_EVERY", 3600.0)
 
     def new_worker(latency=0.0, *, is_strict=False, **job):
         options = worker_options(
@@ -160,7 +160,7 @@ def test_a_distant_worker_checks_for_other_jobs_less_often(
 
 def test_a_distant_worker_stages_a_job_that_it_knows_to_be_due(new_worker):
     worker = new_worker(latency=0.04)
-    stager = worker.database_worker.claimer.finder
+    stager = worker.database_worker.claimer.poller
     noop.using(delay=timedelta(hours=1)).enqueue()
     due = ActiveJob.objects.get().scheduled_at
     stager.stage(due - timedelta(seconds=0.2))

@@ -8,9 +8,9 @@ from random import Random
 
 import pytest
 
-from django_pgjobs.store.bypass import NextJob
+from django_pgjobs.store.by_name import NextJob
 from django_pgjobs.worker import capacity
-from django_pgjobs.worker.claim.shares import find_rivals, share_in_order, share_slots
+from django_pgjobs.worker.claim.shares import find_candidates, share_in_order, share_slots
 
 THREADS = 10
 
@@ -72,12 +72,12 @@ def run_worker(monkeypatch):
     def run_worker(seconds, duration, seed=0, running=()):
         pool, load, waiting = Pool(seconds, seed), capacity.PoolLoad(THREADS), deque(running)
         monkeypatch.setattr(capacity, "monotonic", lambda: pool.now)
-        rivals = [next_job(name, order) for order, name in enumerate(seconds)]
+        candidates = [next_job(name, order) for order, name in enumerate(seconds)]
         load.add(running)
         claim_at = None
         while pool.now < duration:
             if claim_at == pool.now and load.room:
-                for pick in share_slots(rivals, load, {}, load.room, pool.random):
+                for pick in share_slots(candidates, load, {}, load.room, pool.random):
                     load.add(pick.names * pick.jobs)
                     waiting += pick.names * pick.jobs
             while waiting and len(pool.ends) < THREADS:
@@ -139,26 +139,28 @@ def test_none_of_200_names_starves(run_worker, longest):
 
 
 def test_tenants_share_the_slots_by_weight_whatever_their_names():
-    rivals = [next_job(name, tenant=1) for name in "abc"] + [next_job("d", tenant=2, weight=4.0)]
+    candidates = [next_job(name, tenant=1) for name in "abc"] + [
+        next_job("d", tenant=2, weight=4.0)
+    ]
 
-    picks = share_slots(rivals, capacity.PoolLoad(THREADS), {}, THREADS, Random(1))
+    picks = share_slots(candidates, capacity.PoolLoad(THREADS), {}, THREADS, Random(1))
 
     assert {pick.names[0]: pick.jobs for pick in picks} == {"a": 1, "b": 1, "d": 8}
 
 
 def test_a_tenants_share_counts_its_running_jobs_of_every_name():
-    rivals = [next_job("a", tenant=1), next_job("a", tenant=2)]
+    candidates = [next_job("a", tenant=1), next_job("a", tenant=2)]
     held = {(1, name): 1 for name in "abcde"}
 
-    picks = share_slots(rivals, capacity.PoolLoad(THREADS), held, 5, Random(1))
+    picks = share_slots(candidates, capacity.PoolLoad(THREADS), held, 5, Random(1))
 
     assert [(pick.tenant_id, pick.jobs) for pick in picks] == [(2, 5)]
 
 
 def test_a_capped_tenant_gets_one_pick_with_its_share_of_the_cap():
-    rivals = [next_job(name, room=4) for name in "ab"]
+    candidates = [next_job(name, room=4) for name in "ab"]
 
-    (pick,) = share_slots(rivals, capacity.PoolLoad(THREADS), {}, THREADS, Random(1))
+    (pick,) = share_slots(candidates, capacity.PoolLoad(THREADS), {}, THREADS, Random(1))
 
     assert (pick.names, pick.jobs) == (["a"], 2)
 
@@ -167,7 +169,7 @@ def test_a_priority_holds_back_only_its_own_tenants_jobs():
     urgent, behind = next_job("a", 1, priority=1), next_job("b", 2)
     of_another = next_job("b", 3, tenant=1)
 
-    assert find_rivals([of_another, behind, urgent]) == [urgent, of_another]
+    assert find_candidates([of_another, behind, urgent]) == [urgent, of_another]
 
 
 def test_an_aged_job_lets_only_as_high_a_priority_compete_as_any_before_it():
@@ -176,7 +178,7 @@ def test_an_aged_job_lets_only_as_high_a_priority_compete_as_any_before_it():
         for order, priority in enumerate((-5, -1, -3, -1))
     ]
 
-    assert find_rivals(jobs) == [jobs[0], jobs[1], jobs[3]]
+    assert find_candidates(jobs) == [jobs[0], jobs[1], jobs[3]]
 
 
 def test_a_claim_in_order_goes_to_all_names_of_the_tenant_that_lacks_its_share():
@@ -188,9 +190,12 @@ def test_a_claim_in_order_goes_to_all_names_of_the_tenant_that_lacks_its_share()
 
 
 def test_prefetched_jobs_count_toward_a_share_by_the_slots_that_they_keep_busy():
-    load, rivals = capacity.PoolLoad(THREADS), [next_job("a", tenant=1), next_job("a", tenant=2)]
+    load, candidates = (
+        capacity.PoolLoad(THREADS),
+        [next_job("a", tenant=1), next_job("a", tenant=2)],
+    )
     load.times.note([("fast", 0.005)])
 
-    picks = share_slots(rivals, load, {(1, "fast"): 16, (2, "slow"): 5}, 4, Random(1))
+    picks = share_slots(candidates, load, {(1, "fast"): 16, (2, "slow"): 5}, 4, Random(1))
 
     assert [(pick.tenant_id, pick.jobs) for pick in picks] == [(1, 4)]

@@ -7,7 +7,7 @@ from math import inf
 import pytest
 
 from django_pgjobs.models import TenantConfig
-from django_pgjobs.worker.claim.bypass import CROWD
+from django_pgjobs.worker.claim.by_name import CROWD
 from tests.factories import pending_jobs
 from tests.worker.job_mix import new_worker
 from tests.worker.stepped import stepped_worker

@@ -16,7 +16,7 @@ from ...store.claim import (
     poll_queues,
     stage_jobs,
 )
-from ..stages.integrations import LeftQueues
+from ..stages.integrations import ExcludedQueues
 from .context import ClaimContext
 
 #: Seconds between searches for undeclared queues.
@@ -32,12 +32,12 @@ _MAX_POLLED: Final = 20
 
 
 @dataclass(slots=True)
-class WorkFinder:
+class Poller:
     """Stages due jobs, polls, and discovers queues, except those ``left`` to other workers."""
 
     context: ClaimContext
     discovers_queues: bool
-    left: LeftQueues | None = None
+    left: ExcludedQueues | None = None
     discover_at: float = 0.0
     _stage_at: float = 0.0
     _next_job_at: float = inf

@@ -1,7 +1,7 @@
 """Bypass: a saturated worker claims by job name, so that one kind of job can't hold up the rest.
 
 The ordinary claim takes the front of a queue, and only if all of the queue's pools have room.
-While that leaves jobs waiting, the bypass lists the next job of each name. ``Bypass._plan`` then
+While that leaves jobs waiting, the bypass lists the next job of each name. ``ByNameClaimer._plan`` then
 chooses a kind of claim, and shares.py its jobs. See docs/internals/claiming.md.
 """
 
@@ -16,13 +16,13 @@ from random import Random
 from time import monotonic
 from typing import Final, NamedTuple
 
-from ...store.bypass import NextJob, Pick, claim_jobs_by_name, list_next_jobs
+from ...store.by_name import NextJob, Pick, claim_jobs_by_name, list_next_jobs
 from ...store.claim import CROWD, ClaimedJob, note_caps
 from ..capacity import SPARE
 from .context import ClaimContext
-from .finder import WorkFinder
+from .poller import Poller
 from .queue_shares import QueueShares
-from .shares import find_rivals, share_in_order, share_slots
+from .shares import find_candidates, share_in_order, share_slots
 from .site_share import add_site_jobs
 
 #: Seconds between the searches of a saturated worker, and before its first.
@@ -52,7 +52,7 @@ class _Line(NamedTuple):
     pool: str
     queue: str
     jobs: list[NextJob]
-    rivals: list[NextJob]
+    candidates: list[NextJob]
 
     @property
     def is_crowded(self) -> bool:
@@ -63,15 +63,15 @@ class _Line(NamedTuple):
 class _Plan(NamedTuple):
     line: _Line
     shares_slots: bool
-    express_lane: str | None = None
+    express_pool: str | None = None
 
 
 @dataclass
-class Bypass:
+class ByNameClaimer:
     """Finds and claims the jobs that wait behind other names. For the claimer's thread."""
 
     context: ClaimContext
-    finder: WorkFinder
+    poller: Poller
     queue_shares: QueueShares
     _search_at: float = inf
     _share_crowd_at: float = 0.0
@@ -80,14 +80,14 @@ class Bypass:
     _listed: dict[str, dict[str, list[NextJob]]] = field(default_factory=dict)
     _is_unused: bool = False
     #: The names that were claimed in vain since a job last started: locked, or blocked at a gate.
-    futile: set[tuple[str, int, str]] = field(default_factory=set)
+    failed_picks: set[tuple[str, int, str]] = field(default_factory=set)
     #: Returns whether the last list may lead to a claim. Cheap, and safe in any thread.
     is_ready: Callable[[], bool] = lambda: False
     _has_claimed: bool = False
 
     def note_ordinary_claim(self, *, has_left_jobs: bool) -> None:
         """Start searching, or stop once the worker has caught up."""
-        self.futile.clear()
+        self.failed_picks.clear()
         if has_left_jobs or self._is_full():
             self._start_searching()
             self._share_crowd_at = min(self._share_crowd_at, self._search_at)
@@ -126,13 +126,15 @@ class Bypass:
             if not (self._listed and self._plan(is_search=False, ignores_caps=refills_cap)):
                 return [], None
             # Otherwise a job could overtake a higher priority that has arrived since.
-            self._list(self.finder.list_pending() if order.has_many else order.names)
+            self._list(self.poller.list_pending() if order.has_many else order.names)
         for _ in range(_MAX_TRIES):
             if not (plan := self._plan(is_search=is_search)):
                 return [], None
             queue = plan.line.queue
             picks = self._pick(plan)
-            self.futile |= {(queue, pick.tenant_id, name) for pick in picks for name in pick.names}
+            self.failed_picks |= {
+                (queue, pick.tenant_id, name) for pick in picks for name in pick.names
+            }
             jobs = claim_jobs_by_name(
                 context.session.connection,
                 queue=queue,
@@ -145,7 +147,7 @@ class Bypass:
                 order.note_refilled(queue)
                 order.charge(queue, len(jobs))
                 capped = {job.tenant_id for job in plan.line.jobs if job.room is not None}
-                return note_caps(jobs, capped), plan.express_lane
+                return note_caps(jobs, capped), plan.express_pool
         self.is_ready = lambda: False
         return [], None
 
@@ -174,7 +176,7 @@ class Bypass:
         served = self.context.order.served
         has_room = any(map(capacity.room_in, capacity.used))
         if self.context.settings.fair_names:
-            return has_room or any(map(capacity.find_express_lane, capacity.used))
+            return has_room or any(map(capacity.find_express_pool, capacity.used))
         return has_room and capacity.with_room(served) != served
 
     def _search_if_due(self) -> None:
@@ -182,9 +184,9 @@ class Bypass:
         started_at = monotonic()
         if started_at < self._search_at or not self._is_useful():
             return
-        self.futile.clear()
+        self.failed_picks.clear()
         self._turn_page()
-        queues = self.finder.list_pending()
+        queues = self.poller.list_pending()
         self._list(queues)
         longest = context.settings.poll_interval.total_seconds()
         pause = min(_PAUSE_FACTOR * (monotonic() - started_at), longest)
@@ -250,7 +252,9 @@ class Bypass:
         def usable(jobs: list[NextJob]) -> list[NextJob]:
             jobs = [job for job in jobs if ignores_caps or job.room is None or job.room > 0]
             return [
-                job for job in jobs if (job.queue, job.tenant_id, job.job_name) not in self.futile
+                job
+                for job in jobs
+                if (job.queue, job.tenant_id, job.job_name) not in self.failed_picks
             ]
 
         listed = self._listed[pool]
@@ -258,8 +262,8 @@ class Bypass:
         lines = []
         for queue in self.context.order.rank(listed):
             if jobs := usable(listed[queue]):
-                rivals = usable(find_rivals(listed[queue])) if is_fair else []
-                lines.append(_Line(pool, queue, jobs, rivals))
+                candidates = usable(find_candidates(listed[queue])) if is_fair else []
+                lines.append(_Line(pool, queue, jobs, candidates))
         return lines
 
     def _plan_express(self, lines: list[_Line], *, is_search: bool) -> _Plan | None:
@@ -271,13 +275,13 @@ class Bypass:
         capacity = self.context.capacity
         eligible = lines[:1] if self.context.order.is_strict else lines
         for line in eligible:
-            lane = capacity.find_express_lane(line.pool)
+            lane = capacity.find_express_pool(line.pool)
             load = capacity.loads[line.pool]
             if lane is None or not (is_search or load.is_stalled):
                 return None
             jobs = [
                 job
-                for job in line.rivals
+                for job in line.candidates
                 if not (load.names[job.job_name] or capacity.loads[lane].names[job.job_name])
                 and load.times.seconds_of(job.job_name, 0.0 if load.is_stalled else inf) < SLOW
             ]
@@ -285,7 +289,7 @@ class Bypass:
                 jobs = self._find_jobs_of_unserved_tenants(line)
             lowest = self._find_priority_to_go_first(line) if jobs and lane != SPARE else -inf
             if jobs := [job for job in jobs if job.priority >= lowest]:
-                return _Plan(line._replace(rivals=jobs), shares_slots=True, express_lane=lane)
+                return _Plan(line._replace(candidates=jobs), shares_slots=True, express_pool=lane)
         return None
 
     def _find_jobs_of_unserved_tenants(self, line: _Line) -> list[NextJob]:
@@ -302,7 +306,7 @@ class Bypass:
             for attempt in self.context.all_attempts()
             if attempt.pool in {line.pool, SPARE}
         }
-        return [job for job in line.rivals if job.tenant_id not in served]
+        return [job for job in line.candidates if job.tenant_id not in served]
 
     def _find_priority_to_go_first(self, line: _Line) -> float:
         """Return what it takes to go ahead of the prefetched jobs. Only one job at a time does."""
@@ -321,7 +325,7 @@ class Bypass:
         contested = [
             line
             for line in lines
-            if len(line.rivals) > len({job.tenant_id for job in line.rivals})
+            if len(line.candidates) > len({job.tenant_id for job in line.candidates})
             and (monotonic() >= self._share_crowd_at or not line.is_crowded)
         ]
         # The other lines are served too, or they would lose their turns.
@@ -334,7 +338,7 @@ class Bypass:
         context = self.context
         line = plan.line
         load = context.capacity.loads[line.pool]
-        most = 1 if plan.express_lane else context.settings.claim_batch_size
+        most = 1 if plan.express_pool else context.settings.claim_batch_size
         room = self.queue_shares.limit(line.queue, max(1, min(load.room, most)))
         held = Counter(
             (attempt.job.tenant_id, attempt.job.job_name)
@@ -346,10 +350,10 @@ class Bypass:
         if not plan.shares_slots:
             self._share_crowd_at = min(self._share_crowd_at, self._search_at)
             return share_in_order(line.jobs, held, room, self._random)
-        if line.is_crowded and not plan.express_lane:
+        if line.is_crowded and not plan.express_pool:
             # Not again before a claim in order, and the search after that.
             self._share_crowd_at = inf
-        return share_slots(line.rivals, load, held, room, self._random)
+        return share_slots(line.candidates, load, held, room, self._random)
 
 
 def _is_crowd(jobs: list[NextJob]) -> bool:

@@ -21,7 +21,7 @@ from django_pgjobs.store.finish import Success
 from django_pgjobs.store.maintenance import epochs
 from django_pgjobs.store.sql import statement
 from django_pgjobs.worker.capacity import SPARE
-from django_pgjobs.worker.claim import bypass
+from django_pgjobs.worker.claim import by_name
 from django_pgjobs.worker.options import connections_needed
 from django_pgjobs.worker.pools.stuck_handlers import StuckHandlers
 from django_pgjobs.worker.worker import Worker
@@ -131,7 +131,7 @@ def test_long_jobs_of_other_names_leave_a_spare_thread(new_worker):
 def test_a_name_that_is_known_to_be_slow_gets_no_spare_thread(new_worker):
     add("backfill", 10)
     worker = new_worker(spare=True)
-    worker.learn(export=bypass.SLOW)
+    worker.learn(export=by_name.SLOW)
     add("export")
 
     assert worker.claim() == []
@@ -203,7 +203,7 @@ def test_a_chain_behind_a_backlog_waits_for_only_one_search(
     last = mail.enqueue()
     for _ in range(3):
         last = mail.using(after=last).enqueue()
-    monkeypatch.setattr(bypass, "SEARCH_EVERY", 0.4)
+    monkeypatch.setattr(by_name, "SEARCH_EVERY", 0.4)
     assert worker.claim(1) == ["mail"]
 
     monkeypatch.setattr(
@@ -279,7 +279,7 @@ def test_more_names_than_slots_take_turns(new_worker):
 
 def test_a_crowd_of_tenants_gets_every_other_claim_in_order(new_worker):
     for name in ("backfill", "mail"):
-        for tenant in range(bypass.CROWD + 1):
+        for tenant in range(by_name.CROWD + 1):
             add(name, 3, tenant_id=tenant)
     worker = new_worker()
     worker.learn(backfill=1000)
@@ -341,7 +341,7 @@ def test_tenants_keep_their_shares(full_processes):
 
 def test_searches_reach_every_tenant(full_processes):
     worker = full_processes()
-    for tenant in range(bypass.MAX_TENANTS):
+    for tenant in range(by_name.MAX_TENANTS):
         add("resize", tenant_id=tenant)
     add("mail", tenant_id=1000)
 

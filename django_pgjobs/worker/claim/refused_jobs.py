@@ -19,10 +19,10 @@ from ...definitions.attempts.free_retries import UNBUILT
 from ...definitions.registry import Registry
 from ...store.finish import AttemptOutcome, UnsuccessfulEnding
 from ...store.monitoring.server import read_now
-from ...store.takeover import RefusedJob, list_next_refused_jobs, stage_refused_jobs
+from ...store.refused_jobs import RefusedJob, list_next_refused_jobs, stage_refused_jobs
 from ..attempts import Attempt
 from ..run.outcomes.failures import MAX_REQUEUE_DELAY, STORAGE_OUTAGE, refusal_delay
-from .finder import WorkFinder
+from .poller import Poller
 
 #: Seconds between searches, while a job is waiting. A third of the shortest backoff.
 SEARCH_EVERY: Final = 5.0
@@ -35,12 +35,12 @@ _MAX_WALKED: Final = 1_000
 _LIMITED: Final = (UNBUILT, "unmigrated", STORAGE_OUTAGE)
 
 
-class Takeover:
+class RefusedJobStager:
     """Finds refused jobs, and stages as many as the worker has room for."""
 
-    def __init__(self, finder: WorkFinder, registry: Registry) -> None:
-        self._finder = finder
-        self._context = finder.context
+    def __init__(self, poller: Poller, registry: Registry) -> None:
+        self._poller = poller
+        self._context = poller.context
         self._registry = registry
         self._search_at = 0.0
         #: The fingerprints of the worker's own refusals of jobs whose names it knows.
@@ -72,7 +72,7 @@ class Takeover:
             job for queue, jobs in by_queue.items() for job in jobs[: context.capacity.room(queue)]
         ]
         queues = set(stage_refused_jobs(context.session.connection, chosen))
-        if self._finder.discovers_queues:
+        if self._poller.discovers_queues:
             context.order.add(queues)
         for queue in queues:
             context.order.prefer(queue)
@@ -82,7 +82,7 @@ class Takeover:
         # Each run of --until-empty is a new worker, which would try every refused job again.
         if self._context.options.until_empty:
             return False
-        if self._finder.due_in() > MAX_REQUEUE_DELAY.total_seconds():
+        if self._poller.due_in() > MAX_REQUEUE_DELAY.total_seconds():
             return False
         if monotonic() >= self._search_at:
             return True
@@ -109,7 +109,7 @@ class Takeover:
         return by_queue
 
     def _serves(self, queue: str) -> bool:
-        serves_all = self._finder.discovers_queues and not self._finder.left
+        serves_all = self._poller.discovers_queues and not self._poller.left
         return serves_all or queue in self._context.order.served
 
     def _knows(self, name: str) -> bool:
