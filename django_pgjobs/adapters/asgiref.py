@@ -45,7 +45,7 @@ def function_of(call: AsyncToSync[Any, Any]) -> object:
     return call.awaitable
 
 
-async def _probe_lanes() -> bool:
+async def _probe_orm_threads() -> bool:
     with ThreadPoolExecutor(1) as executor:
         used = await asyncio.Task(sync_to_async(get_ident)(), context=await context_for(executor))
         return used == executor.submit(get_ident).result()
@@ -59,6 +59,8 @@ def _probe_tasks() -> bool:
     return callable(LoopCall.main_wrap) and function_of(LoopCall(_probe_caller)) is _probe_caller
 
 
-LANES: Final = Assumption("asgiref", "async jobs would share unclean connections", _probe_lanes)
+ORM_THREADS: Final = Assumption(
+    "asgiref", "async jobs would share unclean connections", _probe_orm_threads
+)
 CALLER: Final = Assumption("asgiref", "async tests commit the tasks they send", _probe_caller)
 TASKS: Final = Assumption("asgiref", "async_to_sync() can outlast its job", _probe_tasks)

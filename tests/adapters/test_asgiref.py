@@ -10,9 +10,9 @@ import pytest
 from asgiref.sync import ThreadSensitiveContext, async_to_sync, sync_to_async
 from django.core.exceptions import ImproperlyConfigured
 
-from django_pgjobs.adapters.asgiref import CALLER, LANES, TASKS, LoopCall
+from django_pgjobs.adapters.asgiref import CALLER, ORM_THREADS, TASKS, LoopCall
 from django_pgjobs.celery.connections import call_blocking
-from django_pgjobs.worker.pools.lanes import Lane
+from django_pgjobs.worker.pools.orm_threads import OrmThread
 from django_pgjobs.worker.run.event_loops import track_async_to_sync
 
 pytestmark = pytest.mark.quick
@@ -20,19 +20,19 @@ pytestmark = pytest.mark.quick
 
 def test_the_installed_version_is_as_assumed_even_inside_an_event_loop(probe_again):
     async def probe():
-        return LANES.problem, CALLER.problem, TASKS.problem
+        return ORM_THREADS.problem, CALLER.problem, TASKS.problem
 
-    probe_again(LANES, CALLER, TASKS)
+    probe_again(ORM_THREADS, CALLER, TASKS)
 
     assert asyncio.run(probe()) == (None, None, None)
 
 
 def test_there_is_no_lane_if_calls_would_bypass_it(probe_again, monkeypatch):
-    probe_again(LANES)
+    probe_again(ORM_THREADS)
     monkeypatch.setattr(ThreadSensitiveContext, "__aenter__", nullcontext().__aenter__)
 
     with pytest.raises(ImproperlyConfigured, match="internals of asgiref"):
-        Lane()
+        OrmThread()
 
 
 def test_a_worker_warns_if_it_cannot_follow_async_to_sync(probe_again, monkeypatch, caplog):
@@ -46,11 +46,11 @@ def test_a_worker_warns_if_it_cannot_follow_async_to_sync(probe_again, monkeypat
 
 def test_a_task_that_outlives_its_lane_can_still_make_calls():
     async def call_twice():
-        lane = Lane()
-        await lane.open()
-        context = lane.context_of_job(None)
+        orm_thread = OrmThread()
+        await orm_thread.open()
+        context = orm_thread.context_of_job(None)
         first = await asyncio.Task(sync_to_async(current_thread)(), context=context)
-        await lane.close()
+        await orm_thread.close()
         return first, await asyncio.Task(sync_to_async(current_thread)(), context=context)
 
     first, second = asyncio.run(call_twice())

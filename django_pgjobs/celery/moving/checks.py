@@ -57,7 +57,7 @@ def list_problems(*, imports_tasks: bool = True) -> list[CheckMessage]:
         *(Error(text, hint, id="pgjobs.E041") for text, hint in _unusable_settings(app, tasks)),
         *(Error(message, hint, id="pgjobs.E042") for message, hint in _unusable_tasks(tasks)),
         *(Warning(message, hint, id="pgjobs.W042") for message, hint in _untested_version()),
-        *_traps(app, tasks),
+        *_trace_hooks(app, tasks),
         *list_option_problems(app),
     ]
 
@@ -95,7 +95,7 @@ def list_worker_problems(app: Any) -> list[CheckMessage]:
     ]
 
 
-def _traps(app: Any, tasks: Mapping[str, Any]) -> Iterator[CheckMessage]:
+def _trace_hooks(app: Any, tasks: Mapping[str, Any]) -> Iterator[CheckMessage]:
     from . import traps  # noqa: PLC0415
     from .differences import EXPLANATIONS  # noqa: PLC0415
 

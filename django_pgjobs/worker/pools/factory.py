@@ -23,8 +23,8 @@ from ..run.outcomes.reporting import log
 from ..run.stopping.deadlines import Alarm, DeadlineWatch
 from ..run.stopping.leftovers import leftovers_ended
 from ..watchdog import run_in_thread
-from .lanes import ClosingExecutor
 from .loop import LoopPool
+from .orm_threads import ClosingExecutor
 from .pool import Pool, PoolGroup
 from .process_runner import ProcessOptions
 from .processes import ProcessPool

@@ -20,7 +20,7 @@ from ..run.outcomes.end_attempt import end
 from ..run.outcomes.reporting import log_in_thread
 from ..run.stacks import Snapshot, stack_of_task, take_snapshot
 from ..watchdog import VitalThread, run_in_thread
-from .lanes import MAX_ABANDONED, ClosingExecutor, Lane
+from .orm_threads import MAX_ABANDONED, ClosingExecutor, OrmThread
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -72,15 +72,15 @@ class LoopPool:
         self._work = work
         self._on_stuck = on_stuck
         self._on_stuck_threads = on_stuck_threads
-        self._lanes = [Lane() for _ in range(threads)]
-        self._turns: Iterator[Lane] | None = None
+        self._orm_threads = [OrmThread() for _ in range(threads)]
+        self._turns: Iterator[OrmThread] | None = None
         self._waiting: deque[Attempt] = deque()
         # When an attempt was last submitted or started.
         self._last_activity = 0.0
         # Both the loop's thread and abandon() remove entries.
-        self._running: dict[Attempt, tuple[asyncio.Task[None], Lane]] = {}
+        self._running: dict[Attempt, tuple[asyncio.Task[None], OrmThread]] = {}
         self._interrupted: set[Attempt] = set()
-        self._abandoned: dict[Attempt, Lane] = {}
+        self._abandoned: dict[Attempt, OrmThread] = {}
         self._is_paused = False
         self._is_ending = False
         self._is_stuck = False
@@ -98,7 +98,9 @@ class LoopPool:
     @property
     def is_busy(self) -> bool:
         """Whether a handler is running, or is keeping the loop's thread from exiting."""
-        is_running = bool(self._running) or any(lane.abandoned for lane in self._lanes)
+        is_running = bool(self._running) or any(
+            orm_thread.abandoned for orm_thread in self._orm_threads
+        )
         return is_running or (self._is_ending and self._thread.is_alive())
 
     @property
@@ -142,11 +144,11 @@ class LoopPool:
 
     def abandon(self, attempt: Attempt) -> str | None:
         """Free the attempt's slot. Return its task's stack, or None if it has finished."""
-        task, lane = self._running.pop(attempt, (None, None))
-        if task is None or lane is None:
+        task, orm_thread = self._running.pop(attempt, (None, None))
+        if task is None or orm_thread is None:
             return None
-        self._abandoned[attempt] = lane
-        self.call(lane.clean_if_needed)
+        self._abandoned[attempt] = orm_thread
+        self.call(orm_thread.clean_if_needed)
         self.call(self._fill)
         return stack_of_task(task, self._thread.ident)
 
@@ -195,9 +197,12 @@ class LoopPool:
 
         Such a task never runs ``work``. Polling is cheaper than a done callback on every task.
         """
-        for lane in self._lanes:
-            lane.replace_if_stuck(self._is_over)
-        if not self._is_stuck and sum(lane.abandoned for lane in self._lanes) > MAX_ABANDONED:
+        for orm_thread in self._orm_threads:
+            orm_thread.replace_if_stuck(self._is_over)
+        if (
+            not self._is_stuck
+            and sum(orm_thread.abandoned for orm_thread in self._orm_threads) > MAX_ABANDONED
+        ):
             self._is_stuck = True
             self._on_stuck_threads()
             log_in_thread(
@@ -248,13 +253,13 @@ class LoopPool:
                 raise
 
     async def _main(self) -> None:
-        for lane in self._lanes:
-            await lane.open()
-        self._turns = itertools.cycle(self._lanes)
+        for orm_thread in self._orm_threads:
+            await orm_thread.open()
+        self._turns = itertools.cycle(self._orm_threads)
         self._fill()
         await self._free.wait()
-        for lane in self._lanes:
-            await lane.close()
+        for orm_thread in self._orm_threads:
+            await orm_thread.close()
 
     def _fill(self) -> None:
         if self._turns is None or self._is_paused:
@@ -272,26 +277,26 @@ class LoopPool:
         self._is_paused = False
         self._fill()
 
-    def _start(self, attempt: Attempt, lane: Lane) -> None:
-        lane.replace_if_stuck(self._is_over)
-        lane.clean_if_needed()
-        context = lane.context_of_job(attempt)
+    def _start(self, attempt: Attempt, orm_thread: OrmThread) -> None:
+        orm_thread.replace_if_stuck(self._is_over)
+        orm_thread.clean_if_needed()
+        context = orm_thread.context_of_job(attempt)
         task = self._loop.create_task(self._run_attempt(attempt), context=context)
-        self._running[attempt] = task, lane
+        self._running[attempt] = task, orm_thread
 
     async def _run_attempt(self, attempt: Attempt) -> None:
         await self._work(attempt)
         self._free_slot(attempt)
 
     def _free_slot(self, attempt: Attempt) -> None:
-        _, lane = self._running.pop(attempt, (None, None))
+        _, orm_thread = self._running.pop(attempt, (None, None))
         self._interrupted.discard(attempt)
-        if lane is None:
+        if orm_thread is None:
             # The handler may have taken a lock after abandon(), before its queries were refused.
-            if lane := self._abandoned.pop(attempt, None):
-                lane.clean_if_needed()
+            if orm_thread := self._abandoned.pop(attempt, None):
+                orm_thread.clean_if_needed()
             return
-        lane.clean_if_needed()
+        orm_thread.clean_if_needed()
         self._fill()
         self._end_if_free()
 

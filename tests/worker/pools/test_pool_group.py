@@ -300,7 +300,11 @@ def test_the_process_pool_has_the_limits_of_the_settings(pools):
 def test_the_event_loop_has_the_limits_of_the_settings(pools):
     loop = pools.group._pools["async"]
 
-    assert (len(loop._lanes), loop._watch._grace, loop._watch._longest_block) == (2, GRACE, 420)
+    assert (len(loop._orm_threads), loop._watch._grace, loop._watch._longest_block) == (
+        2,
+        GRACE,
+        420,
+    )
 
 
 def test_backpressure_reaches_every_pool(pools):

@@ -16,7 +16,7 @@ from django_pgjobs import signals
 from django_pgjobs.definitions.attempts.context import mark_cancelled
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Success
-from django_pgjobs.worker.pools import lanes
+from django_pgjobs.worker.pools import orm_threads
 from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
 from django_pgjobs.worker.run.outcomes import end_attempt
 from tests.fixtures.workers import wait_until
@@ -57,7 +57,7 @@ def calls():
 
 @pytest.fixture
 def loop(calls, monkeypatch):
-    monkeypatch.setattr(lanes, "_STUCK_AFTER", 0)
+    monkeypatch.setattr(orm_threads, "_STUCK_AFTER", 0)
     monkeypatch.setattr("django_pgjobs.worker.pools.loop._CHECK_EVERY", 0.01)
     # Receivers that other tests' imports have connected would wait for the lane too.
     for signal in vars(signals).values():
@@ -142,7 +142,7 @@ def test_a_call_keeps_its_thread_if_it_is_recent_or_its_job_runs(
 ):
     attempt, thread = calls.submit(loop)
     if is_recent:
-        monkeypatch.setattr(lanes, "_STUCK_AFTER", 3600)
+        monkeypatch.setattr(orm_threads, "_STUCK_AFTER", 3600)
         abandon(loop, attempt)
     has_started = threading.Event()
     threads = []

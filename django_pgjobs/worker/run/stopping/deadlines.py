@@ -37,7 +37,7 @@ from ...watchdog import StallDetector, VitalThread, run_in_thread
 from ..executors import cancel_late_calls
 from .interrupts import Interrupt
 from .programs import kill_programs, waits_ended
-from .traps import Trap
+from .trace_hooks import TraceHook
 
 #: Seconds that the timer thread sleeps at most, so that a later deadline need not wake it.
 _LONGEST_SLEEP: Final = 1.0
@@ -81,7 +81,7 @@ class Deadline:
         self._at = self._rings_at = self._expired_at = math.inf
         self._alarm = Alarm(self._ring)
         self._later_alarms: list[Alarm] = []
-        self._traps: list[Trap] = []
+        self._trace_hooks: list[TraceHook] = []
         self.has_passed = False
 
     def start(self, seconds: float, overtime: Overtime) -> None:
@@ -120,8 +120,8 @@ class Deadline:
             self._thread_id = None
         if self.has_passed:
             _interrupted.pop(threading.get_ident(), None)
-            while self._traps:
-                self._traps.pop().remove()
+            while self._trace_hooks:
+                self._trace_hooks.pop().remove()
         if not self._afterwards:
             self._watch.drop(self._alarm)
 
@@ -157,8 +157,8 @@ class Deadline:
         interrupt = self._interrupt_for(threading.get_ident())
         # Until the alarm, the handler would go on as if a killed program had finished, or an
         # interrupted condition were false.
-        self._traps.append(interrupt.trap)
-        interrupt.set_own_trap(frame)
+        self._trace_hooks.append(interrupt.trace_hook)
+        interrupt.set_own_trace_hook(frame)
         alarm = Alarm(lambda: run_in_thread(self._send, interrupt))
         self._watch.add(monotonic() + _RAISE_AGAIN_AFTER, alarm)
 

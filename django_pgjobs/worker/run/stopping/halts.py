@@ -30,7 +30,7 @@ from ...watchdog import VitalThread, run_in_thread
 from .interrupts import Interrupt, may_raise_in
 from .origins import Origin, current_branch
 from .safe_points import can_raise
-from .traps import Trap
+from .trace_hooks import TraceHook
 
 #: Seconds between looks at what an attempt is still running.
 _CHECK_EVERY: Final = 0.05
@@ -68,7 +68,7 @@ class Haltable:
         self.halted_at = 0.0
         self._frame: FrameType | None = None
         self._sending: Future[None] | None = None
-        self._trap: Trap | None = None
+        self._trace_hook: TraceHook | None = None
         self._first_caught_at = 0.0
 
     @property
@@ -87,8 +87,8 @@ class Haltable:
     def __exit__(self, *error: object) -> None:
         self._frame = None
         _blocks.discard(self)
-        if self._trap:
-            self._trap.remove()
+        if self._trace_hook:
+            self._trace_hook.remove()
 
     def is_executing(self) -> bool:
         """Return whether its thread is in the block at this moment."""
@@ -104,17 +104,20 @@ class Haltable:
 
     def halt_again(self) -> None:
         """Raise Halted at the next safe point, after the block has discarded it."""
-        if self._trap is None:
-            self._trap, self._first_caught_at = Trap(self.thread_id, self._spring), monotonic()
+        if self._trace_hook is None:
+            self._trace_hook, self._first_caught_at = (
+                TraceHook(self.thread_id, self._spring),
+                monotonic(),
+            )
         # Not the frames of this call, which would keep the exception alive.
-        self._trap.set(list(dropwhile(_is_ours, frames_of_thread(self.thread_id))))
+        self._trace_hook.set(list(dropwhile(_is_ours, frames_of_thread(self.thread_id))))
         if self not in _blocks:
-            self._trap.remove()
+            self._trace_hook.remove()
 
     def _spring(self, frame: FrameType) -> None:
         is_safe = can_raise(frame) and may_raise_in(frame, self._first_caught_at)
-        if is_safe and self._trap and self.is_executing():
-            self._trap.set(())
+        if is_safe and self._trace_hook and self.is_executing():
+            self._trace_hook.set(())
             raise Halted
 
 

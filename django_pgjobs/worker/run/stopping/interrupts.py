@@ -1,7 +1,7 @@
 """Have another thread raise an exception in the project's code, where that skips no cleanup.
 
 A library would take the exception for a failure of its own, and retry a request, reject valid
-input or keep a lock that other jobs need. So a library call may finish, and a trap (traps.py)
+input or keep a lock that other jobs need. So a library call may finish, and a trap (trace_hooks.py)
 raises the exception at the next safe point after it (safe_points.py). A library gets it only if:
 
 - It keeps going (library_calls.py), or sleeps before its next try.
@@ -43,7 +43,7 @@ from ...project_code import is_project_code
 from ...watchdog import run_in_thread
 from . import safe_points
 from .library_calls import LOOK_EVERY, LibraryCall, is_futile_wait, is_import
-from .traps import Trap, without_trap
+from .trace_hooks import TraceHook, without_trace_hook
 
 #: Seconds that an exception waits for cleanup code, which may be what hangs.
 CLEANUP_WITHIN: Final = 1.0
@@ -81,7 +81,9 @@ class Interrupt:
     def __post_init__(self) -> None:
         #: Whether the thread has raised the exception itself.
         self.is_raised = False
-        self.trap = Trap(self.thread_id, self._on_instruction, self._on_error, self._on_return)
+        self.trace_hook = TraceHook(
+            self.thread_id, self._on_instruction, self._on_error, self._on_return
+        )
         self._is_final = not issubclass(self.kind, Exception)
         #: From when the exception has been due in libraries too.
         self._anywhere_since: float | None = None
@@ -92,14 +94,14 @@ class Interrupt:
         # exception can arrive just as the thread takes this lock, which then stays held.
         self._turn = threading.Lock()
 
-    def set_own_trap(self, frame: FrameType) -> None:
+    def set_own_trace_hook(self, frame: FrameType) -> None:
         """Have the calling thread raise the exception in ``frame`` or one of its callers.
 
         Then call ``send``, in case the trap is never reached. Later, remove it in this thread.
         """
         _waiting[self.thread_id] = self
         self._anywhere_since = self.since
-        self._set_trap(own_frames(frame))
+        self._set_trace_hook(own_frames(frame))
 
     def send(self) -> None:
         """Wait until the exception is raised, or no longer wanted."""
@@ -118,7 +120,7 @@ class Interrupt:
                 sleep(LOOK_EVERY)
         finally:
             self._stop_waiting()
-            self.trap.remove()
+            self.trace_hook.remove()
 
     @uninterruptible
     def look(self, *, spares_libraries: bool = True) -> bool:
@@ -148,7 +150,7 @@ class Interrupt:
         if is_sent := raise_in_thread(self.thread_id, self.kind, is_due):
             self._hand_over_to(second)
         elif second:
-            second.trap.remove()
+            second.trace_hook.remove()
         return is_sent
 
     def _second_for(self, frames: list[Frame]) -> _SecondInterrupt | None:
@@ -169,7 +171,7 @@ class Interrupt:
         has_moved = frames != self._last_seen
         self._last_seen = frames
         exposed = _exposed(frames, in_imports=self._is_final)
-        if (stack := without_trap(frames))[0] in exposed:
+        if (stack := without_trace_hook(frames))[0] in exposed:
             self._library_call.note(stack, has_moved=has_moved)
         if self._library_call.is_overdue() or (self._is_final and not has_moved):
             self._stop_sparing()
@@ -178,7 +180,7 @@ class Interrupt:
         is_waiting = may_send and not has_moved and safe_points.is_in_call(frames[0])
         if is_waiting and is_futile_wait(frames):
             self._anywhere_since = self.since
-        if not self._set_trap(frames):
+        if not self._set_trace_hook(frames):
             # Without a trap, the handler would go on after the library call.
             return may_send
 
@@ -187,7 +189,7 @@ class Interrupt:
             return False
         return safe_points.can_receive(frames[0], is_late=_is_late(since))
 
-    def _set_trap(self, frames: list[Frame]) -> bool:
+    def _set_trace_hook(self, frames: list[Frame]) -> bool:
         is_anywhere = self._anywhere_since is not None
         # Watched code is slow, so a short loop in a library would become a long one.
         is_slow = monotonic() - self.since > self._library_call.patience
@@ -200,16 +202,16 @@ class Interrupt:
             watched = list(filter(is_project_code, watched))
         calls = [callee for callee, caller in pairwise(frames) if caller in watched]
         self._pause_while_waiting(frames)
-        return self.trap.set(watched, calls)
+        return self.trace_hook.set(watched, calls)
 
     def _pause_while_waiting(self, frames: list[Frame]) -> None:
         """Keep a thread's wait from slowing down other jobs that run the same functions."""
         # The trap's own call causes no events, so nothing would end a pause there.
-        may_wait = self.thread_id != threading.get_ident() and frames == without_trap(frames)
+        may_wait = self.thread_id != threading.get_ident() and frames == without_trace_hook(frames)
         if may_wait and safe_points.is_in_call(frames[0]):
-            self.trap.pause_in(frames[0])
+            self.trace_hook.pause_in(frames[0])
         else:
-            self.trap.resume()
+            self.trace_hook.resume()
 
     def _stop_sparing(self) -> None:
         # The library's cleanup code gets its time from now on.
@@ -255,7 +257,7 @@ class Interrupt:
         """Return whether this was waiting. If its exception was lost, another may be instead."""
         # The frames would keep the handler's variables alive.
         self._last_seen, self._library_call = [], LibraryCall()
-        self.trap.frames = self.trap.calls = frozenset()
+        self.trace_hook.frames = self.trace_hook.calls = frozenset()
         is_waiting = _waiting.get(self.thread_id) is self
         if is_waiting:
             _waiting.pop(self.thread_id, None)
@@ -271,7 +273,7 @@ class _SecondInterrupt(Interrupt):
 
     def look(self, *, spares_libraries: bool = True) -> bool:
         """Return True when done."""
-        is_waiting = _waiting.get(self.thread_id) is self and bool(self.trap.frames)
+        is_waiting = _waiting.get(self.thread_id) is self and bool(self.trace_hook.frames)
         return not (is_waiting and self.is_wanted())
 
     def _on_error(self, frame: FrameType, error: BaseException) -> None:

@@ -15,7 +15,7 @@ from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.frames import frames_of_thread, own_frames
 from django_pgjobs.worker.run.stopping import interrupts
 from django_pgjobs.worker.run.stopping.halts import Halted
-from django_pgjobs.worker.run.stopping.traps import Trap
+from django_pgjobs.worker.run.stopping.trace_hooks import TraceHook
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.interruptions.generated import Handler, play
 
@@ -205,12 +205,12 @@ def test_without_the_gil_a_call_that_returns_as_it_is_interrupted_leaves_the_loc
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="needs sys.monitoring")
 def test_setting_a_trap_again_does_not_stop_all_threads(monkeypatch):
     rows, changes = (row for row in range(2)), []
-    trap = Trap(threading.get_ident(), lambda frame: None)
-    trap.set(own_frames(rows.gi_frame))
+    trace_hook = TraceHook(threading.get_ident(), lambda frame: None)
+    trace_hook.set(own_frames(rows.gi_frame))
     monkeypatch.setattr(sys.monitoring, "set_local_events", lambda *args: changes.append(args))
 
-    trap.set(own_frames(rows.gi_frame))
-    trap.remove()
+    trace_hook.set(own_frames(rows.gi_frame))
+    trace_hook.remove()
 
     assert changes == []
 

@@ -19,7 +19,7 @@ from django.db import OperationalError, connections
 from django_pgjobs import JobContext
 from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.exceptions import LeaseLost
-from django_pgjobs.worker.pools.lanes import ClosingExecutor
+from django_pgjobs.worker.pools.orm_threads import ClosingExecutor
 from django_pgjobs.worker.run.connections.cleanup import (
     QueryMonitor,
     cancel_queries,

@@ -335,7 +335,7 @@ def test_a_debugger_or_profiler_that_starts_during_the_call_does_not_lose_the_ti
 
 def test_nothing_is_traced_after_a_timeout(run, monkeypatch):
     # Another test may have left a stuck handler.
-    monkeypatch.setattr("django_pgjobs.worker.run.stopping.traps._traps", set())
+    monkeypatch.setattr("django_pgjobs.worker.run.stopping.trace_hooks._traps", set())
     run.names["sys"] = sys
 
     assert run(f"{catching('library.request()')}\nseen.append(sys.gettrace())")[-1] is None

@@ -26,7 +26,7 @@ from typing import Any, Final
 from asgiref.sync import sync_to_async
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...adapters.asgiref import LANES, context_for
+from ...adapters.asgiref import ORM_THREADS, context_for
 from ...script_prefix import apply_script_prefix
 from ...sentry import pass_scope_to
 from ..attempts import Attempt
@@ -55,7 +55,7 @@ _caller: Final[ContextVar[Attempt | None]] = ContextVar("pgjobs_lane_caller", de
 _Call = tuple[Future[Any], Callable[[], Any], Attempt | None]
 
 
-class Lane(Executor):
+class OrmThread(Executor):
     """A thread for ORM calls, and the context that selects it. Use only from the event loop.
 
     The calls of handlers that share a lane interleave, so a transaction must start and finish
@@ -63,7 +63,7 @@ class Lane(Executor):
     """
 
     def __init__(self) -> None:
-        LANES.require()
+        ORM_THREADS.require()
         self._context = Context()
         # The process in which the thread is running, and a substitute for any other case.
         self._pid: int | None = None

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import pytest
 
 from django_pgjobs.worker.frames import frames_of_thread
-from django_pgjobs.worker.run.stopping import traps
+from django_pgjobs.worker.run.stopping import trace_hooks
 from django_pgjobs.worker.run.stopping.safe_points import is_in_call
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.run.stopping.late_calls import catching, run, short_patience
@@ -29,13 +29,13 @@ shared.append(import_feed)
 @contextmanager
 def recorded_callbacks():
     """Replace the traps' callbacks, and yield the functions in which this thread gets any."""
-    tool, thread_id, names = traps._tool_id(), threading.get_ident(), []
+    tool, thread_id, names = trace_hooks._tool_id(), threading.get_ident(), []
 
     def record(code, *details):
         if threading.get_ident() == thread_id:
             names.append(code.co_name)
 
-    events = [getattr(sys.monitoring.events, name) for name in traps._EVENTS]
+    events = [getattr(sys.monitoring.events, name) for name in trace_hooks._EVENTS]
     previous = [sys.monitoring.register_callback(tool, event, record) for event in events]
     try:
         yield names
@@ -116,17 +116,17 @@ def stack_in(thread, name):
 def test_a_trap_is_not_paused_in_a_call_that_has_ended(two_waits):
     thread, first, second = two_waits
     sprung = []
-    trap = traps.Trap(thread.ident, sprung.append)
+    trace_hook = trace_hooks.TraceHook(thread.ident, sprung.append)
     waiting, handler, *_ = stack_in(thread, "connect")
     first.release()
     stack_in(thread, "read")
 
     try:
-        trap.pause_in(waiting)
-        trap.set([handler])
+        trace_hook.pause_in(waiting)
+        trace_hook.set([handler])
         second.release()
         thread.join(PATIENCE)
     finally:
-        trap.remove()
+        trace_hook.remove()
 
     assert handler.live in sprung

@@ -26,10 +26,10 @@ _TOOL_IDS: Final = (4, 5, 3)
 #: The events of ``sys.monitoring``, and their names for a trace function.
 _EVENTS: Final = {"INSTRUCTION": "opcode", "PY_RETURN": "return", "RAISE": "exception"}
 
-_traps: Final[set[Trap]] = set()
+_trace_hooks: Final[set[TraceHook]] = set()
 
 
-class Trap:
+class TraceHook:
     """Calls functions in a thread. What they raise is raised in the frame that they get.
 
     Args:
@@ -59,7 +59,7 @@ class Trap:
         """Watch these frames and calls instead of any others. Return whether that works."""
         self.frames = frozenset(frame.live for frame in frames)
         self.calls = frozenset(frame.live for frame in calls)
-        _traps.add(self)
+        _trace_hooks.add(self)
         if _tool_id() is None:
             return self._set_trace()
         for frame in frames:
@@ -82,7 +82,7 @@ class Trap:
         self.resume()
         _prepare_for_other_tools(caller.f_code)
         self.paused_in = caller.f_code
-        _traps.add(self)
+        _trace_hooks.add(self)
         _update_events(caller.f_code)
         # The thread may have left before that frame had events. Until now, the others had theirs.
         if frames_of_thread(self.thread_id)[:1] != [caller]:
@@ -119,13 +119,13 @@ class Trap:
 
     def remove(self) -> None:
         """Stop watching. Only the watched thread can also restore its own trace function."""
-        _traps.discard(self)
+        _trace_hooks.discard(self)
         self.frames = self.calls = frozenset()
         if self._restore and threading.get_ident() == self.thread_id:
             self._restore()
 
 
-def without_trap(frames: list[Frame]) -> list[Frame]:
+def without_trace_hook(frames: list[Frame]) -> list[Frame]:
     """Return a stack without the call of a trap, in which watched code spends most of its time."""
     own = [index for index, frame in enumerate(frames) if frame.f_globals is globals()]
     return frames[max(own, default=-1) + 1 :]
@@ -168,12 +168,14 @@ def _update_events(code: CodeType) -> None:
     # Loops, because another thread may be here too. Without the GIL, each call stops all threads.
     while _monitoring.get_local_events(tool, code) != (events := _events_of(code)):
         _monitoring.set_local_events(tool, code, events)
-    while _monitoring.get_events(tool) != (events := _monitoring.events.RAISE if _traps else 0):
+    while _monitoring.get_events(tool) != (
+        events := _monitoring.events.RAISE if _trace_hooks else 0
+    ):
         _monitoring.set_events(tool, events)
 
 
 def _events_of(code: CodeType) -> int:
-    return max((trap.events_of(code) for trap in _traps.copy()), default=0)
+    return max((trace_hook.events_of(code) for trace_hook in _trace_hooks.copy()), default=0)
 
 
 def _all_local_events() -> int:
@@ -182,11 +184,11 @@ def _all_local_events() -> int:
 
 @uninterruptible
 def _on_event(event: str, code: CodeType, offset: int, value: Any = None) -> None:
-    for trap in _traps.copy():
-        if trap.thread_id == threading.get_ident():
-            trap.resume()
-    for trap in _traps.copy():
-        if id(code) in trap.events:
+    for trace_hook in _trace_hooks.copy():
+        if trace_hook.thread_id == threading.get_ident():
+            trace_hook.resume()
+    for trace_hook in _trace_hooks.copy():
+        if id(code) in trace_hook.events:
             return _interrupt_here(sys._getframe(1), event, value)
     return _update_events(code)
 
@@ -205,7 +207,11 @@ def _trace(frame: FrameType, event: str, value: Any) -> None:
 
 
 def _is_watched() -> bool:
-    return any(trap.frames for trap in _traps.copy() if trap.thread_id == threading.get_ident())
+    return any(
+        trace_hook.frames
+        for trace_hook in _trace_hooks.copy()
+        if trace_hook.thread_id == threading.get_ident()
+    )
 
 
 class _TraceAgain:
@@ -218,13 +224,13 @@ class _TraceAgain:
 
 def _interrupt_here(frame: FrameType, event: str, error: Any) -> None:
     try:
-        for trap in _traps.copy():
-            if event == "opcode" and frame in trap.frames:
-                trap.spring(frame)
-            elif event == "return" and frame in trap.calls:
-                trap.on_return(frame)
-            elif event == "exception" and frame in trap.frames:
-                trap.on_error(frame, error)
+        for trace_hook in _trace_hooks.copy():
+            if event == "opcode" and frame in trace_hook.frames:
+                trace_hook.spring(frame)
+            elif event == "return" and frame in trace_hook.calls:
+                trace_hook.on_return(frame)
+            elif event == "exception" and frame in trace_hook.frames:
+                trace_hook.on_error(frame, error)
     except BaseException as raised:
         # The user wants to see where the handler was, and not how it was stopped.
         raised.__traceback__ = None
