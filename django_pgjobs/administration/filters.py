@@ -21,8 +21,8 @@ from ..parsing import from_project_time, make_plain
 from ..parsing.tenants import Tenant, plain_tenant, tenant_problems
 from ..states import FINAL, JobStatus
 from ..store.administer import (
+    FilterParams,
     FoundJobs,
-    Wanted,
     find_chosen_jobs,
     find_unfinished_jobs,
     find_unsuccessful_jobs,
@@ -257,9 +257,9 @@ def may_continue(found: FoundJobs) -> bool:
 
 def parameters_of(
     wanted: UnfinishedFilter | UnsuccessfulFilter, tenants: frozenset[int] | None
-) -> Wanted:
+) -> FilterParams:
     """Return a filter's values as statement parameters, limited to ``tenants`` if given."""
-    return Wanted(
+    return FilterParams(
         status=wanted.status and JobStatus(wanted.status).value,
         job_name=wanted.job,
         queue=wanted.queue,

@@ -39,7 +39,7 @@ from ..observability.log_relay import relayed_logging
 from ..observability.status.causes import capped
 from ..observability.status.denials import explain_denial
 from ..observability.status.disruptions import find_write_problem
-from ..observability.status.health import READ_AT_MOST, Symptoms, read_symptoms
+from ..observability.status.health import READ_AT_MOST, HealthData, read_health_data
 from ..observability.status.lateness import GATES_EACH
 from ..observability.status.named_tenants import find_hashed_tenants
 from ..observability.status.problems import COUNT_AT_MOST, Kind, Problem, key_of
@@ -189,7 +189,7 @@ class Watcher:
             if is_settling:
                 self._ledger.resume(lease.now, self._interval)
             with expecting_no_rows(connection, self._empty_statements):
-                symptoms = read_symptoms(connection, self._settings)
+                symptoms = read_health_data(connection, self._settings)
             problems = problems_to_alert(symptoms)
             if is_settling:
                 problems = [one for one in problems if one.kind is not Kind.UNRESPONSIVE_WORKER]
@@ -385,7 +385,7 @@ def alerts_on_demand(
         yield start
 
 
-def problems_to_alert(symptoms: Symptoms) -> list[Problem]:
+def problems_to_alert(symptoms: HealthData) -> list[Problem]:
     """Return the causes. Each one continues while its kind can't be read completely.
 
     Otherwise a bound on the check could cause a false recovery.
@@ -396,7 +396,7 @@ def problems_to_alert(symptoms: Symptoms) -> list[Problem]:
     ]
 
 
-def ongoing_keys(symptoms: Symptoms) -> frozenset[str]:
+def ongoing_keys(symptoms: HealthData) -> frozenset[str]:
     """Return the keys of what is still wrong, and of the kinds whose reading reached its bound."""
     losses = symptoms.losses
     unexpected = (one.jobs for one in losses.expired if one.job_name not in losses.expected)

@@ -69,7 +69,6 @@ from .children import ChildSweeper
 from .cron.overdue_schedules import ScheduleWatch
 from .cron.scheduler import Scheduler, SlotPruner
 from .inspector import Inspector
-from .lookout import TICK, Lookout
 from .partitions import HistoryPruner, IdRangeKeeper, Partitioner
 from .presence import PresenceKeeper
 from .quotas import BacklogCounter, QuotaKeeper
@@ -83,6 +82,7 @@ from .unblocking.gate_changes import GateWatcher
 from .unblocking.gates import GateKeeper, GatePruner
 from .unblocking.pauses import PauseKeeper
 from .unblocking.steps import Resumer, WaitSweeper
+from .work_probe import TICK, WorkProbe
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
@@ -135,7 +135,7 @@ class Maintainer:
         self._stopping = threading.Event()
         self._is_leader = self._is_standby = False
         self._renew_at = self._look_at = 0.0
-        self._lookout = Lookout()
+        self._work_probe = WorkProbe()
         self._due: dict[str, float] = {}
         self._failures: Counter[str] = Counter()
         #: Grows with each pass of the loop and each step, so that a watchdog can detect a stall.
@@ -280,7 +280,7 @@ class Maintainer:
         if leads != self._is_leader:
             self._is_leader = leads
             # A crash of the server or of another leader may have lost the records of some work.
-            self._lookout = Lookout()
+            self._work_probe = WorkProbe()
             logger.info(
                 "maintenance %s: process=%s",
                 "became leader" if leads else "is on standby",
@@ -300,7 +300,7 @@ class Maintainer:
     def _look(self) -> None:
         self._look_at = monotonic() + TICK
         try:
-            self._lookout.look(self._session.connection)
+            self._work_probe.look(self._session.connection)
         except psycopg.Error as error:
             self._look_at = monotonic() + _LONGEST_RETRY
             if is_unavailable(error):
@@ -310,7 +310,9 @@ class Maintainer:
             logger.warning("Cannot look for work, so all services will run: %s", _reason(error))
 
     def _next_run(self, name: str) -> float:
-        return max(self._due[name], self._lookout.sleeps_until(name)) if name in self._due else 0.0
+        return (
+            max(self._due[name], self._work_probe.sleeps_until(name)) if name in self._due else 0.0
+        )
 
     def _lead(self) -> bool:
         """Acquire or renew leadership; return whether this process is the leader."""
@@ -335,7 +337,7 @@ class Maintainer:
         self._due[service.name] = monotonic() + service.interval.total_seconds() * jitter
         try:
             report = self._run_service(service)
-            self._lookout.note_run(service.name, report, monotonic())
+            self._work_probe.note_run(service.name, report, monotonic())
             if report.is_partial:
                 self._due[service.name] = min(self._due[service.name], monotonic() + TICK)
             if report.is_blocked:
@@ -343,7 +345,7 @@ class Maintainer:
             else:
                 del self._failures[service.name]
         except Exception as error:
-            self._lookout.wake(service.name)
+            self._work_probe.wake(service.name)
             if not (isinstance(error, psycopg.Error) and is_transient(error)):
                 logger.exception("The maintenance service %r failed", service.name)
                 return

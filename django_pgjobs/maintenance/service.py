@@ -44,7 +44,7 @@ class MaintenanceService(Protocol):
 
     @property
     def interval(self) -> timedelta:
-        """The time between runs, unless the service is asleep: see lookout.py."""
+        """The time between runs, unless the service is asleep: see work_probe.py."""
         ...
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:

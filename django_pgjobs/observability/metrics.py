@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from .samples import METRICS, Histogram, Kind, Sample, labels_of, read_samples
+from .samples import METRICS, Histogram, MetricType, Sample, labels_of, read_samples
 
 try:
     from prometheus_client.core import (
@@ -28,9 +28,9 @@ except ModuleNotFoundError as error:
 Family = GaugeMetricFamily | CounterMetricFamily | HistogramMetricFamily
 
 _FAMILIES: Final = {
-    Kind.GAUGE: GaugeMetricFamily,
-    Kind.COUNTER: CounterMetricFamily,
-    Kind.HISTOGRAM: HistogramMetricFamily,
+    MetricType.GAUGE: GaugeMetricFamily,
+    MetricType.COUNTER: CounterMetricFamily,
+    MetricType.HISTOGRAM: HistogramMetricFamily,
 }
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from time import monotonic
 from typing import Final
 
-from .samples import METRICS, Histogram, Kind, Sample, labels_of, read_samples
+from .samples import METRICS, Histogram, MetricType, Sample, labels_of, read_samples
 
 try:
     from opentelemetry.metrics import CallbackOptions, MeterProvider, Observation, get_meter
@@ -38,9 +38,9 @@ def register(provider: MeterProvider | None = None) -> None:
     meter = get_meter("django_pgjobs", meter_provider=provider)
     reading = _Reading()
     for name, metric in METRICS.items():
-        if metric.kind is Kind.COUNTER:
+        if metric.kind is MetricType.COUNTER:
             meter.create_observable_counter(name, [reading.of(name)], description=metric.text)
-        elif metric.kind is Kind.GAUGE:
+        elif metric.kind is MetricType.GAUGE:
             meter.create_observable_gauge(name, [reading.of(name)], description=metric.text)
         else:
             # Use gauges, because an exporter would append "_total" to a counter's name.

@@ -55,7 +55,7 @@ _BOUNDS_AS_LABELS: Final = [*map(str, BOUNDS[:-1]), "+Inf"]
 UP: Final = "pgjobs_up"
 
 
-class Kind(Enum):
+class MetricType(Enum):
     """The type of a metric."""
 
     GAUGE = "gauge"
@@ -69,7 +69,7 @@ class Metric:
 
     text: str
     labels: tuple[str, ...] = ()
-    kind: Kind = Kind.GAUGE
+    kind: MetricType = MetricType.GAUGE
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,17 +134,17 @@ METRICS: Final[dict[str, Metric]] = {
         "Median run time of the tenant's last 100 jobs.", ("tenant",)
     ),
     "pgjobs_job_wait_seconds": Metric(
-        "Time from when a job was due until a worker claimed it.", _JOB, Kind.HISTOGRAM
+        "Time from when a job was due until a worker claimed it.", _JOB, MetricType.HISTOGRAM
     ),
     "pgjobs_job_run_seconds": Metric(
-        "Run time of attempts, by outcome.", (*_JOB, "outcome"), Kind.HISTOGRAM
+        "Run time of attempts, by outcome.", (*_JOB, "outcome"), MetricType.HISTOGRAM
     ),
     "pgjobs_claim_seconds": Metric(
-        "Duration of claim queries that returned jobs.", ("queue",), Kind.HISTOGRAM
+        "Duration of claim queries that returned jobs.", ("queue",), MetricType.HISTOGRAM
     ),
-    "pgjobs_dead_jobs_total": Metric("Jobs that failed permanently.", _JOB, Kind.COUNTER),
+    "pgjobs_dead_jobs_total": Metric("Jobs that failed permanently.", _JOB, MetricType.COUNTER),
     "pgjobs_lost_attempts_total": Metric(
-        "Attempts whose worker or process died or lost its lease.", _JOB, Kind.COUNTER
+        "Attempts whose worker or process died or lost its lease.", _JOB, MetricType.COUNTER
     ),
     "pgjobs_workers": Metric("Workers that sent a heartbeat within the last lease duration."),
     "pgjobs_maintenance_alive": Metric("Whether a maintenance process is the leader."),

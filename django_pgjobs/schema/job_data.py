@@ -18,7 +18,7 @@ FIELD_NAME: Final = r"\$?[a-z_][A-Za-z_]*"
 ERASED_RESULT: Final = {"$unkept": "It was erased."}
 
 
-class Kind(Enum):
+class TableRelation(Enum):
     """How a table's rows relate to jobs, which decides what removes their data."""
 
     #: A job or a schedule. An erasure searches it, and then clears or deletes it.
@@ -39,7 +39,7 @@ class Kind(Enum):
     TRANSIENT = auto()
 
 
-OWNER, ATTEMPT, PART, GATE, TRACE, OVERRIDE, CELERY, TRANSIENT = Kind
+OWNER, ATTEMPT, PART, GATE, TRACE, OVERRIDE, CELERY, TRANSIENT = TableRelation
 
 
 class Place(NamedTuple):
@@ -51,7 +51,7 @@ class Place(NamedTuple):
     """
 
     table: str
-    kind: Kind
+    kind: TableRelation
     plain: tuple[str, ...] = ()
     sealed: tuple[str, ...] = ()
 
@@ -114,7 +114,7 @@ PLACES: Final = (
 )
 
 
-def places_of(*kinds: Kind) -> list[Place]:
+def places_of(*kinds: TableRelation) -> list[Place]:
     """Return the places of some kinds."""
     return [place for place in PLACES if place.kind in kinds]
 

@@ -116,7 +116,7 @@ class CountedJobs:
     samples: list[JobId]
 
 
-class Wanted(TypedDict):
+class FilterParams(TypedDict):
     """A filter as statement parameters. None matches any value."""
 
     status: str | None
@@ -226,7 +226,12 @@ def limit_lock_wait(connection: Executor, *, timeout: str) -> str:
 
 
 def find_unfinished_jobs(
-    connection: Executor, *, after_id: int, until_id: int, limit: int, **wanted: Unpack[Wanted]
+    connection: Executor,
+    *,
+    after_id: int,
+    until_id: int,
+    limit: int,
+    **wanted: Unpack[FilterParams],
 ) -> FoundJobs:
     """Search one batch of unfinished jobs."""
     params = {"after_id": after_id, "until_id": until_id, "limit": limit, **wanted}
@@ -234,7 +239,7 @@ def find_unfinished_jobs(
 
 
 def count_unfinished_jobs(
-    connection: Executor, *, limit: int, samples: int, **wanted: Unpack[Wanted]
+    connection: Executor, *, limit: int, samples: int, **wanted: Unpack[FilterParams]
 ) -> CountedJobs:
     """Count the unfinished jobs that match."""
     params = {"limit": limit, "samples": samples, **wanted}
@@ -254,7 +259,7 @@ def find_unsuccessful_jobs(
     fingerprint: str | None,
     error_classes: list[str] | None = None,
     own_only: bool = False,
-    **wanted: Unpack[Wanted],
+    **wanted: Unpack[FilterParams],
 ) -> FoundJobs:
     """Search a batch of dead or cancelled jobs."""
     batch = {"after_id": after_id, "until_id": until_id, "limit": limit}

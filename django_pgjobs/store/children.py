@@ -12,7 +12,7 @@ from .keys import redrivable_for
 
 
 @dataclass(frozen=True, slots=True)
-class Forward:
+class CancellationToForward:
     """A request to cancel a workflow's children, which other shards may not have yet."""
 
     workflow_id: JobId
@@ -42,20 +42,20 @@ def add_forwards(
 
 def list_forwards(
     connection: Executor, *, limit: int, successor_id: int | None = None
-) -> list[Forward]:
+) -> list[CancellationToForward]:
     """Return the requests that other shards need."""
     params = {"successor_id": successor_id, "limit": limit}
-    return fetch_rows(connection, "children/list_forwards", params, Forward)
+    return fetch_rows(connection, "children/list_forwards", params, CancellationToForward)
 
 
-def deliver_forwards(target: Executor, forwards: Iterable[Forward]) -> None:
+def deliver_forwards(target: Executor, forwards: Iterable[CancellationToForward]) -> None:
     """Store requests on another shard. This is safe to repeat."""
     for one in forwards:
         request_cancellation(target, [one.workflow_id], token=one.token, tenants=None)
     schedule_sweeps(target)
 
 
-def delete_forwards(connection: Executor, forwards: Sequence[Forward]) -> None:
+def delete_forwards(connection: Executor, forwards: Sequence[CancellationToForward]) -> None:
     """Note that every shard has these requests."""
     keys = [f"{one.workflow_id} {one.token}" for one in forwards]
     execute(connection, "children/delete_forwards", {"keys": keys, "limit": len(keys)})

@@ -175,7 +175,7 @@ class UrlBreaker:
 
 
 @dataclass(frozen=True, slots=True)
-class Payment:
+class RateLimitPayment:
     """The permits of a rate limit that an admitted job has spent."""
 
     gate: str
@@ -230,7 +230,7 @@ class ClaimedJob:
     _: KW_ONLY
     is_capped: bool = False
     gates: Sequence[str] = ()
-    payments: Sequence[Payment] = ()
+    payments: Sequence[RateLimitPayment] = ()
     breaker: str | None = None
     is_watched: bool = False
     shard: str | None = None

@@ -47,7 +47,7 @@ class RedriveCheck:
 
 
 @dataclass(frozen=True, slots=True)
-class Ends:
+class OutcomeCounts:
     """The number of redriven jobs with each outcome.
 
     Attributes:
@@ -91,7 +91,9 @@ def find_taken_keys(
     return dict(run(connection, "administer/find_taken_keys", params))
 
 
-def count_redrive_outcomes(connection: Executor, ids: Sequence[int], *, since: datetime) -> Ends:
+def count_redrive_outcomes(
+    connection: Executor, ids: Sequence[int], *, since: datetime
+) -> OutcomeCounts:
     """Count the outcomes of redriven jobs."""
     params = {"ids": list(ids), "since": since}
-    return fetch_row(connection, "administer/count_redrive_outcomes", params, Ends)
+    return fetch_row(connection, "administer/count_redrive_outcomes", params, OutcomeCounts)

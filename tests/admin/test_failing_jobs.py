@@ -8,7 +8,7 @@ import pytest
 
 from django_pgjobs.alerts.ledger import _redacted
 from django_pgjobs.conf import get_settings
-from django_pgjobs.observability.status.health import read_symptoms
+from django_pgjobs.observability.status.health import read_health_data
 from django_pgjobs.observability.status.problems import Kind
 from django_pgjobs.schema.gate_names import gate_label
 from django_pgjobs.store.monitoring.lists import list_tenants
@@ -71,7 +71,7 @@ def test_a_problem_names_the_key_and_its_alert_does_not(connection, name, shown,
     factories.BreakerFactory(name="bank")
     factories.BreakerFactory(name=name, keyed_by="bank", job_names=[], state="open")
 
-    problems = read_symptoms(connection, get_settings()).problems
+    problems = read_health_data(connection, get_settings()).problems
     (problem,) = (one for one in problems if one.kind is Kind.BREAKER)
 
     assert (problem.text, problem.name) == (f"Breaker '{shown}' is open.", name)

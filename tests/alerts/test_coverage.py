@@ -10,7 +10,7 @@ import pytest
 from django_pgjobs.alerts.ledger import Ledger
 from django_pgjobs.alerts.watcher import ongoing_keys, problems_to_alert
 from django_pgjobs.conf import get_settings
-from django_pgjobs.observability.status.health import read_symptoms
+from django_pgjobs.observability.status.health import read_health_data
 from django_pgjobs.observability.status.problems import COUNT_AT_MOST, Kind
 from tests import factories
 
@@ -25,7 +25,7 @@ def test_problems_beyond_the_cap_are_counted_and_alerted(connection):
         "INSERT INTO maintenance_leader VALUES ('maintenance', 'm', now() + interval '1 min')"
     )
 
-    symptoms = read_symptoms(connection, get_settings())
+    symptoms = read_health_data(connection, get_settings())
 
     for kind in (Kind.DEAD_JOBS, Kind.LATE_SCHEDULE):
         *shown, more = [one for one in symptoms.problems if one.kind is kind]
@@ -35,7 +35,7 @@ def test_problems_beyond_the_cap_are_counted_and_alerted(connection):
 
 def test_an_error_that_newer_deaths_push_out_has_not_recovered(connection):
     factories.dead_job(fingerprint="old")
-    before, ledger = read_symptoms(connection, get_settings()), Ledger()
+    before, ledger = read_health_data(connection, get_settings()), Ledger()
     flood = replace(before, dead=[replace(before.dead[0], fingerprint="new", jobs=COUNT_AT_MOST)])
     start, interval = factories.server_now(), timedelta(seconds=10)
 

@@ -19,7 +19,7 @@ from django_pgjobs.alerts.ledger import Delivery
 from django_pgjobs.alerts.senders import Sender
 from django_pgjobs.alerts.watcher import Watcher, watchers_of
 from django_pgjobs.conf import PgJobsSettings, get_settings
-from django_pgjobs.observability.status.health import read_symptoms
+from django_pgjobs.observability.status.health import read_health_data
 from django_pgjobs.store.alerts import save_alerts, take_alerts
 from django_pgjobs.store.execute import run
 from django_pgjobs.store.maintenance.upkeep import take_leadership
@@ -115,7 +115,7 @@ def test_the_worker_role_may_check_for_problems(db):
 
         assert take_alerts(cursor.db, watcher_id="a", term=HOUR)
         assert "dead_jobs" in {
-            one.kind for one in read_symptoms(cursor.db, get_settings()).problems
+            one.kind for one in read_health_data(cursor.db, get_settings()).problems
         }
         assert save_alerts(cursor.db, "{}", watcher_id="a", term=HOUR)
         cursor.execute("RESET ROLE")

@@ -10,7 +10,7 @@ import pytest
 from django_pgjobs import tenant_number
 from django_pgjobs.alerts.watcher import Watcher
 from django_pgjobs.conf import get_settings
-from django_pgjobs.observability.status.health import read_symptoms
+from django_pgjobs.observability.status.health import read_health_data
 from django_pgjobs.observability.status.named_tenants import find_hashed_tenants
 from tests import factories
 from tests.alerts.watching import received
@@ -53,6 +53,6 @@ def test_an_alert_names_its_tenant(connection, settings, received, *, tenant, st
 
 def test_a_job_id_as_large_as_a_hash_is_not_looked_up(site):
     running_for(id=tenant_number(ADDRESS), tenant_id=tenant_number(KEY))
-    symptoms = read_symptoms(site, get_settings())
+    symptoms = read_health_data(site, get_settings())
 
     assert find_hashed_tenants(symptoms.problems, symptoms) == {tenant_number(KEY)}

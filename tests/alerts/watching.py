@@ -20,7 +20,7 @@ INTERVAL = timedelta(seconds=10)
 
 def alerts_within(seconds, connection, ledger=None, start=None):
     """Return the alerts that are sent if nothing changes for that long."""
-    symptoms, ledger = health.read_symptoms(connection, get_settings()), ledger or Ledger()
+    symptoms, ledger = health.read_health_data(connection, get_settings()), ledger or Ledger()
     # The checks of the server also see the sessions of other tests.
     problems = [
         one for one in problems_to_alert(symptoms) if one.kind != "database" or "partit" in one.key

@@ -15,7 +15,7 @@ from django_pgjobs.models.internal import Recovery, RunTime
 from django_pgjobs.store.maintenance.deleted_runs import RUN_TIMES_KEPT
 from django_pgjobs.store.monitoring.jobs import read_usual_times
 from django_pgjobs.store.monitoring.stuck import list_quiet_batches
-from django_pgjobs.store.redrives import Ends, count_redrive_outcomes
+from django_pgjobs.store.redrives import OutcomeCounts, count_redrive_outcomes
 from tests import factories
 from tests.observability import backlogs
 from tests.observability.backlogs import ago, running_for, site, took
@@ -153,7 +153,9 @@ def test_a_redrive_counts_its_deleted_successes(connection):
     HistoryPruner(of_queues={"default": HOUR}, of_jobs={}).run_once(connection, batch_size=10)
 
     assert not CompletedJob.objects.exists()
-    assert count_redrive_outcomes(connection, ids, since=ago(2 * DAY)) == Ends(completed=1, dead=1)
+    assert count_redrive_outcomes(connection, ids, since=ago(2 * DAY)) == OutcomeCounts(
+        completed=1, dead=1
+    )
 
 
 def test_a_dead_job_remembers_that_its_deleted_fallback_has_run(connection):

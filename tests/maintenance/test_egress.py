@@ -11,9 +11,9 @@ import pytest
 from django_pgjobs.alerts.watcher import Watcher
 from django_pgjobs.conf import get_settings
 from django_pgjobs.maintenance.inspector import Inspector
-from django_pgjobs.maintenance.lookout import Lookout
 from django_pgjobs.maintenance.partitions import IdRangeKeeper, Partitioner
-from django_pgjobs.observability.status.health import read_symptoms
+from django_pgjobs.maintenance.work_probe import WorkProbe
+from django_pgjobs.observability.status.health import read_health_data
 from django_pgjobs.store.connections.sessions import SessionOptions, connect
 from django_pgjobs.store.execute import LastResult, expecting_no_rows
 from django_pgjobs.store.maintenance.partitions import PARTITIONED, create_partition
@@ -53,7 +53,7 @@ def test_more_partitions_add_no_rows(connection):
     def maintain():
         for service in services:
             service.run_once(connection, batch_size=100)
-        read_symptoms(connection, get_settings())
+        read_health_data(connection, get_settings())
 
     def rows_with(ages):
         for age in ages:
@@ -67,9 +67,9 @@ def test_more_partitions_add_no_rows(connection):
 
 
 def test_a_look_that_finds_nothing_new_is_short(session):
-    lookout = Lookout()
+    work_probe = WorkProbe()
 
-    first, second = (bytes_received(session, lambda: lookout.look(session)) for _ in range(2))
+    first, second = (bytes_received(session, lambda: work_probe.look(session)) for _ in range(2))
 
     assert second < 130 < first
 
@@ -114,7 +114,7 @@ def test_the_next_check_finds_a_problem_and_only_that_one_reads_it_twice(session
 
     def check():
         with expecting_no_rows(session, empty):
-            found.append(len(read_symptoms(session, get_settings()).dead))
+            found.append(len(read_health_data(session, get_settings()).dead))
 
     def count_statements():
         return trace(session, check).count('CommandComplete\t "SELECT')
@@ -123,7 +123,7 @@ def test_the_next_check_finds_a_problem_and_only_that_one_reads_it_twice(session
     check()
     factories.dead_job()
     first, second = count_statements(), count_statements()
-    plain = trace(session, lambda: read_symptoms(session, get_settings()))
+    plain = trace(session, lambda: read_health_data(session, get_settings()))
 
     assert found == [0, 0, 1, 1]
     assert first > second == plain.count('CommandComplete\t "SELECT')

@@ -24,7 +24,7 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import registry as definitions
 from django_pgjobs.observability.metrics import register
 from django_pgjobs.observability.opentelemetry import register as register_opentelemetry
-from django_pgjobs.observability.samples import METRICS, Kind
+from django_pgjobs.observability.samples import METRICS, MetricType
 from django_pgjobs.store.monitoring.statistics import Statistic, add_statistics
 from tests import factories
 from tests.docs.blocks import DOCS, blocks_of
@@ -309,7 +309,7 @@ def test_alerts_and_dashboard_ask_for_metrics_and_labels_that_exist(file):
     series = {
         f"{name}{part}"
         for name, metric in METRICS.items()
-        for part in (("_bucket", "_count") if metric.kind is Kind.HISTOGRAM else ("",))
+        for part in (("_bucket", "_count") if metric.kind is MetricType.HISTOGRAM else ("",))
     }
     labels = {label for metric in METRICS.values() for label in metric.labels}
     given = {"le", "instance", "job", "shard"}

@@ -7,7 +7,7 @@ from django.db import connection as wrapper
 
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import CompletedJob
-from django_pgjobs.observability.status.health import read_symptoms
+from django_pgjobs.observability.status.health import read_health_data
 from django_pgjobs.observability.status.problems import Kind
 from django_pgjobs.operations import mute_error
 from django_pgjobs.outbox import publish
@@ -42,7 +42,7 @@ def fail_own_service(count=6):
 
 
 def symptoms():
-    return read_symptoms(wrapper.connection, get_settings())
+    return read_health_data(wrapper.connection, get_settings())
 
 
 def causes(kind):

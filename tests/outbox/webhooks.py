@@ -11,7 +11,7 @@ from django.db import connection as wrapper
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.conf import get_settings
-from django_pgjobs.observability.status.health import read_symptoms
+from django_pgjobs.observability.status.health import read_health_data
 from django_pgjobs.observability.status.problems import Kind
 from django_pgjobs.outbox import new_event, publish
 from django_pgjobs.testing import advance, run_jobs
@@ -147,6 +147,6 @@ def wait(*durations):
 
 def problems():
     """Return the kinds of problems, other than that a test has no processes."""
-    found = read_symptoms(wrapper.connection, get_settings()).causes
+    found = read_health_data(wrapper.connection, get_settings()).causes
     kinds = {one.kind for cause in found for one in (cause, *cause.consequences)}
     return kinds - {Kind.MAINTENANCE, Kind.NO_WORKERS, Kind.OVERDUE_JOBS, Kind.PARTITIONS}

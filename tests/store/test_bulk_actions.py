@@ -17,7 +17,7 @@ pytestmark = pytest.mark.django_db
 
 
 def find(**wanted):
-    anything = dict.fromkeys(administer.Wanted.__annotations__)
+    anything = dict.fromkeys(administer.FilterParams.__annotations__)
     page = {"after_id": 0, "until_id": 2**62, "limit": 10}
     return administer.find_unfinished_jobs(connection, **page, **anything | wanted)
 
@@ -74,7 +74,7 @@ def test_redriven_jobs_are_counted_by_outcome():
 
     ends = redrives.count_redrive_outcomes(connection, ids(jobs), since=PAST)
 
-    assert ends == redrives.Ends(completed=1, failed=2, dead=1, unfinished=2)
+    assert ends == redrives.OutcomeCounts(completed=1, failed=2, dead=1, unfinished=2)
 
 
 def test_only_a_running_job_is_inspected():

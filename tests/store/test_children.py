@@ -52,9 +52,9 @@ def test_only_the_delivered_forwards_are_deleted():
     rows.add_key(OTHER, job_name="a", idempotency_key="2 t")
     children.add_forwards(connection, [1, 2], token="t", successor_id=3)
 
-    children.delete_forwards(connection, [children.Forward(2, "t")])
+    children.delete_forwards(connection, [children.CancellationToForward(2, "t")])
 
-    assert children.list_forwards(connection, limit=10) == [children.Forward(1, "t")]
+    assert children.list_forwards(connection, limit=10) == [children.CancellationToForward(1, "t")]
     assert select("job_id", "job_keys") == [3, OTHER]
 
 
@@ -97,9 +97,9 @@ def test_forwards_are_listed_newest_first_or_by_successor():
     for workflow in (1, 2):
         children.add_forwards(connection, [workflow], token="t", successor_id=workflow + 10)
 
-    assert children.list_forwards(connection, limit=1) == [children.Forward(2, "t")]
+    assert children.list_forwards(connection, limit=1) == [children.CancellationToForward(2, "t")]
     assert children.list_forwards(connection, limit=9, successor_id=11) == [
-        children.Forward(1, "t")
+        children.CancellationToForward(1, "t")
     ]
 
 

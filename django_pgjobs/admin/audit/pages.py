@@ -23,7 +23,7 @@ from ...models import AuditEntry, BulkAct
 from ...observability.tenant_names import tenant_in, with_labels
 from ...parsing.tenants import may_be_hash
 from ...shards import on_shard
-from ...store.redrives import Ends
+from ...store.redrives import OutcomeCounts
 from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.base import BIGINT, ReadOnlyAdmin
@@ -102,7 +102,7 @@ class Progress:
     """
 
     action: BulkAct
-    outcomes: Ends
+    outcomes: OutcomeCounts
     time_left: timedelta | None
 
     @property

@@ -16,7 +16,7 @@ from ...administration.operations.tenant_caps import CHANGE_TENANT
 from ...conf import PgJobsSettings
 from ...definitions.gates.keys import shared_key, split_key
 from ...observability.durations import duration
-from ...observability.status.health import Symptoms, read_symptoms
+from ...observability.status.health import HealthData, read_health_data
 from ...observability.status.lateness import GATES_EACH, is_late
 from ...observability.status.problems import COUNT_AT_MOST, Kind, Problem, counted
 from ...observability.tenant_names import label_of
@@ -38,7 +38,7 @@ _COUNTED_AT_MOST: Final = 1_000
 
 
 @dataclass(frozen=True, kw_only=True)
-class SymptomsWithHolds(Symptoms):
+class HealthDataWithHolds(HealthData):
     """Also has the holds on limits, keys and tenants. Workers may not read who has set them."""
 
     holds: list[StoredHold]
@@ -80,9 +80,9 @@ class HoldNotice:
 
 def read_with_holds(
     connection: psycopg.Connection[Any], settings: PgJobsSettings, mode: ServerMode | None = None
-) -> SymptomsWithHolds:
-    """Return what ``read_symptoms`` does, and the holds."""
-    symptoms = read_symptoms(connection, settings, mode)
+) -> HealthDataWithHolds:
+    """Return what ``read_health_data`` does, and the holds."""
+    symptoms = read_health_data(connection, settings, mode)
     blocked = [jobs for jobs in symptoms.backlog.blocked if jobs.gate.startswith(LIMIT)]
     waiting = [queue for queue in symptoms.queues if queue.pending]
     late = [queue for queue in waiting if queue.queue_name in symptoms.occupancy]
@@ -100,7 +100,7 @@ def read_with_holds(
         counted=_COUNTED_AT_MOST,
         most=_READ_AT_MOST,
     )
-    return SymptomsWithHolds(**vars(symptoms), holds=holds)
+    return HealthDataWithHolds(**vars(symptoms), holds=holds)
 
 
 def _overrides_of(gate: str) -> set[str]:
@@ -112,14 +112,14 @@ def _overrides_of(gate: str) -> set[str]:
     return {gate, limit, f"{limit}/{shared_key({}, (), tenant_id=tenant)}"}
 
 
-def visible_holds(request: HttpRequest, health: SymptomsWithHolds | None) -> list[StoredHold]:
+def visible_holds(request: HttpRequest, health: HealthDataWithHolds | None) -> list[StoredHold]:
     """Return the holds on limits, keys and tenants that the user may see."""
     return [hold for hold in health.holds if _may_view(request, hold)] if health else []
 
 
 def describe_holds(
     request: HttpRequest,
-    health: SymptomsWithHolds | None,
+    health: HealthDataWithHolds | None,
     problems: Collection[Problem],
     names: dict[int, str],
 ) -> list[HoldNotice]:
@@ -153,7 +153,7 @@ def tenant_of(hold: StoredHold) -> int | None:
 
 
 def _of_pauses(
-    request: HttpRequest, health: Symptoms, reported: Collection[tuple[Kind, str]]
+    request: HttpRequest, health: HealthData, reported: Collection[tuple[Kind, str]]
 ) -> Iterator[HoldNotice]:
     for pause in health.pauses:
         name = pause.job_name

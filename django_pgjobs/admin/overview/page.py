@@ -22,7 +22,7 @@ from ...observability.database.findings import grouped
 from ...observability.status.causes import rank
 from ...observability.status.disruptions import find_write_problem
 from ...observability.status.health import (
-    Symptoms,
+    HealthData,
     read_problems_of_tenants,
 )
 from ...observability.status.named_tenants import find_hashed_tenants
@@ -56,7 +56,7 @@ from ..queues.rows import QueueFigures, read_figures, rows_of
 from ..schedules.states import in_state
 from .fixes import Fix, fix_for, is_visible, name_to_pause
 from .heartbeat import is_heartbeat_withheld
-from .holds import SymptomsWithHolds, describe_holds, read_with_holds, tenant_of, visible_holds
+from .holds import HealthDataWithHolds, describe_holds, read_with_holds, tenant_of, visible_holds
 from .hosts import read_hosts
 from .totals import read_totals
 from .unreached import read_unreached_steps
@@ -119,7 +119,7 @@ def overview(request: HttpRequest) -> dict[str, Any]:
 
 
 def _read_names(
-    request: HttpRequest, problems: list[Problem], health: SymptomsWithHolds | None
+    request: HttpRequest, problems: list[Problem], health: HealthDataWithHolds | None
 ) -> dict[int, str]:
     """Return the names or keys of the tenants of problems and holds, with one query for keys."""
     tenants = find_hashed_tenants(problems, health)
@@ -266,7 +266,7 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
     }
 
 
-def _read_activity(request: HttpRequest, span: Span, health: Symptoms | None) -> dict[str, Any]:
+def _read_activity(request: HttpRequest, span: Span, health: HealthData | None) -> dict[str, Any]:
     """Return the totals and the charts. Charts with few bars stay folded until the user asks."""
     since = span.read_start()
     charts = _chart_week(request, since) if span is WEEK else _read_charts(request, span, since)
@@ -302,7 +302,7 @@ def _chart_week(request: HttpRequest, since: datetime) -> list[Chart] | None:
     return [chart_of_counts(since, WEEK.period, completed, failed)]
 
 
-def _read_health(refusal: Problem | None) -> SymptomsWithHolds:
+def _read_health(refusal: Problem | None) -> HealthDataWithHolds:
     mode: ServerMode = "writable" if refusal is None else "read_only"
     wrapper = get_connection()
     with wrapper.wrap_database_errors:
@@ -336,7 +336,7 @@ def _summary(figures: QueueFigures) -> str:
     return text % {"count": grouped(completed)}
 
 
-def _describe_retries(health: Symptoms) -> str:
+def _describe_retries(health: HealthData) -> str:
     retrying = [failures for failures in health.backlog.failures if failures.jobs]
     if not retrying:
         return ""
@@ -350,7 +350,7 @@ def _describe_retries(health: Symptoms) -> str:
     return text % {"count": counted(jobs, has_more=has_more)}
 
 
-def _state_of_retries(health: Symptoms) -> str:
+def _state_of_retries(health: HealthData) -> str:
     """Return the list that has most of the jobs that are being retried."""
     jobs = sum(failures.jobs for failures in health.backlog.failures)
     in_steps = sum(failures.in_steps for failures in health.backlog.failures)

@@ -8,7 +8,7 @@ from typing import Final
 
 from ...exceptions import OperationError
 from ...parsing import make_plain
-from ...store.redrives import Ends
+from ...store.redrives import OutcomeCounts
 from ..operations.selection import BATCH
 
 #: A batch catches up on at most this many seconds. Maintenance may have been down for an hour.
@@ -69,7 +69,7 @@ class Batch:
     stopped: dict[str, int] = field(default_factory=dict)
 
 
-def next_batch(pace: Pace, ends: Ends, *, done: int, elapsed: timedelta) -> Batch:
+def next_batch(pace: Pace, ends: OutcomeCounts, *, done: int, elapsed: timedelta) -> Batch:
     """Decide how many jobs to process next.
 
     Args:

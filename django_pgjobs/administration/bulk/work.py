@@ -11,7 +11,7 @@ from django.db.models.functions import Now
 from ...conf import get_connection
 from ...models import BulkAct
 from ...store.administer import FoundJobs
-from ...store.redrives import Ends, count_redrive_outcomes
+from ...store.redrives import OutcomeCounts, count_redrive_outcomes
 from ..access.system_actors import SystemActor
 from ..filters import UnsuccessfulFilter, may_continue
 from ..operations.selection import BATCH
@@ -42,10 +42,10 @@ def work_on(act_id: int) -> int:
         return _process(act, batch, now=act.now) if batch.size else 0
 
 
-def count_ends(act: BulkAct) -> Ends:
+def count_ends(act: BulkAct) -> OutcomeCounts:
     """Return the outcomes of the jobs that a bulk action has redriven most recently."""
     if not act.watched:
-        return Ends()
+        return OutcomeCounts()
     return count_redrive_outcomes(get_connection(), act.watched, since=act.asked_at)
 
 

@@ -38,7 +38,7 @@ class ChunkedJob(JobContext):
     def complete(self, result: Any = None) -> None:
         """Complete this job with ``result``, regardless of what happens to the others."""
         self._outcome = returned_outcome(result) or Completion(result)
-        self._overtime.note_progress()
+        self._timeout_extension.note_progress()
 
     def end(self, error: BaseException) -> None:
         """Finish this job as if its handler had raised ``error``. The others are not affected.
@@ -51,7 +51,7 @@ class ChunkedJob(JobContext):
                 f"end() takes an exception, such as Retry() or Cancel(), not {error!r}."
             )
         self._outcome = error
-        self._overtime.note_progress()
+        self._timeout_extension.note_progress()
 
     @property
     def outcome(self) -> Completion | BaseException | None:

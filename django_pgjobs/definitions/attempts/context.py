@@ -37,7 +37,7 @@ from .progress import Progress
 from .reruns import RerunState
 from .results import parents_of
 from .sealing import LOG, seals
-from .timeouts import NO_OVERTIME, Overtime, uninterruptible
+from .timeouts import NO_EXTENSION, TimeoutExtension, uninterruptible
 from .uids import uid_of
 from .writing import BaseWriter
 
@@ -97,7 +97,7 @@ class JobContext(BaseWriter, BaseJobContext):
     _deadline: float | None = None
     # Unlike _deadline, this counts from the call of the handler, and ignores a frozen clock.
     _expires_at: float | None = field(default=None, repr=False)
-    _overtime: Overtime = field(default=NO_OVERTIME, repr=False, compare=False)
+    _timeout_extension: TimeoutExtension = field(default=NO_EXTENSION, repr=False, compare=False)
     _is_cut_short: bool = field(default=False, repr=False)
     _owns_process: bool = field(default=False, repr=False)
     _keeps_partial_work: bool = field(default=False, repr=False)
@@ -189,7 +189,7 @@ class JobContext(BaseWriter, BaseJobContext):
         if self._progress is None:
             self._progress = Progress()
         if self._progress.update(current, total, message):
-            self._overtime.note_progress()
+            self._timeout_extension.note_progress()
         if self._relay:
             self._relay()
 
@@ -246,7 +246,7 @@ class JobContext(BaseWriter, BaseJobContext):
         with on_shard(self.database):
             outlast_outage(self, lambda: move_cursor(*key, value, seals=seals_values(self)))
         self._has_saved_cursor = True
-        self._overtime.note_progress()
+        self._timeout_extension.note_progress()
 
     async def acursor(self) -> Any:
         """Async version of ``cursor``."""
@@ -311,7 +311,7 @@ class JobContext(BaseWriter, BaseJobContext):
         """The time until the job's timeout, negative once it has passed. None if it has none."""
         if self._deadline is None:
             return None
-        return timedelta(seconds=self._deadline + self._overtime.seconds - monotonic())
+        return timedelta(seconds=self._deadline + self._timeout_extension.seconds - monotonic())
 
     @property
     def meta(self) -> dict[str, Any]:

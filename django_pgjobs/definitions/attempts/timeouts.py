@@ -33,7 +33,7 @@ def interruptible(function: Function) -> Function:
     return function
 
 
-class Overtime:
+class TimeoutExtension:
     """The time that progress has added to a timeout: see ``PROGRESS_EXTENDS_TIMEOUT``.
 
     Timers read it when they are due, so progress costs no rescheduling.
@@ -57,10 +57,10 @@ class Overtime:
 
 
 #: For a timeout that nothing extends.
-NO_OVERTIME: Final = Overtime(0.0)
+NO_EXTENSION: Final = TimeoutExtension(0.0)
 
 
 def has_timed_out(context: JobContext, *, since: float = 0.0) -> bool:
     """Return whether the handler's time has been up for ``since`` seconds, interrupted or not."""
     at = context._expires_at
-    return at is not None and monotonic() >= at + context._overtime.seconds + since
+    return at is not None and monotonic() >= at + context._timeout_extension.seconds + since

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ..steps.journal import Journal
 from .output import START, Output, Section
 from .progress import text_of
-from .timeouts import Overtime
+from .timeouts import TimeoutExtension
 
 
 class BaseWriter:
@@ -14,7 +14,7 @@ class BaseWriter:
     __slots__ = ()
 
     _journal: Journal | None
-    _overtime: Overtime
+    _timeout_extension: TimeoutExtension
 
     def _open_output(self) -> Output | None:
         raise NotImplementedError
@@ -37,7 +37,7 @@ class BaseWriter:
             TypeError: The text is not a string.
         """
         text = text if type(text) is str else text_of(text, "Output")
-        self._overtime.note_progress()
+        self._timeout_extension.note_progress()
         if (section := self._section()) and (output := self._open_output()):
             output.write(section, text)
 

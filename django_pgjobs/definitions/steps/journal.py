@@ -133,7 +133,7 @@ class Journal(Records):
             done = (one for one in self._steps.values() if one.result and not one.stopped_early)
             past = (one for one in done if one.name not in self._used)
             self._past = {one.name: index for index, one in enumerate(past)}
-        self._go_past(self._unrecorded())
+        self._record_failures(self._unrecorded())
         step = self._find(self._stored_name(name), kind, awaited_id)
         if step.stopped_early:
             step = replace(step, result=None, error=None)
@@ -227,7 +227,7 @@ class Journal(Records):
         if is_interrupted or any(id(one.error) in causes for one in failures):
             self._show_failures(failures, error)
         else:
-            self._go_past(failures)
+            self._record_failures(failures)
             self._replay_early()
         raised = error.exceptions if isinstance(error, BaseExceptionGroup) else (error,)
         final = set(map(id, raised))
@@ -360,7 +360,7 @@ class Journal(Records):
         if self._has_partial_failure and self._suspension and not self._has_paused_step:
             self._suspension.delay = timedelta(0)
 
-    def _go_past(self, failures: list[_Failure]) -> None:
+    def _record_failures(self, failures: list[_Failure]) -> None:
         for one in failures:
             step = replace(one.step, result=FAILED)
             self.save_failure(step, one.error)

@@ -318,5 +318,5 @@ class Records:
         self.finished_steps += step.kind == "step" and step.error is None
         if step.result is not None:
             self.context.attempt = 1
-            self.context._overtime.note_progress()
+            self.context._timeout_extension.note_progress()
         return step

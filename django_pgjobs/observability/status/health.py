@@ -111,7 +111,7 @@ DEAD_WITHIN: Final = timedelta(days=1)
 
 # No slots, because cached_property needs a __dict__.
 @dataclass(frozen=True, kw_only=True)
-class Symptoms:
+class HealthData:
     """The data from which problems are derived. Job counts stop at an upper bound.
 
     Attributes:
@@ -251,7 +251,7 @@ class Symptoms:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Health(Symptoms):
+class Health(HealthData):
     """The state of a deployment: its symptoms, plus more figures for monitoring.
 
     Attributes:
@@ -299,15 +299,15 @@ def read_health(connection: psycopg.Connection[Any], settings: PgJobsSettings) -
     """Return the state of the queues, workers and maintenance process, and their problems."""
     with read_only(connection):
         return Health(
-            **vars(read_symptoms(connection, settings)),
+            **vars(read_health_data(connection, settings)),
             epochs=read_epochs(connection),
             waiting={row.name: row.jobs for row in count_waiting(connection, limit=COUNT_AT_MOST)},
         )
 
 
-def read_symptoms(
+def read_health_data(
     connection: psycopg.Connection[Any], settings: PgJobsSettings, mode: ServerMode | None = None
-) -> Symptoms:
+) -> HealthData:
     """Return the data from which problems are derived. Pass the ``mode`` if it is known."""
     with read_only(connection):
         defaults, now = measure_defaults(connection), read_now(connection)
@@ -320,7 +320,7 @@ def read_symptoms(
         )
         backlog = read_backlog(connection, now, settings.expected_waits, shown)
         muted = list_muted_errors(connection, release=settings.current_release)
-        return Symptoms(
+        return HealthData(
             queues=queues,
             occupancy=read_occupancy(connection, queues, settings.unresponsive_after),
             vitals=read_vitals(connection, lost_after=settings.lease_duration),

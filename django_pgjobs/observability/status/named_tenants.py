@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 
 from ...parsing.tenants import may_be_hash
 from ..tenant_names import hashes_in
-from .health import Symptoms
+from .health import HealthData
 from .problems import Problem
 
 
-def find_hashed_tenants(problems: Sequence[Problem], symptoms: Symptoms | None) -> set[int]:
+def find_hashed_tenants(problems: Sequence[Problem], symptoms: HealthData | None) -> set[int]:
     """Return only ids that are known to be tenants': on a shard, a job's id is as large."""
     every = [one for problem in problems for one in (problem, *problem.consequences)]
     known = {problem.tenant_id for problem in every}
@@ -21,7 +21,7 @@ def find_hashed_tenants(problems: Sequence[Problem], symptoms: Symptoms | None) 
     return {tenant for tenant in known if may_be_hash(tenant) and str(tenant) in text}
 
 
-def _tenants_in_advice(symptoms: Symptoms) -> Iterator[int]:
+def _tenants_in_advice(symptoms: HealthData) -> Iterator[int]:
     """Yield the tenants that the advice on a late queue, long jobs or a hold may name."""
     yield from (run.tenant_id for run in symptoms.backlog.runs)
     for blockers in symptoms.backlog.blockers.values():

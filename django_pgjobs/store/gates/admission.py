@@ -25,7 +25,7 @@ from ..execute import (
     run_after_lock,
 )
 from ..finish import UnsuccessfulEnding
-from ..job_rows import Payment
+from ..job_rows import RateLimitPayment
 
 #: How long to wait for a gate's lock. Workers only hold one briefly.
 GATE_LOCK_TIMEOUT: Final = "10s"
@@ -61,7 +61,7 @@ class Entry:
     fence_token: FenceToken
     gate: str
     cost: int = 1
-    payment: Payment | None = None
+    payment: RateLimitPayment | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,11 +113,11 @@ def admit_by_limits(
         if paid_at is None:
             refusals.append(Refusal(job_id, gate, cost, has_row))
         else:
-            asked[job_id, gate].payment = Payment(gate, paid_at, cost)
+            asked[job_id, gate].payment = RateLimitPayment(gate, paid_at, cost)
     return refusals
 
 
-def refund_uses(connection: psycopg.Connection[Any], payments: Sequence[Payment]) -> None:
+def refund_uses(connection: psycopg.Connection[Any], payments: Sequence[RateLimitPayment]) -> None:
     """Give payments back to their rate limits. The caller must never repeat one."""
     gates = [payment.gate for payment in payments]
     params = {

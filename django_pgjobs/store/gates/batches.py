@@ -29,7 +29,7 @@ class Membership:
 
 
 @dataclass(frozen=True, slots=True)
-class Outsiders:
+class OutsideMembers:
     """Existing jobs that count toward a batch because they held the keys of its members."""
 
     batch_id: int
@@ -83,9 +83,11 @@ def keep_outsiders(connection: Executor, batch_id: int, ids: Iterable[JobId]) ->
     execute(connection, "dependencies/keep_outsiders", {"batch_id": batch_id, "ids": bigints(ids)})
 
 
-def read_outsiders(connection: Executor, ids: Iterable[int]) -> list[Outsiders]:
+def read_outsiders(connection: Executor, ids: Iterable[int]) -> list[OutsideMembers]:
     """Return outside jobs that count for batches."""
-    return fetch_rows(connection, "dependencies/read_outsiders", {"ids": bigints(ids)}, Outsiders)
+    return fetch_rows(
+        connection, "dependencies/read_outsiders", {"ids": bigints(ids)}, OutsideMembers
+    )
 
 
 def count_batch(connection: Executor, batch_id: int) -> BatchProgress:

@@ -47,7 +47,7 @@ class Floors:
 
 
 @dataclass(frozen=True, slots=True)
-class Stray:
+class OldEpochRow:
     """A row that was found outside the newest epoch."""
 
     id: JobId
@@ -58,7 +58,7 @@ class Stray:
 class Restamped(list[JobId]):
     """The ids of the rows that a scan has moved to the newest epoch."""
 
-    def __init__(self, strays: list[Stray], limit: int) -> None:
+    def __init__(self, strays: list[OldEpochRow], limit: int) -> None:
         super().__init__(stray.id for stray in strays if stray.is_moved)
         self._strays = strays
         self._is_full = len(strays) >= limit
@@ -87,13 +87,13 @@ def move_running_epoch(connection: Executor) -> int:
 def restamp_pending(connection: Executor, *, limit: int, from_epoch: int = 0) -> Restamped:
     """Move rows that claims cannot see to the newest epoch."""
     params = {"limit": limit, "from_epoch": from_epoch}
-    return Restamped(fetch_rows(connection, "epochs/restamp_pending", params, Stray), limit)
+    return Restamped(fetch_rows(connection, "epochs/restamp_pending", params, OldEpochRow), limit)
 
 
 def restamp_running(connection: Executor, *, limit: int, from_epoch: int = 0) -> Restamped:
     """Move rows of other epochs to the newest."""
     params = {"limit": limit, "from_epoch": from_epoch}
-    return Restamped(fetch_rows(connection, "epochs/restamp_running", params, Stray), limit)
+    return Restamped(fetch_rows(connection, "epochs/restamp_running", params, OldEpochRow), limit)
 
 
 def list_writers(connection: Executor) -> frozenset[str]:

@@ -526,7 +526,7 @@ LIMIT %(limit)s::integer
 FOR UPDATE SKIP LOCKED
 
 
--- maintain/find_maintenance_work: tell which maintenance services may have work; see maintenance/lookout.py.
+-- maintain/find_maintenance_work: tell which maintenance services may have work; see maintenance/work_probe.py.
 --
 -- A condition may hold when there is no work, but never the reverse. A service without a row never sleeps.
 --

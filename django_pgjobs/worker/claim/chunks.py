@@ -21,7 +21,7 @@ from ..attempts import Attempt
 _REACH: Final = 10
 
 
-class Kind(NamedTuple):
+class ChunkKey(NamedTuple):
     """The grouping key: only jobs of the same kind share a handler call.
 
     Middleware sets up a call from its job's tenant and meta, for example by selecting the tenant's
@@ -80,7 +80,7 @@ class Chunks:
         """Group attempts that are about to start into chunks."""
         if not any(map(self.size_of, {attempt.job.job_name for attempt in attempts})):
             return
-        groups: defaultdict[Kind, list[Attempt]] = defaultdict(list)
+        groups: defaultdict[ChunkKey, list[Attempt]] = defaultdict(list)
         for attempt in attempts:
             if self.size_of(attempt.job.job_name) and not attempt.is_suspect:
                 groups[_kind_of(attempt.job)].append(attempt)
@@ -103,7 +103,9 @@ def _note_verdicts(connection: Executor, jobs: Sequence[ClaimedJob]) -> None:
             job.verdict = verdict
 
 
-def _kind_of(job: ClaimedJob) -> Kind:
+def _kind_of(job: ClaimedJob) -> ChunkKey:
     shared = encode({key: read_entry(job.meta, key) for key in (DATA, LANGUAGE)})
     split = split_of(job.meta)
-    return Kind(job.queue_name, job.job_name, job.tenant_id, shared, split.part if split else None)
+    return ChunkKey(
+        job.queue_name, job.job_name, job.tenant_id, shared, split.part if split else None
+    )

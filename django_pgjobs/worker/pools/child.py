@@ -139,7 +139,7 @@ class Child:
         self._attempt: Attempt | None = None
         self._relay = OutputRelay(self._send)
         self._sending = threading.Lock()
-        self._overtime_sent = 0.0
+        self._extension_sent = 0.0
         self._last_stop: dict[int, StopReason] = {}
 
     def start_commands(self) -> None:
@@ -186,7 +186,7 @@ class Child:
             # A timer that the handler left running would go off during the next job.
             signal.setitimer(signal.ITIMER_REAL, 0)
             with self._sending:
-                self._attempt, self._overtime_sent = None, 0.0
+                self._attempt, self._extension_sent = None, 0.0
             faulthandler.cancel_dump_traceback_later()
             self._relay.send_queued(is_last=True)
             repair_slot(attempt)
@@ -220,13 +220,13 @@ class Child:
                     self._jobs.send_bytes(encode(message))
                     sent = attempt, message
                 if now is not None:
-                    self._report_overtime(now.context)
+                    self._report_extension(now.context)
 
-    def _report_overtime(self, job: JobContext) -> None:
+    def _report_extension(self, job: JobContext) -> None:
         """Put off the kill, and the stack dump before it, if progress has extended the timeout."""
-        overtime, left = job._overtime.seconds, job.time_left
-        if overtime > self._overtime_sent and left is not None:
-            self._overtime_sent = overtime
+        timeout_extension, left = job._timeout_extension.seconds, job.time_left
+        if timeout_extension > self._extension_sent and left is not None:
+            self._extension_sent = timeout_extension
             if (seconds := (left + get_settings().timeout_grace).total_seconds()) > 0:
                 faulthandler.dump_traceback_later(seconds, file=self._crash_stack)
                 self._jobs.send_bytes(encode(Extended(seconds)))

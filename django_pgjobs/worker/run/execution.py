@@ -51,7 +51,7 @@ from ...definitions.attempts.middleware import GetResult
 from ...definitions.attempts.persistence import retry_write
 from ...definitions.attempts.reruns import find_rerun_error
 from ...definitions.attempts.results import has_exact_outcomes
-from ...definitions.attempts.timeouts import Overtime, has_timed_out, monotonic
+from ...definitions.attempts.timeouts import TimeoutExtension, has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...definitions.schedules.slots import slot_of
@@ -354,9 +354,9 @@ def _prepare_timeout(definition: JobDefinition, chunk: Chunk) -> float | None:
         return None
     seconds = timeout.total_seconds()
     if definition.progress_extends_timeout:
-        overtime = Overtime(seconds)
+        timeout_extension = TimeoutExtension(seconds)
         for attempt in chunk:
-            attempt.context._overtime = overtime
+            attempt.context._timeout_extension = timeout_extension
     return seconds
 
 

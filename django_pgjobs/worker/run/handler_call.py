@@ -30,7 +30,7 @@ from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import JobContext
 from ...definitions.attempts.lifecycle import Lifecycle
 from ...definitions.attempts.middleware import Factory, GetResult, can_run, find_factory
-from ...definitions.attempts.timeouts import Overtime, has_timed_out, monotonic
+from ...definitions.attempts.timeouts import TimeoutExtension, has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
@@ -202,7 +202,7 @@ async def _acall_in_time(
     context._expires_at = monotonic() + timeout.total_seconds()
     loop = asyncio.get_running_loop()
     limit = asyncio.timeout(None)
-    timer = _LoopTimer(limit, loop.time() + timeout.total_seconds(), context._overtime)
+    timer = _LoopTimer(limit, loop.time() + timeout.total_seconds(), context._timeout_extension)
     try:
         async with limit:
             result = await _await(_bind(definition, context)(), definition.lifecycle, context)
@@ -224,14 +224,16 @@ async def _acall_in_time(
 class _LoopTimer:
     """Expires an asyncio timeout at the loop's time ``at``, or later if progress extends it."""
 
-    def __init__(self, limit: asyncio.Timeout, at: float, overtime: Overtime) -> None:
+    def __init__(
+        self, limit: asyncio.Timeout, at: float, timeout_extension: TimeoutExtension
+    ) -> None:
         self._limit = limit
         self._at = at
-        self._overtime = overtime
+        self._timeout_extension = timeout_extension
         self.handle = asyncio.get_running_loop().call_at(at, self._ring)
 
     def _ring(self) -> None:
-        if (at := self._at + self._overtime.seconds) > self.handle.when():
+        if (at := self._at + self._timeout_extension.seconds) > self.handle.when():
             self.handle = asyncio.get_running_loop().call_at(at, self._ring)
         else:
             self._limit.reschedule(at)

@@ -26,7 +26,7 @@ from ...store.gates.admission import (
     reserve_limits,
     skip_tenants,
 )
-from ...store.job_rows import Payment
+from ...store.job_rows import RateLimitPayment
 from ..unblocker import gate_arguments
 from .claim import PendingClaim
 from .finishing import Connection, FinishContext, PendingEnding
@@ -81,7 +81,7 @@ def refund_unstarted(connection: Connection, endings: list[PendingEnding]) -> No
 
 def refund(connection: Connection, jobs: Iterable[ClaimedJob]) -> None:
     """Give back what these jobs have paid to rate limits. After an error, it stays spent."""
-    payments: list[Payment] = []
+    payments: list[RateLimitPayment] = []
     for job in jobs:
         payments += job.payments
         # Before the statement: if its response is lost, a second refund would exceed the limit.

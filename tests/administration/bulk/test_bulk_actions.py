@@ -20,7 +20,7 @@ from django_pgjobs.maintenance.bulk_actions import BulkActor
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.administer import list_bulk_actions
-from django_pgjobs.store.redrives import Ends, count_redrive_outcomes
+from django_pgjobs.store.redrives import OutcomeCounts, count_redrive_outcomes
 from tests import factories
 from tests.store.calls import claim_jobs, complete, end
 from tests.store.rows import FUTURE, PAST
@@ -147,31 +147,37 @@ def test_a_bulk_action_stops_when_a_trial_job_dies_again(connection):
 @pytest.mark.parametrize(
     ("wanted", "ends", "done", "elapsed", "batch"),
     [
-        (Pace(), Ends(), 0, 0, Batch(1_000)),
-        (Pace(rate=10), Ends(), 0, 1, Batch(10)),
-        (Pace(rate=10), Ends(), 0, 3600, Batch(20)),
-        (Pace(rate=0.5), Ends(), 0, 1, Batch(0, credit=SECOND)),
-        (Pace(rate=0.5), Ends(), 0, 3600, Batch(1)),
-        (Pace(rate=5_000), Ends(), 0, 1, Batch(1_000)),
-        (Pace(rate=0.25), Ends(), 0, 3600, Batch(1)),
-        (Pace(rate=10), Ends(), 0, 0.5, Batch(5)),
-        (Pace(), Ends(failed=10, dead=10, unfinished=1), 11, 9, Batch(1_000)),
-        (Pace(trial=5), Ends(completed=4, failed=1, unfinished=1), 5, 9, Batch(0)),
-        (Pace(tolerance=0), Ends(failed=10), 99, 9, Batch(0, stopped={"failed": 10, "of": 10})),
-        (Pace(trial=5), Ends(unfinished=4), 4, 9, Batch(0)),
-        (Pace(trial=5), Ends(completed=5, dead=1), 6, 9, Batch(1_000)),
-        (Pace(trial=5), Ends(), 0, 0, Batch(5)),
-        (Pace(trial=5), Ends(completed=4, unfinished=1), 5, 9, Batch(0)),
-        (Pace(trial=5), Ends(completed=5), 5, 9, Batch(1_000)),
+        (Pace(), OutcomeCounts(), 0, 0, Batch(1_000)),
+        (Pace(rate=10), OutcomeCounts(), 0, 1, Batch(10)),
+        (Pace(rate=10), OutcomeCounts(), 0, 3600, Batch(20)),
+        (Pace(rate=0.5), OutcomeCounts(), 0, 1, Batch(0, credit=SECOND)),
+        (Pace(rate=0.5), OutcomeCounts(), 0, 3600, Batch(1)),
+        (Pace(rate=5_000), OutcomeCounts(), 0, 1, Batch(1_000)),
+        (Pace(rate=0.25), OutcomeCounts(), 0, 3600, Batch(1)),
+        (Pace(rate=10), OutcomeCounts(), 0, 0.5, Batch(5)),
+        (Pace(), OutcomeCounts(failed=10, dead=10, unfinished=1), 11, 9, Batch(1_000)),
+        (Pace(trial=5), OutcomeCounts(completed=4, failed=1, unfinished=1), 5, 9, Batch(0)),
+        (
+            Pace(tolerance=0),
+            OutcomeCounts(failed=10),
+            99,
+            9,
+            Batch(0, stopped={"failed": 10, "of": 10}),
+        ),
+        (Pace(trial=5), OutcomeCounts(unfinished=4), 4, 9, Batch(0)),
+        (Pace(trial=5), OutcomeCounts(completed=5, dead=1), 6, 9, Batch(1_000)),
+        (Pace(trial=5), OutcomeCounts(), 0, 0, Batch(5)),
+        (Pace(trial=5), OutcomeCounts(completed=4, unfinished=1), 5, 9, Batch(0)),
+        (Pace(trial=5), OutcomeCounts(completed=5), 5, 9, Batch(1_000)),
         (
             Pace(tolerance=0.1),
-            Ends(completed=9, failed=1),
+            OutcomeCounts(completed=9, failed=1),
             99,
             9,
             Batch(0, stopped={"failed": 1, "of": 10}),
         ),
-        (Pace(tolerance=0.1), Ends(completed=8, failed=1), 99, 9, Batch(1_000)),
-        (Pace(tolerance=0.1), Ends(completed=99, failed=9), 99, 9, Batch(1_000)),
+        (Pace(tolerance=0.1), OutcomeCounts(completed=8, failed=1), 99, 9, Batch(1_000)),
+        (Pace(tolerance=0.1), OutcomeCounts(completed=99, failed=9), 99, 9, Batch(1_000)),
     ],
 )
 def test_the_next_batch_depends_on_the_pace_and_the_outcomes(wanted, ends, done, elapsed, batch):
@@ -247,9 +253,9 @@ def test_the_failures_of_all_batches_count_toward_the_tolerance(db, monkeypatch)
 def test_a_cancelled_or_purged_trial_job_counts_as_dead(db):
     job = factories.cancelled_job()
 
-    assert count_redrive_outcomes(connections["default"], [job.pk, 2**62], since=PAST) == Ends(
-        failed=1, dead=2
-    )
+    assert count_redrive_outcomes(
+        connections["default"], [job.pk, 2**62], since=PAST
+    ) == OutcomeCounts(failed=1, dead=2)
 
 
 def test_a_cancellation_does_not_count_its_own_jobs_as_failures(db):

@@ -12,7 +12,7 @@ from django_pgjobs.administration.workers import drain_worker, resume_worker, ru
 from django_pgjobs.conf import get_settings
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, JobWorker
-from django_pgjobs.observability.status.health import read_symptoms
+from django_pgjobs.observability.status.health import read_health_data
 from tests import factories
 
 pytestmark = pytest.mark.django_db
@@ -81,7 +81,7 @@ def test_by_default_a_worker_is_unresponsive_before_its_leases_expire():
         worker=worker.pk, lease_expires_in=settings.lease_duration - silence
     )
 
-    (silent,) = read_symptoms(connection.connection, settings).silent
+    (silent,) = read_health_data(connection.connection, settings).silent
 
     assert silent.worker_id == worker.pk
     assert run_jobs_of(None, worker.pk) == [job.pk]

@@ -10,7 +10,7 @@ from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.observability.diagnosis import diagnose
-from django_pgjobs.observability.status.health import read_symptoms
+from django_pgjobs.observability.status.health import read_health_data
 from django_pgjobs.worker.options import WorkerOptions
 from django_pgjobs.worker.worker import Worker
 from tests import factories
@@ -76,7 +76,7 @@ def test_health_names_the_worker_that_is_missing(connection):
     past = factories.server_now() - timedelta(hours=1)
     factories.ActiveJobFactory(queue_name="celery", scheduled_at=past)
 
-    problems = read_symptoms(connection, get_settings()).causes
+    problems = read_health_data(connection, get_settings()).causes
 
     assert any("celery worker -Q celery" in one.detail for one in problems)
 
@@ -85,7 +85,7 @@ def test_without_any_worker_the_advice_is_celerys(connection):
     tasks.add.delay(1, 2)
     ActiveJob.objects.update(scheduled_at=factories.server_now() - timedelta(hours=1))
 
-    problems = read_symptoms(connection, get_settings()).causes
+    problems = read_health_data(connection, get_settings()).causes
 
     assert any("celery worker" in problem.detail for problem in problems)
     assert "celery worker -Q celery" in str(diagnose(ActiveJob.objects.get().id))

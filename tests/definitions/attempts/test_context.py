@@ -106,8 +106,13 @@ PROGRESS = {
 def test_every_kind_of_progress_extends_the_time_left(tables, monkeypatch, kind, act):
     row = factories.running_job()
     monkeypatch.setattr(timeouts, "monotonic", lambda: 0)
-    overtime = timeouts.Overtime(3600)
-    context = kind(id=row.id, name=row.job_name, _fence_token=row.fence_token, _overtime=overtime)
+    timeout_extension = timeouts.TimeoutExtension(3600)
+    context = kind(
+        id=row.id,
+        name=row.job_name,
+        _fence_token=row.fence_token,
+        _timeout_extension=timeout_extension,
+    )
     context.begin(timeout=timedelta(hours=1))
     monkeypatch.setattr(timeouts, "monotonic", lambda: 1800)
 

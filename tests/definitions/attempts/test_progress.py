@@ -141,7 +141,9 @@ def test_the_percentage_stays_within_its_range(current, total, percent):
 def test_only_new_and_timely_progress_restarts_the_timeout(monkeypatch, reports, deadline):
     times = [0]
     monkeypatch.setattr(timeouts, "monotonic", lambda: times[-1])
-    job = JobContext(id=1, name="n", _expires_at=10, _overtime=timeouts.Overtime(10))
+    job = JobContext(
+        id=1, name="n", _expires_at=10, _timeout_extension=timeouts.TimeoutExtension(10)
+    )
 
     for time, current in reports.items():
         times.append(time)
@@ -175,7 +177,9 @@ def test_the_bounds_of_progress_are_accepted():
 def test_a_new_message_restarts_the_timeout_and_its_grace_period(monkeypatch):
     times = [0]
     monkeypatch.setattr(timeouts, "monotonic", lambda: times[-1])
-    job = JobContext(id=1, name="n", _expires_at=10, _overtime=timeouts.Overtime(10))
+    job = JobContext(
+        id=1, name="n", _expires_at=10, _timeout_extension=timeouts.TimeoutExtension(10)
+    )
     job.progress(1, message="reading")
     times.append(5)
 

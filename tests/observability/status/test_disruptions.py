@@ -18,7 +18,7 @@ from django_pgjobs.alerts.watcher import Watcher
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.models.steps import JobStep
-from django_pgjobs.observability.status.health import read_symptoms
+from django_pgjobs.observability.status.health import read_health_data
 from django_pgjobs.observability.status.health_report import report_health
 from django_pgjobs.store.maintenance.upkeep import record_worker
 from django_pgjobs.store.monitoring.server import read_server_mode
@@ -98,7 +98,7 @@ def test_a_read_only_role_for_monitoring_is_no_problem(connection, role, mode):
 
 
 def stalls(connection):
-    problems = read_symptoms(connection, get_settings()).problems
+    problems = read_health_data(connection, get_settings()).problems
     return " ".join(str(one) for one in problems if one.kind == "clock")
 
 

@@ -16,7 +16,7 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob, JobWorker
-from django_pgjobs.observability.status.health import read_symptoms
+from django_pgjobs.observability.status.health import read_health_data
 from django_pgjobs.worker.claim.served_queues import choose_queues
 from django_pgjobs.worker.options import parse_queues
 from django_pgjobs.worker.worker import Worker
@@ -72,7 +72,7 @@ def test_health_reports_an_excluded_queue_that_no_one_serves(connection):
         wait_until(JobWorker.objects.exists, "the worker has started")
         factories.pending_job(queue_name="new")
         wait_until(CompletedJob.objects.exists, "the new queue is served")
-        problems = read_symptoms(connection, get_settings()).causes
+        problems = read_health_data(connection, get_settings()).causes
 
     assert ("unserved_queue", "video") in {(one.kind, one.name) for one in problems}
 

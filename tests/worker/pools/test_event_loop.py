@@ -19,7 +19,7 @@ from django.utils import timezone, translation
 from django_pgjobs import Cancel, Retry, signals
 from django_pgjobs.definitions.arguments.payloads import encode_unkept
 from django_pgjobs.definitions.attempts.context import keep_partial_work, mark_cancelled
-from django_pgjobs.definitions.attempts.timeouts import Overtime
+from django_pgjobs.definitions.attempts.timeouts import TimeoutExtension
 from django_pgjobs.states import Outcome
 from tests.fixtures.workers import wait_until
 from tests.worker.event_loop import PATIENCE, claimed, make_loop
@@ -731,8 +731,8 @@ def test_progress_postpones_the_timeout(loop):
         await asyncio.sleep(0.005)
 
     attempt = loop.attempt(handler, timeout=timedelta(milliseconds=1))
-    attempt.context._overtime = Overtime(0)
-    attempt.context._overtime.seconds = 3600
+    attempt.context._timeout_extension = TimeoutExtension(0)
+    attempt.context._timeout_extension.seconds = 3600
 
     loop.pool.submit([attempt])
 

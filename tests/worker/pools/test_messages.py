@@ -11,7 +11,7 @@ from django_pgjobs.schema.faults import Fault
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.finish import Recorded, Success, UnsuccessfulEnding
-from django_pgjobs.store.job_rows import Payment, UrlBreaker
+from django_pgjobs.store.job_rows import RateLimitPayment, UrlBreaker
 from django_pgjobs.worker.pools.messages import Done, Ready, decode, encode
 from tests.store.rows import PAST
 
@@ -62,7 +62,7 @@ def test_a_message_survives_a_round_trip(message):
 
 
 def test_a_jobs_payments_stay_with_the_worker():
-    assert decode(encode(replace(JOB, payments=[Payment("limit a", PAST, 1)]))) == JOB
+    assert decode(encode(replace(JOB, payments=[RateLimitPayment("limit a", PAST, 1)]))) == JOB
 
 
 def test_an_outcome_is_decoded_as_the_enum():

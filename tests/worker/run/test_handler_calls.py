@@ -162,7 +162,7 @@ class TestChunks:
 
         call(handler, *chunk, chunk=2, timeout=timeout)
 
-        assert bool(chunk[0].context._overtime.seconds) is is_extended
+        assert bool(chunk[0].context._timeout_extension.seconds) is is_extended
 
     def test_the_handler_is_not_called_without_a_decodable_job(self, call):
         ran = []

@@ -27,7 +27,12 @@ from types import FrameType
 from typing import Final, Protocol, Self
 
 from ....adapters.cpython import allow_tracing
-from ....definitions.attempts.timeouts import NO_OVERTIME, Overtime, monotonic, uninterruptible
+from ....definitions.attempts.timeouts import (
+    NO_EXTENSION,
+    TimeoutExtension,
+    monotonic,
+    uninterruptible,
+)
 from ....definitions.definition import JobDefinition
 from ....exceptions import JobTimeout
 from ...attempts import Attempt
@@ -76,7 +81,7 @@ class Deadline:
         self._around = around
         self._lock = threading.Lock()
         self._thread_id: int | None = None
-        self._overtime = NO_OVERTIME
+        self._timeout_extension = NO_EXTENSION
         self._afterwards = afterwards
         self._at = self._rings_at = self._expired_at = math.inf
         self._alarm = Alarm(self._ring)
@@ -84,10 +89,10 @@ class Deadline:
         self._trace_hooks: list[TraceHook] = []
         self.has_passed = False
 
-    def start(self, seconds: float, overtime: Overtime) -> None:
-        """Start the timer with a limit that ``overtime`` postpones. The block starts it over."""
+    def start(self, seconds: float, timeout_extension: TimeoutExtension) -> None:
+        """Start the timer with a limit that ``timeout_extension`` postpones. The block starts it over."""
         with self._lock:
-            self.seconds, self._overtime = seconds, overtime
+            self.seconds, self._timeout_extension = seconds, timeout_extension
             self._at = monotonic() + seconds
             self._schedule(self._at)
 
@@ -134,7 +139,7 @@ class Deadline:
     def _ring(self) -> None:
         with self._lock:
             self._rings_at = math.inf
-            if (at := self._at + self._overtime.seconds) > monotonic():
+            if (at := self._at + self._timeout_extension.seconds) > monotonic():
                 self._schedule(at)
                 return
             self._at = math.inf
@@ -336,7 +341,7 @@ class SlotTimer:
     def start(self, attempt: Attempt, seconds: float) -> Deadline:
         """Start timing an attempt. Return the deadline in which to call its handler."""
         self._attempt = attempt
-        self._deadline.start(seconds, attempt.context._overtime)
+        self._deadline.start(seconds, attempt.context._timeout_extension)
         return self._deadline
 
     def stop(self) -> bool:

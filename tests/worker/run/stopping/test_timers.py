@@ -10,7 +10,7 @@ from time import monotonic
 
 import pytest
 
-from django_pgjobs.definitions.attempts.timeouts import Overtime
+from django_pgjobs.definitions.attempts.timeouts import TimeoutExtension
 from django_pgjobs.worker.run.stopping.deadlines import Alarm, SlotTimer
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.attempts import attempt_of
@@ -68,8 +68,8 @@ def test_a_timer_that_has_fired_serves_no_other_attempt(watch):
 
 def test_progress_postpones_the_timeout(watch):
     timer, attempt = SlotTimer(watch, 3600, print), attempt_of()
-    attempt.context._overtime = Overtime(0)
-    attempt.context._overtime.seconds = 3600
+    attempt.context._timeout_extension = TimeoutExtension(0)
+    attempt.context._timeout_extension.seconds = 3600
 
     timer.start(attempt, 0)
     catch_up(watch)

@@ -15,7 +15,7 @@ TICK: Final = 1.0
 LONGEST_SLEEP: Final = 300.0
 
 
-class Lookout:
+class WorkProbe:
     """Knows which services may sleep. For a new lookout, all are awake until they have run.
 
     A service wakes while its condition holds, when its mark changes, and when its last report says

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs.maintenance.bloat.epochs import CLAIMS_PER_EPOCH, NO_FLOOR
-from django_pgjobs.maintenance.lookout import LONGEST_SLEEP
+from django_pgjobs.maintenance.work_probe import LONGEST_SLEEP
 from django_pgjobs.store.gates.unblocking import record_changes
 from django_pgjobs.store.maintenance.epochs import read_epochs
 from tests import factories
