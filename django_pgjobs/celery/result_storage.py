@@ -22,7 +22,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils.encoding import bytes_to_str, ensure_bytes
 
 from ..conf import first_shard
-from ..definitions.attempts.sealing import is_sealing, seal_bytes, unseal_bytes
+from ..definitions.attempts.encryption import decrypt_bytes, encrypt_bytes, encrypts_results
 from ..store.celery_results import (
     delete_result,
     read_results,
@@ -56,10 +56,10 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
     def encode(self, data: Any) -> Any:
         # Celery often stores a state without naming its task, so those of all tasks are sealed.
         encoded = super().encode(data)
-        return seal_bytes(ensure_bytes(encoded)) if is_sealing() else encoded
+        return encrypt_bytes(ensure_bytes(encoded)) if encrypts_results() else encoded
 
     def decode(self, payload: Any) -> Any:
-        return super().decode(unseal_bytes(payload) if isinstance(payload, bytes) else payload)
+        return super().decode(decrypt_bytes(payload) if isinstance(payload, bytes) else payload)
 
     def get(self, key: str) -> bytes | None:
         return self.mget([key])[0]

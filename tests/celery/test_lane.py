@@ -20,7 +20,7 @@ from django_pgjobs.celery.lane import TASK
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.attempts.context import running_job
-from django_pgjobs.definitions.attempts.sealing import show_log
+from django_pgjobs.definitions.attempts.encryption import show_log
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
 from tests.acceptance.jobs import misbehave_in_celery

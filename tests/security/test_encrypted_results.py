@@ -16,8 +16,8 @@ from django_pgjobs import enqueue_batch, get_job, operations
 from django_pgjobs.administration.privacy.reencryption import reencrypt
 from django_pgjobs.celery.running.definitions import register
 from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.attempts.encryption import RESULT, show_log
 from django_pgjobs.definitions.attempts.output import MAX_OUTPUT
-from django_pgjobs.definitions.attempts.sealing import RESULT, show_log
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import EncryptionKeyMissing, UndecodablePayload
 from django_pgjobs.models import ActiveJob, CompletedJob, JobCursor
@@ -88,7 +88,7 @@ def shown(job, client):
 @pytest.mark.slow
 def test_a_dump_has_no_marker_and_after_a_rotation_no_old_key(declare, conninfo, keys, rotate):
     keys(OLD, ENCRYPT=True)
-    old_id, _ = RESULT.seal(1, 1)["$encrypted"]
+    old_id, _ = RESULT.encrypt(1, 1)["$encrypted"]
     plant(declare, SECRET, "label")
     plant_in_celery(SECRET)
     assert tables_with(conninfo, SECRET) == set()
@@ -166,7 +166,7 @@ def test_a_receipt_is_rotated(letter, rotate):
     rotate()
 
     receipt = read_receipt(connection, job.id, 1)
-    assert SECRET in str(RESULT.unseal(job.id, json.loads(receipt.result)))
+    assert SECRET in str(RESULT.decrypt(job.id, json.loads(receipt.result)))
     assert SECRET in show_log(job.id, receipt.log)
 
 

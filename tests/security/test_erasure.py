@@ -22,7 +22,7 @@ from django_pgjobs.administration.operations import erasure, pause, purge, redri
 from django_pgjobs.administration.privacy import erasure_search
 from django_pgjobs.administration.schedules import put_schedule
 from django_pgjobs.definitions.arguments.encryption import new_key
-from django_pgjobs.definitions.attempts.sealing import RESULT, seal_bytes
+from django_pgjobs.definitions.attempts.encryption import RESULT, encrypt_bytes
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.management.interaction import shell_user
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
@@ -245,14 +245,17 @@ def test_an_encrypted_keyword_argument_of_a_tenants_task_is_found(db, settings):
 
 def test_each_kind_of_value_without_its_key_is_reported(db, settings):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
-    sealed = RESULT.seal(rows.OTHER, CANARY)
+    sealed = RESULT.encrypt(rows.OTHER, CANARY)
     returned, wrote = factories.completed_job(result=sealed), factories.completed_job()
     piece = {"tenant_id": 0, "claim": 1, "number": 1, "step": 0, "plain_length": 1}
     piece |= dict.fromkeys(("in_step", "is_closed", "is_cut"), False)
     rows.insert("pgjobs_output", job_id=wrote.id, text=json.dumps(sealed), **piece)
     rows.add_outcome(rows.OTHER, rows.OTHER, result=json.dumps(sealed))
     rows.insert(
-        "pgjobs_celery_results", key="celery-task-meta-7", is_success=True, result=seal_bytes(b"1")
+        "pgjobs_celery_results",
+        key="celery-task-meta-7",
+        is_success=True,
+        result=encrypt_bytes(b"1"),
     )
     settings.PGJOBS = {}
 

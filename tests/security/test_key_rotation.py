@@ -12,7 +12,7 @@ from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.administration.privacy import reencryption
 from django_pgjobs.administration.privacy.reencryption import reencrypt
 from django_pgjobs.definitions.arguments.encryption import new_key
-from django_pgjobs.definitions.attempts.sealing import RESULT
+from django_pgjobs.definitions.attempts.encryption import RESULT
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import CronSchedule
 from django_pgjobs.store.erasure import erase_jobs
@@ -57,7 +57,7 @@ def test_every_kind_of_plain_value_is_encrypted():
 
 @pytest.mark.parametrize("kind", ["job", "batch"])
 def test_the_results_that_a_wait_has_saved_get_the_new_key(settings, kind):
-    outcomes = [[7, echo.name, "completed", RESULT.seal(7, SECRET), None]]
+    outcomes = [[7, echo.name, "completed", RESULT.encrypt(7, SECRET), None]]
     rows.add_step(factories.pending_job().id, kind=kind, result=json.dumps(outcomes))
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key(), *settings.PGJOBS["ENCRYPTION_KEYS"]]}
 

@@ -24,7 +24,7 @@ from ...definitions.arguments.files import files_of
 from ...definitions.arguments.masking import mask, mask_arguments, show_arguments
 from ...definitions.arguments.payloads import decode_stored, unkept_reason
 from ...definitions.arguments.typed_text import display
-from ...definitions.attempts.sealing import CURSOR, RESULT, show_log
+from ...definitions.attempts.encryption import CURSOR, RESULT, show_log
 from ...definitions.attempts.typed_results import unwrapped
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload

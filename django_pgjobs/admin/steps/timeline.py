@@ -14,7 +14,7 @@ from django.utils.text import Truncator
 
 from ...definitions.arguments.payloads import decode_stored
 from ...definitions.arguments.typed_text import display
-from ...definitions.attempts.sealing import RESULT
+from ...definitions.attempts.encryption import RESULT
 from ...definitions.steps.failures import MAX_DETAIL_BYTES
 from ...definitions.steps.values import Owner
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
@@ -167,9 +167,9 @@ def _text_of(job: BaseJob, name: str, stored: str | None, kind: str = "message")
         return _("Too large to show here. Use manage.py pgjobs_show.")
     owner = Owner(job.pk, job.tenant_id)
     try:
-        value = owner.unseal(name, stored)
+        value = owner.decrypt(name, stored)
         if kind in {"job", "batch"} and value:
-            value = [[pk, *facts, RESULT.unseal(pk, one), why] for pk, *facts, one, why in value]
+            value = [[pk, *facts, RESULT.decrypt(pk, one), why] for pk, *facts, one, why in value]
         value = value if kind == "error" else decode_stored(value)
     except (EncryptionKeyMissing, UndecodablePayload) as error:
         return str(error)

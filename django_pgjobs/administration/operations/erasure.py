@@ -197,7 +197,7 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
         if texts and may_override_keys(connection):
             for text in texts:
                 erase_overrides(connection, text)
-        for copy in search.find_sealed_copies() if texts else ():
+        for copy in search.find_encrypted_copies() if texts else ():
             copy.update(result=ERASED_RESULT)
         results = search.find_other_results()
         for start in range(0, len(results), BATCH):

@@ -39,8 +39,8 @@ from ...store.connections.hidden_values import bound_on_server
 from ...store.output import search_output
 from ..access.tenants import within
 from .blanks import is_blank, is_blank_tag
+from .encrypted_values import read_encrypted, read_encrypted_copies, read_typed_results
 from .paging import page_keys, page_window
-from .sealed_values import read_sealed, read_sealed_copies, read_typed_results
 from .spellings import Spellings, spell_uuids
 from .task_formats import read_message, walk
 from .task_search import PAGE, RESULT, TaskSearch
@@ -116,9 +116,9 @@ class Search:
             return []
         return sorted(self.tasks.results - {task_id for _, task_id in self._jobs_of_results})
 
-    def find_sealed_copies(self) -> Iterator[models.QuerySet[Any]]:
+    def find_encrypted_copies(self) -> Iterator[models.QuerySet[Any]]:
         """Yield each row with one of the texts in the encrypted result of a deleted job."""
-        for number, (row, values) in enumerate(read_sealed_copies()):
+        for number, (row, values) in enumerate(read_encrypted_copies()):
             if values is None:
                 self.unreadable.add("the result of a deleted job")
             self.texts.search(walk(values), subject := ("saved result", number + 1))
@@ -388,12 +388,12 @@ def _arguments_in(payload: Any, job_name: str = "") -> Iterator[dict[str, Any]]:
 
 def _read_encrypted(jobs: models.QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]]:
     """Yield a job's id and some of its encrypted values, or None if they are unreadable."""
-    yield from read_sealed(jobs)
+    yield from read_encrypted(jobs)
     for model, column in VALUE_COLUMNS:
         rows = model.objects.filter(job_id__in=jobs.values("pk"), **{f"{column}__contains": MARK})
         for job_id, tenant, name, value in rows.values_list("job_id", "tenant_id", "name", column):
             try:
-                yield job_id, [Owner(job_id, tenant).unseal(name, value)]
+                yield job_id, [Owner(job_id, tenant).decrypt(name, value)]
             except (EncryptionKeyMissing, UndecodablePayload):
                 yield job_id, None
 

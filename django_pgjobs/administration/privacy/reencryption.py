@@ -23,15 +23,15 @@ from ...definitions.arguments.encryption import (
 from ...definitions.arguments.files import files_of, read_remaining_files, write_files
 from ...definitions.arguments.old_workers import unguard_payload, unguard_value
 from ...definitions.arguments.payloads import encode, is_erased, unkept_reason
-from ...definitions.attempts.sealing import (
+from ...definitions.attempts.encryption import (
     RESULT,
     UNREADABLE,
     dump_bytes,
+    encrypt_bytes,
+    encrypts_results,
     has_first_key,
-    is_sealed,
-    is_sealing,
+    is_ciphertext,
     parse_bytes,
-    seal_bytes,
 )
 from ...definitions.steps.values import FAILED, Owner, is_encrypted
 from ...exceptions import (
@@ -45,9 +45,9 @@ from ...schema.job_data import PLACES
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
 from .coverage import KEY_COLUMNS, Coverage, ReadableArgument, mark_hooks
+from .encrypted_values import HOLDERS, Holder, Value, Visit
 from .paging import page_keys
 from .rewriting import Change, in_batches, write_changes
-from .sealed_values import HOLDERS, Holder, Value, Visit
 
 #: The number of jobs that are read at once.
 _BATCH: Final = 200
@@ -199,7 +199,7 @@ def _visit_tables(done: _Pass) -> None:
     for model in (place.model for place in PLACES if place.sealed):
         if model not in _ONLY_ARGUMENTS:
             holder = _HOLDER_OF[model]
-            done.write(_change_sealed(holder, done), holder.key)
+            done.write(_change_encrypted(holder, done), holder.key)
 
 
 def _visit_jobs(model: type[Any], done: _Pass) -> None:
@@ -255,12 +255,12 @@ def _encrypted_value(row: Any, stored: str, done: _Pass) -> str | None:
     if not (needs_new_key(value) if encrypted_names(value) else row.job_id in done.private):
         return None
     owner = Owner(row.job_id, row.tenant_id)
-    return owner.seal(row.name, encode(owner.unseal(row.name, stored)))
+    return owner.encrypt(row.name, encode(owner.decrypt(row.name, stored)))
 
 
-def _change_sealed(holder: Holder, done: _Pass) -> Iterator[Change]:
+def _change_encrypted(holder: Holder, done: _Pass) -> Iterator[Change]:
     """Yield the changes to a table's results, cursors, output or logs."""
-    visit = partial(_resealed, done)
+    visit = partial(_reencrypted_value, done)
     for row in holder.read():
         try:
             columns = holder.rewrite(row, visit)
@@ -271,30 +271,30 @@ def _change_sealed(holder: Holder, done: _Pass) -> Iterator[Change]:
             yield Change(row, changed)
 
 
-def _resealed(done: _Pass, value: Value) -> Any:
+def _reencrypted_value(done: _Pass, value: Value) -> Any:
     """Return a value as it should be stored."""
-    seal, job_id, stored, job_name = value
-    done.key_ids |= key_ids_in({seal.name: stored})
+    encrypt, job_id, stored, job_name = value
+    done.key_ids |= key_ids_in({encrypt.name: stored})
     if stored is None or unkept_reason(stored) is not None or has_first_key(stored):
         return stored
     is_private = job_id in done.private or (job_name and is_encrypted(job_name))
-    if is_sealed(stored) or (is_private and is_sealing()):
-        return seal.seal(job_id, seal.unseal(job_id, stored))
+    if is_ciphertext(stored) or (is_private and encrypts_results()):
+        return encrypt.encrypt(job_id, encrypt.decrypt(job_id, stored))
     return stored
 
 
-def _reseal_for_celery(row: Any, visit: Visit) -> dict[str, Any]:
+def _reencrypt_for_celery(row: Any, visit: Visit) -> dict[str, Any]:
     stored = bytes(row.result)
     sealed = parse_bytes(stored)
     if sealed is None:
-        return {"result": seal_bytes(stored)} if is_sealing() else {}
+        return {"result": encrypt_bytes(stored)} if encrypts_results() else {}
     resealed = visit(Value(RESULT, None, sealed))
     return {} if resealed == sealed else {"result": dump_bytes(resealed)}
 
 
 _CELERY_HOLDERS: Final = (
-    Holder(CeleryResult, "key", ~models.Q(result=b""), _reseal_for_celery),
-    Holder(CeleryChordPart, "group_id", ~models.Q(result=b""), _reseal_for_celery),
+    Holder(CeleryResult, "key", ~models.Q(result=b""), _reencrypt_for_celery),
+    Holder(CeleryChordPart, "group_id", ~models.Q(result=b""), _reencrypt_for_celery),
 )
 _HOLDER_OF: Final = {holder.model: holder for holder in (*HOLDERS, *_CELERY_HOLDERS)}
 

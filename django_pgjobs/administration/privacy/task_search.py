@@ -11,7 +11,7 @@ from django.db.models import QuerySet
 
 from ...conf import first_shard
 from ...definitions.arguments.task_arguments import name_arguments
-from ...definitions.attempts.sealing import UNREADABLE, unseal_bytes
+from ...definitions.attempts.encryption import UNREADABLE, decrypt_bytes
 from ...definitions.registry import registry
 from ...models.celery import CeleryChordPart, CeleryResult
 from .paging import page_rows
@@ -78,7 +78,7 @@ class TaskSearch:
         for row in page_rows(rows, PAGE):
             key, result = getattr(row, column), None
             try:
-                result = read_result(unseal_bytes(bytes(row.result)))
+                result = read_result(decrypt_bytes(bytes(row.result)))
             except UNREADABLE:
                 if self.texts or self.arguments:
                     self.unreadable.add(f"{RESULT} {key}")

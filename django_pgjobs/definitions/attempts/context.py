@@ -30,13 +30,13 @@ from ..steps.methods import BaseJobContext
 from ..steps.values import name_problem
 from ..tenancy.keys import key_in, key_of_tenant
 from .cursors import cursor_of, move_cursor
+from .encryption import LOG, encrypts
 from .logs import AttemptLog
 from .output import Output, OutputSink
 from .persistence import outlast_outage
 from .progress import Progress
 from .reruns import RerunState
 from .results import parents_of
-from .sealing import LOG, seals
 from .timeouts import NO_EXTENSION, TimeoutExtension, uninterruptible
 from .uids import uid_of
 from .writing import BaseWriter
@@ -244,7 +244,7 @@ class JobContext(BaseWriter, BaseJobContext):
         """
         key = self.id, self._fence_token
         with on_shard(self.database):
-            outlast_outage(self, lambda: move_cursor(*key, value, seals=seals_values(self)))
+            outlast_outage(self, lambda: move_cursor(*key, value, encrypts=encrypts_values(self)))
         self._has_saved_cursor = True
         self._timeout_extension.note_progress()
 
@@ -360,7 +360,7 @@ def open_output(context: JobContext) -> Output | None:
         if context._output is None and context._sink is not None:
             key = context.id, context._fence_token
             context._output = Output(
-                context._sink, key, context.claims, seals=seals_values(context)
+                context._sink, key, context.claims, encrypts=encrypts_values(context)
             )
     return context._output
 
@@ -394,12 +394,12 @@ def log_to_store(context: JobContext, *, has_failed: bool) -> str | None:
     """Return the attempt's log as it is stored, or None if it isn't kept."""
     captured = captured_log(context)
     text = None if captured is None else captured.text(has_failed=has_failed)
-    return LOG.dumps(context.id, text) if text and seals_values(context) else text
+    return LOG.dumps(context.id, text) if text and encrypts_values(context) else text
 
 
-def seals_values(context: JobContext) -> bool:
+def encrypts_values(context: JobContext) -> bool:
     """Return whether the attempt's result, cursor, output and log are encrypted."""
-    return seals(context.name, has_encrypted=context._has_encrypted)  # noqa: SLF001
+    return encrypts(context.name, has_encrypted=context._has_encrypted)  # noqa: SLF001
 
 
 def set_captured_log(context: JobContext, log: AttemptLog | None) -> None:

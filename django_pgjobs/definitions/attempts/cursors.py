@@ -9,7 +9,7 @@ from ...conf import get_connection, get_settings
 from ...exceptions import LeaseLost
 from ...store.cursors import save_cursor, take_cursor
 from ..arguments.payloads import decode_stored, encode_bounded
-from .sealing import CURSOR, has_first_key
+from .encryption import CURSOR, has_first_key
 
 #: The size limit of a cursor, unless ``MAX_PAYLOAD_BYTES`` is higher.
 MAX_CURSOR_BYTES: Final = 1024 * 1024
@@ -22,7 +22,7 @@ def cursor_of(job_id: int, fence_token: int) -> Any:
         LeaseLost: this attempt no longer owns the job.
         EncryptionKeyMissing: this process doesn't have its key.
     """
-    return decode_stored(CURSOR.unseal(job_id, _take(job_id, fence_token)))
+    return decode_stored(CURSOR.decrypt(job_id, _take(job_id, fence_token)))
 
 
 def _take(job_id: int, fence_token: int) -> Any:
@@ -32,7 +32,7 @@ def _take(job_id: int, fence_token: int) -> Any:
     return json.loads(found[0] or "null")
 
 
-def move_cursor(job_id: int, fence_token: int, value: Any, *, seals: bool = False) -> None:
+def move_cursor(job_id: int, fence_token: int, value: Any, *, encrypts: bool = False) -> None:
     """Save a job's cursor in the current transaction.
 
     Raises:
@@ -42,8 +42,8 @@ def move_cursor(job_id: int, fence_token: int, value: Any, *, seals: bool = Fals
     connection = get_connection()
     limit = max(MAX_CURSOR_BYTES, get_settings().max_payload_bytes)
     text = encode_bounded(value, "cursor", limit, "that a cursor may take")
-    if seals:
-        text = _seal(job_id, json.loads(text), _take(job_id, fence_token))
+    if encrypts:
+        text = _encrypt(job_id, json.loads(text), _take(job_id, fence_token))
     if save_cursor(connection, job_id, fence_token, text):
         return
     # An attempt that has not read the cursor yet has to take it over first.
@@ -54,9 +54,9 @@ def move_cursor(job_id: int, fence_token: int, value: Any, *, seals: bool = Fals
     raise _lost(job_id, fence_token)
 
 
-def _seal(job_id: int, value: Any, stored: Any) -> str:
+def _encrypt(job_id: int, value: Any, stored: Any) -> str:
     # Each token is different, but saving the same cursor again must not count as progress.
-    is_same = has_first_key(stored) and repr(CURSOR.unseal(job_id, stored)) == repr(value)
+    is_same = has_first_key(stored) and repr(CURSOR.decrypt(job_id, stored)) == repr(value)
     return json.dumps(stored) if is_same else CURSOR.dumps(job_id, value)
 
 

@@ -45,9 +45,9 @@ class Output:
     """What one attempt writes. ``key`` is the job's id and the fencing token."""
 
     def __init__(
-        self, sink: OutputSink, key: tuple[int, int], claims: int, *, seals: bool = False
+        self, sink: OutputSink, key: tuple[int, int], claims: int, *, encrypts: bool = False
     ) -> None:
-        self.seals = seals
+        self.encrypts = encrypts
         self.key, self.claims = (JobId(key[0]), FenceToken(key[1])), claims
         self._sink = sink
         self._open: set[Section] = set()

@@ -14,7 +14,7 @@ from ...store.execute import JobId
 from ...store.gates.dependencies import EndedParent, read_parents
 from ..arguments.payloads import decode_stored, unkept_reason
 from ..registry import registry
-from .sealing import RESULT
+from .encryption import RESULT
 from .typed_results import decode_typed, is_typed, rebuild_returned, with_members
 
 logger = logging.getLogger("django_pgjobs")
@@ -49,15 +49,15 @@ def check_stored(job_id: int, reason: str | None) -> None:
 
 def decode_result(job_id: int, stored: Any) -> Any:
     """Decrypt and decode a result, given as parsed JSON. Raises one of ``UNREADABLE``."""
-    return decode_stored(RESULT.unseal(job_id, stored))
+    return decode_stored(RESULT.decrypt(job_id, stored))
 
 
 def load_result(job_id: int, stored: Any, job_name: str) -> Any:
     """Like ``decode_result``, but rebuild objects, which runs validators. May return a Misfit."""
-    return load_unsealed(job_id, RESULT.unseal(job_id, stored), job_name)
+    return load_decrypted(job_id, RESULT.decrypt(job_id, stored), job_name)
 
 
-def load_unsealed(job_id: int, unsealed: Any, job_name: str) -> Any:
+def load_decrypted(job_id: int, unsealed: Any, job_name: str) -> Any:
     """Like ``load_result``, for a result that is already decrypted."""
     if is_typed(unsealed):
         return _rebuild(job_id, job_name, unsealed)

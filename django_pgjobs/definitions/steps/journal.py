@@ -140,7 +140,7 @@ class Journal(Records):
         if step.result is None:
             self._check_may_begin(step)
         self._used.add(step.name)
-        stored = self.unseal(step.name, step.error or "{}")
+        stored = self.decrypt(step.name, step.error or "{}")
         if step.result == FAILED or stored.get("is_held"):
             error, stand_in = rebuild_with_stand_in(stored)
             if stand_in != step.replayed_as:

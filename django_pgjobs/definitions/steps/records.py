@@ -144,7 +144,7 @@ class Records:
 
     def finish(self, step: Step, text: str, started: float | None = None) -> Step:
         """Record and return a finished step. ``text`` is its encoded result."""
-        step = replace(step, result=self._seal(step, text))
+        step = replace(step, result=self._encrypt(step, text))
         save = partial(self._save, step, started)
         try:
             self.persist(save)
@@ -162,7 +162,7 @@ class Records:
         own, session = HandlerTransaction(self.context), self.connection.connection
         try:
             with own.open():
-                step = replace(step, result=self._seal(step, function()))
+                step = replace(step, result=self._encrypt(step, function()))
                 own.note_returned()
                 begin_record(self.connection)
                 self._save(step, started)
@@ -186,7 +186,7 @@ class Records:
         is_replayed = step.result == FAILED or "is_held" in notes
         has_room = is_replayed and self._size < _DETAILS_UNTIL_BYTES
         stored = describe(error, MAX_DETAIL_BYTES if has_room else 0)
-        self.write(replace(step, error=self._seal(step, encode(stored | notes))))
+        self.write(replace(step, error=self._encrypt(step, encode(stored | notes))))
         self._has_partial_failure |= step.result == FAILED and stored["is_partial"]
 
     def write(self, step: Step) -> None:
@@ -226,9 +226,9 @@ class Records:
         """Return the result of a finished step."""
         return self._owner.read(step.name, step.result or "null")
 
-    def unseal(self, name: str, stored: str) -> Any:
+    def decrypt(self, name: str, stored: str) -> Any:
         """Return a stored value of this job as parsed JSON."""
-        return self._owner.unseal(name, stored)
+        return self._owner.decrypt(name, stored)
 
     def suspend(self, name: str, delay: timedelta) -> NoReturn:
         """End the attempt, to continue after ``delay`` at the latest."""
@@ -261,10 +261,10 @@ class Records:
         )
         self._is_current = True
 
-    def _seal(self, step: Step, text: str) -> str:
+    def _encrypt(self, step: Step, text: str) -> str:
         # An on_failure job may have inherited encrypted arguments.
         encrypts = self.context._has_encrypted or is_encrypted(self.context.name)  # noqa: SLF001
-        return self._owner.seal(step.name, text, encrypts=encrypts)
+        return self._owner.encrypt(step.name, text, encrypts=encrypts)
 
     def _open(self, step: Step, *, is_unstorable: bool = False) -> None:
         key = self.job_id, self.fence_token
@@ -300,7 +300,7 @@ class Records:
         if step.result is None or step.name not in self.stopped_steps:
             return False
         # A returned value may be the cursor at which the next step continues. A failure has none.
-        return get_settings().strict_steps or self.unseal(step.name, step.result) is None
+        return get_settings().strict_steps or self.decrypt(step.name, step.result) is None
 
     def _reset_attempts(self) -> None:
         # This transaction holds other locks, so it must not wait. Else the next step tries again.

@@ -26,14 +26,14 @@ class Owner:
     job_id: int
     tenant_id: int
 
-    def seal(self, name: str, text: str, *, encrypts: bool = True) -> str:
+    def encrypt(self, name: str, text: str, *, encrypts: bool = True) -> str:
         """Return an encoded value as it is stored. It is encrypted with the first key."""
         if not encrypts:
             return guard_value(text, text)
         sealed = encrypt_arguments({name: json.loads(text)}, [name], **self._binding)
         return guard_value(json.dumps(sealed[name]), text)
 
-    def unseal(self, name: str, stored: str) -> Any:
+    def decrypt(self, name: str, stored: str) -> Any:
         """Return a stored value as parsed JSON, decrypted if necessary.
 
         Raises:
@@ -43,8 +43,8 @@ class Owner:
         return decrypt_arguments({name: value}, **self._binding)[name] if MARK in stored else value
 
     def read(self, name: str, stored: str) -> Any:
-        """Return a stored value, decrypted and decoded. Raises as ``unseal`` does."""
-        return decode_stored(self.unseal(name, stored))
+        """Return a stored value, decrypted and decoded. Raises as ``decrypt`` does."""
+        return decode_stored(self.decrypt(name, stored))
 
     @property
     def _binding(self) -> dict[str, Any]:

@@ -99,7 +99,7 @@ def receive(
             wait = _begin(journal, step, timeout)
         step = replace(step, message=wait.message, timed_out=wait.message is None)
         try:
-            text = encode(journal.unseal(wait.message or name, wait.payload or "null"))
+            text = encode(journal.decrypt(wait.message or name, wait.payload or "null"))
         except EncryptionKeyMissing:
             # The job is requeued with a delay, which an open wait would end at once.
             journal.write(step)
@@ -131,7 +131,7 @@ def wait_for(
         step = journal.finish(replace(step, timed_out=outcomes is None), outcomes or "null")
     if step.timed_out:
         return None
-    return [decode_parent(*one) for one in journal.unseal(step.name, step.result or "[]")]
+    return [decode_parent(*one) for one in journal.decrypt(step.name, step.result or "[]")]
 
 
 def _topics_of(name: str, on: object) -> list[str]:

@@ -12,7 +12,7 @@ from ...celery.display import readable_arguments, show_call
 from ...celery.messages import read_call, task_id_of
 from ...definitions.arguments.masking import mask, redact_arguments, show_arguments
 from ...definitions.arguments.old_workers import unguard_payload, unguard_value
-from ...definitions.attempts.sealing import RESULT, show_log
+from ...definitions.attempts.encryption import RESULT, show_log
 from ...definitions.attempts.typed_results import unwrapped
 from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt

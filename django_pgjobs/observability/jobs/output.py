@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ...definitions.attempts.sealing import UNREADABLE
+from ...definitions.attempts.encryption import UNREADABLE
 from ...models import ActiveJob, CompletedJob
 from ...producer.handles.output import Position, output_of
 

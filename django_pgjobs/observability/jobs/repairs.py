@@ -44,7 +44,7 @@ def _find_unmarked_failure(job: CompletedJob) -> JobStep | None:
     if (step := find_failed_step(job)) is None or step.result is None:
         return None
     with suppress(EncryptionKeyMissing, UndecodablePayload):
-        error = Owner(job.pk, job.tenant_id).unseal(step.name, step.error or "")
+        error = Owner(job.pk, job.tenant_id).decrypt(step.name, step.error or "")
         if error["classes"][0] == job.error_class:
             return step
     return None

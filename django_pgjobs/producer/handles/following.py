@@ -18,8 +18,8 @@ from django.db import Error, connections
 
 from ...conf import get_settings
 from ...definitions.attempts.context import running_job
+from ...definitions.attempts.encryption import UNREADABLE
 from ...definitions.attempts.persistence import is_in_transaction
-from ...definitions.attempts.sealing import UNREADABLE
 from ...exceptions import ShardUnavailable
 from ...parsing import Duration
 from ...shards import on_shard

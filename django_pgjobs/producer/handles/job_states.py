@@ -20,14 +20,14 @@ from django.db.models.fields.json import KT
 
 from ...adapters.pickles import pickled_from, unpickled_with_defaults
 from ...conf import get_settings
+from ...definitions.attempts.encryption import RESULT, UNREADABLE
 from ...definitions.attempts.progress import JobProgress, progress_of
 from ...definitions.attempts.results import (
     check_stored,
+    load_decrypted,
     load_result,
-    load_unsealed,
     missing_reason,
 )
-from ...definitions.attempts.sealing import RESULT, UNREADABLE
 from ...definitions.attempts.typed_results import is_typed
 from ...exceptions import ResultNotStored
 from ...schema.job_meta import TENANT_KEY
@@ -134,9 +134,9 @@ def _state_of(job: Any, error: str | None, *, has_details: bool) -> JobState:
     # Only reading the result raises or rebuilds it, so the status needs no key and no validator.
     with suppress(ResultNotStored, *UNREADABLE):
         check_stored(job.id, missing_reason(stored))
-        unsealed = RESULT.unseal(job.id, stored)
+        unsealed = RESULT.decrypt(job.id, stored)
         if not is_typed(unsealed):
-            return replace(state, result=load_unsealed(job.id, unsealed, job.job_name))
+            return replace(state, result=load_decrypted(job.id, unsealed, job.job_name))
     return replace(state, unreadable=stored)
 
 

@@ -68,7 +68,7 @@ def write_message(job_id: int, message: EncodedMessage) -> bool | None:
     is_secret = is_encrypted(job.job_name)
 
     def insert(stored_name: str) -> bool | None:
-        payload = owner.seal(stored_name, text, encrypts=is_secret)
+        payload = owner.encrypt(stored_name, text, encrypts=is_secret)
         return insert_message(connections[alias], job_id, stored_name, payload, key, topic=name)
 
     # The first message takes the plain name, for which it competes with the timeout of its wait.

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from ...adapters.pickles import pickled_from
 from ...conf import get_connection
-from ...definitions.attempts.sealing import OUTPUT
+from ...definitions.attempts.encryption import OUTPUT
 from ...states import FINAL, JobStatus
 from ...store.failures import noting_failure
 from ...store.output import StoredPiece, read_output
@@ -104,7 +104,7 @@ def _find_jobs(ids: set[int]) -> dict[int, Any]:
 
 
 def _text_of(job_id: int, piece: StoredPiece) -> str:
-    return str(OUTPUT.unseal(job_id, json.loads(piece.text))) if piece.is_sealed else piece.text
+    return str(OUTPUT.decrypt(job_id, json.loads(piece.text))) if piece.is_sealed else piece.text
 
 
 def _advance(job: Any, at: Position, pieces: list[StoredPiece], *, is_whole: bool) -> JobOutput:

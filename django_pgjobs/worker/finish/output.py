@@ -16,9 +16,9 @@ from weakref import WeakKeyDictionary
 import psycopg
 from psycopg.errors import InsufficientPrivilege, UndefinedTable, UntranslatableCharacter
 
+from ...definitions.attempts.encryption import OUTPUT
 from ...definitions.attempts.errors import as_ascii, escaped
 from ...definitions.attempts.output import FLUSH_WITHIN, MAX_OUTPUT, Output, Section
-from ...definitions.attempts.sealing import OUTPUT
 from ...store.connections.sessions import Session
 from ...store.execute import WorkerId
 from ...store.outages import is_transient
@@ -66,7 +66,7 @@ class _Stream:
             self.number += 1
             piece = NewPiece(*output.key, self.number, *key, section.is_closed, is_cut, text)
             piece.is_discard = section.is_discard
-            if output.seals and text:
+            if output.encrypts and text:
                 piece.text = OUTPUT.dumps(piece.id, text)
                 piece.plain_length = len(text)
             yield piece

@@ -15,7 +15,7 @@ from django_pgjobs.definitions.arguments.encryption import (
     needs_new_key,
     new_key,
 )
-from django_pgjobs.definitions.attempts.sealing import CURSOR, LOG, OUTPUT, RESULT, seals
+from django_pgjobs.definitions.attempts.encryption import CURSOR, LOG, OUTPUT, RESULT, encrypts
 from django_pgjobs.definitions.steps.values import Owner
 from django_pgjobs.exceptions import UndecodablePayload
 from tests import factories
@@ -104,8 +104,8 @@ def test_the_option_overrides_the_setting(declare, settings, default, option, na
     def pay(**arguments): ...
 
     assert encrypted_names(json.loads(pay.prepare(iban="", note="a").row.payload)) == names
-    assert seals(pay.name) is bool(names)
-    assert seals(pay.name, has_encrypted=True)
+    assert encrypts(pay.name) is bool(names)
+    assert encrypts(pay.name, has_encrypted=True)
 
 
 def test_one_argument_with_an_old_key_calls_for_a_rotation(settings, ciphertext):
@@ -138,9 +138,9 @@ def test_the_hook_of_a_failure_hook_reads_the_arguments(declare, ciphertext):
 
 @pytest.mark.parametrize("kind", [CURSOR, LOG, OUTPUT], ids=repr)
 def test_a_result_cannot_pass_for_another_kind_of_value(kind):
-    assert "cannot be used" in kind.show(1, RESULT.seal(1, "DE02"))
+    assert "cannot be used" in kind.show(1, RESULT.encrypt(1, "DE02"))
 
 
 def test_the_result_of_a_step_is_bound_to_its_tenant():
     with pytest.raises(UndecodablePayload):
-        Owner(1, tenant_id=2).read("a", Owner(1, tenant_id=1).seal("a", "7"))
+        Owner(1, tenant_id=2).read("a", Owner(1, tenant_id=1).encrypt("a", "7"))

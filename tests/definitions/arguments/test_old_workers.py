@@ -38,7 +38,7 @@ def test_only_newer_types_get_a_guard(value, is_guarded):
 def test_the_result_of_a_step_gets_a_guard(settings, encrypts):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
 
-    stored = Owner(1, 0).seal("a", encode_value((7,), "result"), encrypts=encrypts)
+    stored = Owner(1, 0).encrypt("a", encode_value((7,), "result"), encrypts=encrypts)
 
     assert json.loads(stored)["$encrypted"][0] == "needs django-pgjobs 0.4"
 

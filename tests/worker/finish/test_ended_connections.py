@@ -92,7 +92,7 @@ class Text(SimpleNamespace):
     __hash__ = object.__hash__
 
     def __init__(self, key):
-        super().__init__(key=key, claims=1, seals=False)
+        super().__init__(key=key, claims=1, encrypts=False)
 
 
 def successes(attempts):

@@ -22,10 +22,15 @@ from django.dispatch import Signal
 from .... import signals
 from ....definitions.arguments.payloads import encode_unkept
 from ....definitions.attempts.chunks import ChunkedJob, Completion
-from ....definitions.attempts.context import StopReason, has_seen_stop, log_to_store, seals_values
+from ....definitions.attempts.context import (
+    StopReason,
+    encrypts_values,
+    has_seen_stop,
+    log_to_store,
+)
+from ....definitions.attempts.encryption import RESULT
 from ....definitions.attempts.errors import message_of
 from ....definitions.attempts.results import has_exact_outcomes
-from ....definitions.attempts.sealing import RESULT
 from ....definitions.attempts.typed_results import encode_returned
 from ....definitions.pools import CHILD_POOLS
 from ....outcomes import Retry
@@ -121,7 +126,7 @@ def success(attempt: Attempt, result: Any) -> Success:
         if result is not None:
             handler = attempt.definition.function if attempt.definition else None
             text = encode_returned(handler, result)
-            if seals_values(attempt.context):
+            if encrypts_values(attempt.context):
                 text = RESULT.dumps(job.id, json.loads(text))
             outcome.result = adapt_result(text, attempt.context.database)
     except BaseException as error:  # the result's own methods may raise anything

@@ -13,14 +13,14 @@ from django.db.models.functions import Cast
 from ...definitions.arguments.codec import UNKEPT
 from ...definitions.arguments.encryption import MARK
 from ...definitions.arguments.old_workers import unguard_value
-from ...definitions.attempts.sealing import (
+from ...definitions.attempts.encryption import (
     CURSOR,
     LOG,
     OUTPUT,
     RESULT,
     UNREADABLE,
-    Seal,
-    is_sealed,
+    ValueCipher,
+    is_ciphertext,
     parse_log,
 )
 from ...definitions.attempts.typed_results import is_typed
@@ -37,7 +37,7 @@ _PAGE: Final = 100
 class Value(NamedTuple):
     """A stored value as parsed JSON, sealed or not. A copy may know the name of its job."""
 
-    seal: Seal
+    encrypt: ValueCipher
     #: None for a result of Celery's backend.
     job_id: int | None
     stored: Any
@@ -50,7 +50,7 @@ Visit = Callable[[Value], Any]
 
 def _log(job_id: int, stored: str | None, visit: Visit) -> Any:
     log = visit(Value(LOG, job_id, parse_log(stored)))
-    return json.dumps(log) if is_sealed(log) else log
+    return json.dumps(log) if is_ciphertext(log) else log
 
 
 def _in_job(row: Any, visit: Visit) -> dict[str, Any]:
@@ -66,29 +66,32 @@ def _in_cursor(row: Any, visit: Visit) -> dict[str, Any]:
     match row.cursor:
         case {"$receipt": [text, log], **others} if not others:
             result = visit(Value(RESULT, row.pk, json.loads(text or "null")))
-            text = json.dumps(result) if is_sealed(result) else text
+            text = json.dumps(result) if is_ciphertext(result) else text
             return {"cursor": {"$receipt": [text, _log(row.pk, log, visit)]}}
     return {"cursor": visit(Value(CURSOR, row.pk, row.cursor))}
 
 
 def _in_output(row: Any, visit: Visit) -> dict[str, Any]:
     text = visit(Value(OUTPUT, row.job_id, json.loads(row.text) if row.plain_length else row.text))
-    if not is_sealed(text):
+    if not is_ciphertext(text):
         return {}
     return {"text": json.dumps(text), "plain_length": row.plain_length or len(row.text)}
 
 
 def _in_wait(row: Any, visit: Visit) -> dict[str, Any]:
     owner = Owner(row.job_id, row.tenant_id)
-    before = owner.unseal(row.name, row.result) or []
+    before = owner.decrypt(row.name, row.result) or []
     after = [
         [job_id, name, status, visit(Value(RESULT, job_id, result, name)), error]
         for job_id, name, status, result, error in before
     ]
     if after == before:
         return {}
-    text, encrypts = json.dumps(after, ensure_ascii=False), is_sealed(unguard_value(row.result))
-    return {"result": owner.seal(row.name, text, encrypts=encrypts)}
+    text, encrypts = (
+        json.dumps(after, ensure_ascii=False),
+        is_ciphertext(unguard_value(row.result)),
+    )
+    return {"result": owner.encrypt(row.name, text, encrypts=encrypts)}
 
 
 def _in_dependency(row: Any, visit: Visit) -> dict[str, Any]:
@@ -148,7 +151,7 @@ _COPIES: Final = (
 HOLDERS: Final = (*_PARTS, *_COPIES)
 
 
-def read_sealed(jobs: QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]]:
+def read_encrypted(jobs: QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]]:
     """Yield the id of a job and its sealed values, or None for an unreadable one."""
     ids = list(jobs.values_list("pk", flat=True))
     for start in range(0, len(ids), _PAGE):
@@ -170,8 +173,8 @@ def _read_part(holder: Holder, ids: list[int]) -> Iterator[tuple[int, list[Any] 
     yield from ((job_id, ["".join(texts)]) for job_id, texts in pieces.items())
 
 
-def read_sealed_copies() -> Iterator[tuple[QuerySet[Any], list[Any] | None]]:
-    """Like ``read_sealed``, for each row that saves the result of a job that left the history."""
+def read_encrypted_copies() -> Iterator[tuple[QuerySet[Any], list[Any] | None]]:
+    """Like ``read_encrypted``, for each row that saves the result of a job that left the history."""
     for holder in _COPIES:
         for row in holder._replace(condition=Q(result__has_key="$encrypted")).read():
             yield holder.find(row), _read(holder, row)
@@ -195,7 +198,9 @@ def _read_typed(holder: Holder, row: Any) -> dict[int, Any] | None:
     predecessor_id = completed_by(row)
 
     def collect(value: Value) -> Any:
-        if value.seal is RESULT and is_typed(result := RESULT.unseal(value.job_id, value.stored)):
+        if value.encrypt is RESULT and is_typed(
+            result := RESULT.decrypt(value.job_id, value.stored)
+        ):
             results[predecessor_id or value.job_id] = result
         return value.stored
 
@@ -210,8 +215,8 @@ def _read(holder: Holder, row: Any) -> list[Any] | None:
     values = []
 
     def collect(value: Value) -> Any:
-        if is_sealed(value.stored):
-            values.append(value.seal.unseal(value.job_id, value.stored))
+        if is_ciphertext(value.stored):
+            values.append(value.encrypt.decrypt(value.job_id, value.stored))
         return value.stored
 
     try:

@@ -27,63 +27,63 @@ from ..steps.values import is_encrypted
 #: What reading a sealed value may raise.
 UNREADABLE: Final = (EncryptionKeyMissing, UndecodablePayload)
 
-_SEALED_TEXT: Final = re.compile(rf'\{{"\$encrypted": \[{CIPHERTEXT}\]\}}')
+_ENCRYPTED_TEXT: Final = re.compile(rf'\{{"\$encrypted": \[{CIPHERTEXT}\]\}}')
 
 #: No serializer accepts this, so a release that can't decrypt the rest raises an error.
-_SEALED_BYTES: Final = b"\xc1pgjobs-encrypted:"
+_ENCRYPTED_BYTES: Final = b"\xc1pgjobs-encrypted:"
 
 
-def is_sealing() -> bool:
+def encrypts_results() -> bool:
     """Return whether ``PGJOBS["ENCRYPT_RESULTS"]`` is on, and there is a key."""
     settings = get_settings()
     return settings.encrypt_results and bool(settings.encryption_keys)
 
 
-def seals(job_name: str, *, has_encrypted: bool = False) -> bool:
+def encrypts(job_name: str, *, has_encrypted: bool = False) -> bool:
     """Return whether a job's values are sealed. An on_failure job inherits ``has_encrypted``."""
-    return is_sealing() and (has_encrypted or is_encrypted(job_name))
+    return encrypts_results() and (has_encrypted or is_encrypted(job_name))
 
 
-def is_sealed(stored: Any) -> bool:
+def is_ciphertext(stored: Any) -> bool:
     """Return whether parsed JSON is a sealed value."""
     return bool(encrypted_names({"value": stored}))
 
 
 def has_first_key(stored: Any) -> bool:
     """Return whether parsed JSON is sealed with the key that encrypts."""
-    return is_sealed(stored) and not needs_new_key({"value": stored})
+    return is_ciphertext(stored) and not needs_new_key({"value": stored})
 
 
 @dataclass(frozen=True, slots=True)
-class Seal:
+class ValueCipher:
     """Encrypts one kind of value. A ``job_id`` of None stands for Celery's result backend."""
 
     name: str
 
-    def seal(self, job_id: int | None, value: Any) -> Any:
+    def encrypt(self, job_id: int | None, value: Any) -> Any:
         """Encrypt parsed JSON with the first key."""
         return encrypt_arguments({self.name: value}, [self.name], **_binding(job_id))[self.name]
 
     def dumps(self, job_id: int | None, value: Any) -> str:
-        """Like ``seal``, but return JSON text."""
-        return json.dumps(self.seal(job_id, value))
+        """Like ``encrypt``, but return JSON text."""
+        return json.dumps(self.encrypt(job_id, value))
 
-    def unseal(self, job_id: int | None, stored: Any) -> Any:
+    def decrypt(self, job_id: int | None, stored: Any) -> Any:
         """Return parsed JSON, decrypted if necessary. Raises one of ``UNREADABLE``."""
         return decrypt_arguments({self.name: stored}, **_binding(job_id))[self.name]
 
     def show(self, job_id: int, stored: Any) -> Any:
-        """Like ``unseal``, for an operator, who gets the reason instead of an unreadable value."""
+        """Like ``decrypt``, for an operator, who gets the reason instead of an unreadable value."""
         try:
-            return self.unseal(job_id, stored)
+            return self.decrypt(job_id, stored)
         except UNREADABLE as error:
             return str(error)
 
 
-RESULT: Final = Seal("$result")
-CURSOR: Final = Seal("$cursor")
-OUTPUT: Final = Seal("$output")
-LOG: Final = Seal("$log")
+RESULT: Final = ValueCipher("$result")
+CURSOR: Final = ValueCipher("$cursor")
+OUTPUT: Final = ValueCipher("$output")
+LOG: Final = ValueCipher("$log")
 
 
 def _binding(job_id: int | None) -> dict[str, Any]:
@@ -91,8 +91,8 @@ def _binding(job_id: int | None) -> dict[str, Any]:
 
 
 def parse_log(stored: str | None) -> Any:
-    """Return a stored log as ``unseal`` takes it. A plain one starts with a time or a note."""
-    return json.loads(stored) if stored and _SEALED_TEXT.fullmatch(stored) else stored
+    """Return a stored log as ``decrypt`` takes it. A plain one starts with a time or a note."""
+    return json.loads(stored) if stored and _ENCRYPTED_TEXT.fullmatch(stored) else stored
 
 
 def show_log(job_id: int, stored: str | None) -> str | None:
@@ -101,22 +101,26 @@ def show_log(job_id: int, stored: str | None) -> str | None:
     return text
 
 
-def seal_bytes(data: bytes) -> bytes:
+def encrypt_bytes(data: bytes) -> bytes:
     """Encrypt a result that Celery has serialized."""
-    return dump_bytes(RESULT.seal(None, b64encode(data).decode()))
+    return dump_bytes(RESULT.encrypt(None, b64encode(data).decode()))
 
 
 def dump_bytes(sealed: Any) -> bytes:
     """Reverse ``parse_bytes``."""
-    return _SEALED_BYTES + json.dumps(sealed).encode()
+    return _ENCRYPTED_BYTES + json.dumps(sealed).encode()
 
 
 def parse_bytes(stored: bytes) -> Any:
     """Return the sealed value in a Celery result, or None if it is plain."""
-    return json.loads(stored[len(_SEALED_BYTES) :]) if stored.startswith(_SEALED_BYTES) else None
+    return (
+        json.loads(stored[len(_ENCRYPTED_BYTES) :])
+        if stored.startswith(_ENCRYPTED_BYTES)
+        else None
+    )
 
 
-def unseal_bytes(stored: bytes) -> bytes:
+def decrypt_bytes(stored: bytes) -> bytes:
     """Return a Celery result, decrypted if necessary. Raises one of ``UNREADABLE``."""
     sealed = parse_bytes(stored)
-    return stored if sealed is None else b64decode(RESULT.unseal(None, sealed))
+    return stored if sealed is None else b64decode(RESULT.decrypt(None, sealed))
