@@ -53,7 +53,7 @@ class StoredPiece:
     number: int
     is_cut: bool
     text: str = field(repr=False)
-    is_sealed: bool = False
+    is_encrypted: bool = False
     is_discard: bool | None = None
 
 

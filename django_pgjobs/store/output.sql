@@ -75,7 +75,7 @@ GROUP BY pieces.fence_token
 -- Returns the fields of store.output.StoredPiece, in order.
 -- Locks   nothing.
 -- Index   pgjobs_output_pkey, pgjobs_steps_pkey
-SELECT job.reader, found.claim, found.number, found.is_cut, found.text, found.plain_length IS NOT NULL AS is_sealed,
+SELECT job.reader, found.claim, found.number, found.is_cut, found.text, found.plain_length IS NOT NULL AS is_encrypted,
     found.is_discard
 FROM unnest(%(ids)s::bigint[], %(claims)s::integer[], %(numbers)s::integer[]) WITH ORDINALITY AS job (id, claims, number, reader)
 CROSS JOIN LATERAL (

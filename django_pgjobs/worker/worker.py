@@ -8,7 +8,7 @@
 
 An attempt is in flight from its claim until its outcome is recorded. The claimer adds attempts
 while the pools have room, the heartbeat renews their leases, and the finisher removes them. These
-three threads belong to a feed (database_worker.py), and a worker has one feed for each database it serves.
+three threads belong to a ``DatabaseWorker``, and a worker has one for each database it serves.
 """
 
 from __future__ import annotations

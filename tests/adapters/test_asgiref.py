@@ -27,7 +27,7 @@ def test_the_installed_version_is_as_assumed_even_inside_an_event_loop(probe_aga
     assert asyncio.run(probe()) == (None, None, None)
 
 
-def test_there_is_no_lane_if_calls_would_bypass_it(probe_again, monkeypatch):
+def test_there_is_no_orm_thread_if_calls_would_bypass_it(probe_again, monkeypatch):
     probe_again(ORM_THREADS)
     monkeypatch.setattr(ThreadSensitiveContext, "__aenter__", nullcontext().__aenter__)
 
@@ -44,7 +44,7 @@ def test_a_worker_warns_if_it_cannot_follow_async_to_sync(probe_again, monkeypat
     assert caplog.messages == [TASKS.problem]
 
 
-def test_a_task_that_outlives_its_lane_can_still_make_calls():
+def test_a_task_that_outlives_its_orm_thread_can_still_make_calls():
     async def call_twice():
         orm_thread = OrmThread()
         await orm_thread.open()

@@ -92,7 +92,7 @@ def as_role(tables, monkeypatch):
                 cursor.execute(f"SET ROLE {previous}")
 
         # run_jobs() includes maintenance, whose role is a member of the tables' owner.
-        for name in ("maintain", "_release_held"):
+        for name in ("maintain", "_unblock_held"):
             monkeypatch.setattr(InlineWorker, name, switch("owner")(getattr(InlineWorker, name)))
         yield switch
 

@@ -299,7 +299,7 @@ def test_an_accent_matches_whether_or_not_it_is_composed():
     assert erase(Person(text="zoe\u0308@example.com")).jobs == 1
 
 
-def test_sealed_results_without_a_job_are_erased(celery, settings):
+def test_encrypted_results_without_a_job_are_erased(celery, settings):
     settings.PGJOBS = settings.PGJOBS | ENCRYPTED
     echo.using(after=echo.enqueue(ANN), delay=3600).enqueue()
     celery_tasks.add.delay(ANN, "")

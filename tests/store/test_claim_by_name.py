@@ -1,4 +1,4 @@
-"""Claims of certain job names: for a chunk, and to bypass a backlog."""
+"""Claims of certain job names: for a chunk, and to get past a backlog."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def chunk(limit, tenant=1, reach=10):
     return ids(claim.claim_chunk(connection, limit=limit, reach=reach, **wanted, **CLAIM))
 
 
-def by_name(limit, tenant=1):
+def claim_by_name(limit, tenant=1):
     picks = [by_name.Pick(tenant, [NAME], limit)]
     return ids(by_name.claim_jobs_by_name(connection, picks=picks, **CLAIM))
 

@@ -73,7 +73,7 @@ def test_a_repeated_write_stores_one_row_with_the_jobs_tenant_and_claim():
         output.append_output(connection, [piece], worker_id=WORKER)
 
     assert select("tenant_id, claim", "pgjobs_output") == [(7, 3)]
-    assert output.read_output(connection, [(job.id, 3, None)])[0][0].is_sealed
+    assert output.read_output(connection, [(job.id, 3, None)])[0][0].is_encrypted
 
 
 def test_an_attempt_inherits_the_plain_size_and_the_sections_of_the_kept_text():

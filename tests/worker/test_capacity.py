@@ -160,12 +160,14 @@ def test_a_waiting_claimer_is_woken():
     ("pool", "is_draining", "express_pool"),
     [(THREADS, False, SPARE), (THREADS, True, None), (ASYNC, False, None)],
 )
-def test_a_spare_thread_takes_only_threaded_jobs_and_none_in_a_drain(pool, is_draining, lane):
+def test_a_spare_thread_takes_only_threaded_jobs_and_none_in_a_drain(
+    pool, is_draining, express_pool
+):
     capacity = Capacity({pool: 1, SPARE: 1}, [])
     capacity.loads[pool].add(["job"])
     capacity.is_draining = is_draining
 
-    assert capacity.find_express_pool(pool) == lane
+    assert capacity.find_express_pool(pool) == express_pool
 
 
 def test_a_pool_that_must_not_prefetch_has_room_only_for_its_slots():

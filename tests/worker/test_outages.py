@@ -81,13 +81,11 @@ def test_rows_are_not_blamed_for_a_full_disk_or_for_separate_outages(kind, succe
     class FatalError(kind):
         diag = SimpleNamespace(severity_nonlocalized="FATAL", message_primary="terminating")
 
-    suspicion = PoisonRowDetector(
-        SimpleNamespace(connection=None), control=lambda connection: None
-    )
+    detector = PoisonRowDetector(SimpleNamespace(connection=None), control=lambda connection: None)
 
     for _ in range(20):
-        with pytest.raises(FatalError), suspicion.watch():
+        with pytest.raises(FatalError), detector.watch():
             raise FatalError
         for _ in range(successes):
-            with suspicion.watch():
+            with detector.watch():
                 pass

@@ -174,7 +174,7 @@ def _read_part(holder: Holder, ids: list[int]) -> Iterator[tuple[int, list[Any] 
 
 
 def read_encrypted_copies() -> Iterator[tuple[QuerySet[Any], list[Any] | None]]:
-    """Like ``read_encrypted``, for each row that saves the result of a job that left the history."""
+    """Like ``read_encrypted``, for each row that keeps the result of a deleted job."""
     for holder in _COPIES:
         for row in holder._replace(condition=Q(result__has_key="$encrypted")).read():
             yield holder.find(row), _read(holder, row)

@@ -73,7 +73,7 @@ class ValueCipher:
         return decrypt_arguments({self.name: stored}, **_binding(job_id))[self.name]
 
     def show(self, job_id: int, stored: Any) -> Any:
-        """Like ``decrypt``, for an operator, who gets the reason instead of an unreadable value."""
+        """Like ``decrypt``, but return the reason if the value is unreadable. For operators."""
         try:
             return self.decrypt(job_id, stored)
         except UNREADABLE as error:

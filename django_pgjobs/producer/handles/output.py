@@ -104,7 +104,9 @@ def _find_jobs(ids: set[int]) -> dict[int, Any]:
 
 
 def _text_of(job_id: int, piece: StoredPiece) -> str:
-    return str(OUTPUT.decrypt(job_id, json.loads(piece.text))) if piece.is_sealed else piece.text
+    return (
+        str(OUTPUT.decrypt(job_id, json.loads(piece.text))) if piece.is_encrypted else piece.text
+    )
 
 
 def _advance(job: Any, at: Position, pieces: list[StoredPiece], *, is_whole: bool) -> JobOutput:

@@ -109,7 +109,7 @@ CREATE INDEX jobs_active_claim ON jobs_active
     (epoch, queue_name, tenant_id, claim_order, id)
     WHERE status = 'pending';
 
--- The same jobs by name, for the bypass. The condition is spelled differently so that the planner can't use one of
+-- The same jobs, for claims by name. The condition is spelled differently so that the planner can't use one of
 -- the two indexes for a statement that needs the other.
 CREATE INDEX jobs_active_names ON jobs_active
     (epoch, queue_name, tenant_id, job_name, claim_order, id)

@@ -1,8 +1,8 @@
 """Bypass: a saturated worker claims by job name, so that one kind of job can't hold up the rest.
 
 The ordinary claim takes the front of a queue, and only if all of the queue's pools have room.
-While that leaves jobs waiting, the bypass lists the next job of each name. ``ByNameClaimer._plan`` then
-chooses a kind of claim, and shares.py its jobs. See docs/internals/claiming.md.
+While that leaves jobs waiting, ``ByNameClaimer`` lists the next job of each name. Its ``_plan``
+then chooses a kind of claim, and shares.py its jobs. See docs/internals/claiming.md.
 """
 
 from __future__ import annotations
@@ -116,7 +116,7 @@ class ByNameClaimer:
         return in_flight.wait_for(condition, timeout=timeout)
 
     def claim(self, *, refills_cap: bool) -> tuple[list[ClaimedJob], str | None]:
-        """Return newly claimed jobs of one queue, and their express lane if they have one."""
+        """Return newly claimed jobs of one queue, and their express pool if they have one."""
         context = self.context
         order = self.context.order
         self._search_if_due()
@@ -275,21 +275,27 @@ class ByNameClaimer:
         capacity = self.context.capacity
         eligible = lines[:1] if self.context.order.is_strict else lines
         for line in eligible:
-            lane = capacity.find_express_pool(line.pool)
+            pool_to_use = capacity.find_express_pool(line.pool)
             load = capacity.loads[line.pool]
-            if lane is None or not (is_search or load.is_stalled):
+            if pool_to_use is None or not (is_search or load.is_stalled):
                 return None
             jobs = [
                 job
                 for job in line.candidates
-                if not (load.names[job.job_name] or capacity.loads[lane].names[job.job_name])
+                if not (
+                    load.names[job.job_name] or capacity.loads[pool_to_use].names[job.job_name]
+                )
                 and load.times.seconds_of(job.job_name, 0.0 if load.is_stalled else inf) < SLOW
             ]
-            if not jobs and lane == SPARE:
+            if not jobs and pool_to_use == SPARE:
                 jobs = self._find_jobs_of_unserved_tenants(line)
-            lowest = self._find_priority_to_go_first(line) if jobs and lane != SPARE else -inf
+            lowest = (
+                self._find_priority_to_go_first(line) if jobs and pool_to_use != SPARE else -inf
+            )
             if jobs := [job for job in jobs if job.priority >= lowest]:
-                return _Plan(line._replace(candidates=jobs), shares_slots=True, express_pool=lane)
+                return _Plan(
+                    line._replace(candidates=jobs), shares_slots=True, express_pool=pool_to_use
+                )
         return None
 
     def _find_jobs_of_unserved_tenants(self, line: _Line) -> list[NextJob]:

@@ -87,7 +87,7 @@ def test_a_slot_that_becomes_free_during_a_claim_is_filled(new_worker, monkeypat
 
     registry = registry_of()
     registry.add(JobDefinition(name="fetch", function=fetch, queue="async"))
-    # Such a worker has no bypass, which would find the job too.
+    # Such a worker makes no claim by name, which would find the job too.
     worker = new_worker(["default", "async"], registry=registry, concurrency=1)
     for _ in range(3):
         worker.database_worker.in_flight.remove(worker.database_worker.in_flight.all())

@@ -90,7 +90,7 @@ class Deadline:
         self.has_passed = False
 
     def start(self, seconds: float, timeout_extension: TimeoutExtension) -> None:
-        """Start the timer with a limit that ``timeout_extension`` postpones. The block starts it over."""
+        """Start the timer, with a limit that progress extends. The block starts it over."""
         with self._lock:
             self.seconds, self._timeout_extension = seconds, timeout_extension
             self._at = monotonic() + seconds

@@ -1,8 +1,8 @@
 """Have another thread raise an exception in the project's code, where that skips no cleanup.
 
 A library would take the exception for a failure of its own, and retry a request, reject valid
-input or keep a lock that other jobs need. So a library call may finish, and a trap (trace_hooks.py)
-raises the exception at the next safe point after it (safe_points.py). A library gets it only if:
+input or keep a lock that other jobs need. So a library call may finish, and a trace hook raises
+the exception at the next safe point after it (safe_points.py). A library gets it only if:
 
 - It keeps going (library_calls.py), or sleeps before its next try.
 - It waits for something that the worker is about to end, which it would take for the result.

@@ -173,7 +173,7 @@ def test_a_busy_handler_raises_its_own_timeout(patient, monkeypatch):
     assert Handler(guarded("while True:\n    x = abs(x)")).interrupt(JobTimeout) == []
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="needs a trap")
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="needs a trace hook")
 def test_without_the_gil_a_call_that_returns_as_it_is_interrupted_leaves_the_lock_free(
     impatient, monkeypatch
 ):
@@ -187,7 +187,7 @@ def test_without_the_gil_a_call_that_returns_as_it_is_interrupted_leaves_the_loc
 
     def set_late(*args):
         blocked.release()
-        wait_until(lambda: is_in("raise_here"), "the handler has reached its trap")
+        wait_until(lambda: is_in("raise_here"), "the handler has reached its trace hook")
         set_exception(*args)
 
     monkeypatch.setattr(cpython, "_set_async_exception", set_late)
@@ -203,7 +203,7 @@ def test_without_the_gil_a_call_that_returns_as_it_is_interrupted_leaves_the_loc
 
 
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="needs sys.monitoring")
-def test_setting_a_trap_again_does_not_stop_all_threads(monkeypatch):
+def test_setting_a_trace_hook_again_does_not_stop_all_threads(monkeypatch):
     rows, changes = (row for row in range(2)), []
     trace_hook = TraceHook(threading.get_ident(), lambda frame: None)
     trace_hook.set(own_frames(rows.gi_frame))

@@ -76,7 +76,7 @@ def shapes(rows):  # noqa: C901
     async def blocking():
         rows.run()
 
-    async def lane():
+    async def orm_thread():
         await sync_to_async(rows.run)()
 
     async def executor():
@@ -91,7 +91,7 @@ def shapes(rows):  # noqa: C901
         ("plain", {}, Exception),
         ("plain", {}, BaseException),
         ("coroutine", {}, BaseException),
-        ("lane", {}, Exception),
+        ("orm_thread", {}, Exception),
         *(
             pytest.param(shape, options, Exception, marks=pytest.mark.exhaustive)
             for shape, options in [
@@ -100,7 +100,10 @@ def shapes(rows):  # noqa: C901
                 ("chunk", {"chunk": 2}),
                 ("blocking", {}),
                 ("executor", {}),
-                *((shape, {"pool": "threads"}) for shape in ("coroutine", "lane", "executor")),
+                *(
+                    (shape, {"pool": "threads"})
+                    for shape in ("coroutine", "orm_thread", "executor")
+                ),
             ]
         ),
     ],
@@ -118,7 +121,10 @@ def test_a_swallowed_timeout_ends_the_handler(declare, worker, rows, *, shape, o
 
 @pytest.mark.parametrize(
     "shape",
-    ["plain", *(pytest.param(one, marks=pytest.mark.exhaustive) for one in ("coroutine", "lane"))],
+    [
+        "plain",
+        *(pytest.param(one, marks=pytest.mark.exhaustive) for one in ("coroutine", "orm_thread")),
+    ],
 )
 def test_a_swallowed_force_stop_ends_the_handler(declare, worker, rows, shape):
     job = declare(name="tests.rows")(shapes(rows)[shape]).enqueue()

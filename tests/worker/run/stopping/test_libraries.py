@@ -153,7 +153,7 @@ def test_a_library_that_keeps_going_gets_the_timeout(run, settings, call):
     assert run(catching(call), is_endless=True) == ["caught"]
 
 
-def test_a_recursive_library_gets_the_timeout_although_the_trap_slows_it_down(run, settings):
+def test_a_recursive_library_gets_the_timeout_although_the_trace_hook_slows_it_down(run, settings):
     # Long enough for the library to be watched well before it has used up its time.
     settings.PGJOBS = settings.PGJOBS | {"TIMEOUT_GRACE": 10}
 
@@ -335,7 +335,7 @@ def test_a_debugger_or_profiler_that_starts_during_the_call_does_not_lose_the_ti
 
 def test_nothing_is_traced_after_a_timeout(run, monkeypatch):
     # Another test may have left a stuck handler.
-    monkeypatch.setattr("django_pgjobs.worker.run.stopping.trace_hooks._traps", set())
+    monkeypatch.setattr("django_pgjobs.worker.run.stopping.trace_hooks._trace_hooks", set())
     run.names["sys"] = sys
 
     assert run(f"{catching('library.request()')}\nseen.append(sys.gettrace())")[-1] is None

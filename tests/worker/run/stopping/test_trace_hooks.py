@@ -28,7 +28,7 @@ shared.append(import_feed)
 
 @contextmanager
 def recorded_callbacks():
-    """Replace the traps' callbacks, and yield the functions in which this thread gets any."""
+    """Replace the hooks' callbacks, and yield the functions in which this thread gets any."""
     tool, thread_id, names = trace_hooks._tool_id(), threading.get_ident(), []
 
     def record(code, *details):
@@ -70,7 +70,7 @@ def test_a_healthy_job_gets_no_callbacks_while_a_late_one_waits(run, request, wa
 
 
 def test_a_timeout_reaches_a_callback_that_c_code_calls_after_its_wait(run):
-    """The function that has called the C code gets no event, which would resume the trap."""
+    """The function that has called the C code gets no event, which would resume the trace hook."""
     run.names["stopped"] = stopped = []
     callback = "def spin(item):\n  while not stopped: pass\n"
 
@@ -113,7 +113,7 @@ def stack_in(thread, name):
     return frames_of_thread(thread.ident)
 
 
-def test_a_trap_is_not_paused_in_a_call_that_has_ended(two_waits):
+def test_a_trace_hook_is_not_paused_in_a_call_that_has_ended(two_waits):
     thread, first, second = two_waits
     sprung = []
     trace_hook = trace_hooks.TraceHook(thread.ident, sprung.append)

@@ -59,7 +59,7 @@ def calls():
 def loop(calls, monkeypatch):
     monkeypatch.setattr(orm_threads, "_STUCK_AFTER", 0)
     monkeypatch.setattr("django_pgjobs.worker.pools.loop._CHECK_EVERY", 0.01)
-    # Receivers that other tests' imports have connected would wait for the lane too.
+    # Receivers that other tests' imports have connected would wait for the ORM thread too.
     for signal in vars(signals).values():
         if isinstance(signal, Signal):
             monkeypatch.setattr(signal, "receivers", [])
