@@ -45,10 +45,11 @@ def test_the_table_of_features_leads_to_files_that_exist():
 def test_the_reading_path_is_short_and_leads_to_code_that_exists():
     page = (ROOT / "docs/internals/architecture.md").read_text(encoding="utf-8")
     section = page.partition("\n## Reading path\n")[2].partition("\n## ")[0]
-    steps = re.findall(r"^\| \d+ \| `(.*?)` \| (.*?) \|", section, re.M)
+    steps = re.findall(r"^\| \d+ \| `(.*?)` \| (.*?) \|.* \| (.+?) \|$", section, re.M)
 
-    assert 0 < len(steps) <= 12
-    for path, start in steps:
+    assert 0 < len(steps) <= 17
+    for path, start, tests in steps:
+        assert all((ROOT / "tests" / name).exists() for name in tests.strip("`").split("`, `"))
         source = (ROOT / "django_pgjobs" / path).read_text(encoding="utf-8")
         for name in re.findall(r"(\w+)`", start):
             assert re.search(rf"(def |/){name}\b", source), (path, name)

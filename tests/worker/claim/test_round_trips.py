@@ -41,7 +41,7 @@ def distance(connection, monkeypatch):
 @pytest.fixture
 def new_worker(distance, stepped_worker, monkeypatch):
     """Return a function that makes a worker for which a round trip takes ``latency`` seconds."""
-    # Don't count the search for other job names. Its tests are in test_bypass.py.
+    # Don't count the search for other job names. Its tests are in test_by_name.py.
     monkeypatch.setattr(by_name, "SEARCH_EVERY", 3600.0)
 
     def new_worker(latency=0.0, *, is_strict=False, **job):
