@@ -47,7 +47,7 @@ export DJANGO_SETTINGS_MODULE ?= tests.settings
 test: $(READY_FOR_TESTS) ## run the quick tests
 	$(PYTEST) --tier quick $(PYTEST_OPTIONS)
 
-pytest: test
+pytest: test ## the same as make test
 
 # Each of the checks uses only one CPU. The make of macOS has no --output-sync.
 check: $(READY) ## run the linters and type checkers, and check the migrations
@@ -82,7 +82,7 @@ ifeq ($(filter-out py%,$(PART)),)
 	.ci/run versions $(PART)
 endif
 
-compatibility: $(READY) ## run the last release's quick tests on today's package; TESTS=PATH chooses others
+compatibility: $(READY) ## run the last release's quick and standard tests on today's package; TESTS=PATH chooses others
 	$(BIN)/python -m tests.releases.behavior $(if $(COMMIT),--release $(COMMIT)) $(TESTS)
 
 upgrades: $(READY) ## make a rolling deploy and a rollback from every release
@@ -91,12 +91,12 @@ upgrades: $(READY) ## make a rolling deploy and a rollback from every release
 docs: $(READY_FOR_DOCS) ## build the documentation; a warning is an error
 	$(BIN)/python -m sphinx -W --keep-going -b html docs docs/_build/html
 
-types: mypy pyright ## check types
+types: mypy pyright ## run both type checkers
 
-mypy: $(READY)
+mypy: $(READY) ## check types with mypy
 	$(BIN)/mypy
 
-pyright: $(READY)
+pyright: $(READY) ## check types with basedpyright
 	$(BIN)/basedpyright --pythonpath $(BIN)/python
 
 migrations: $(READY) ## check that models and migrations agree
@@ -150,7 +150,7 @@ clean: ## stop the development servers; remove all that was built, fetched or st
 
 help: ## show this list
 	@awk -F ':.*## ' '/^### / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
-	    /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	    /^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ### Long searches: the queue (tests/README.md says which to run after which change)
 .PHONY: model combinations fairness replays explore interruptions outages chaos kills failover soak brokers anymail-suite tour other-queues s3 datadog old-bugs
