@@ -38,6 +38,7 @@ def blocks_of(page: Path) -> Iterator[Block]:
 
 def rows(text):
     """Return the cells of all tables of a page, without backquotes, by their first cell."""
+    text = re.sub(r"(?m)^\| \[(`\w+`)\]\(\S+\) \|", r"| \1 |", text)  # A name may be a link.
     lines = [line for line in text.splitlines() if line.startswith("| ")]
     cells = [[cell.strip() for cell in line.strip("|").split(" | ")] for line in lines]
     return {row[0].strip("` "): [cell.strip("`") for cell in row] for row in cells}

@@ -41,7 +41,7 @@ def shop(declare, monkeypatch):
     app = celery.Celery(set_as_current=False, fixups=[])
     monkeypatch.setattr(celery, "shared_task", partial(app.task, shared=False, lazy=False))
     page = DOCS / "guide" / "celery.md"
-    tasks, jobs = [block.code for block in blocks_of(page) if block.language == "python"]
+    tasks, jobs = [block.code for block in blocks_of(page) if block.caption.startswith("shop/")]
     for name, code in [("jobs", jobs), ("tasks", tasks)]:
         module = ModuleType(f"migrated.{name}")
         module.__package__ = "migrated"
