@@ -89,7 +89,8 @@ def label_of(action: str) -> str:
 
 def sentence_of(entry: AuditEntry) -> str:
     """Describe an entry, such as "paused queue email" or "cancelled jobs #17, #18"."""
-    label, subject = label_of(entry.act), entry.subject
+    label = label_of(entry.act)
+    subject = entry.subject
     if not subject and (ids := entry.details.get("ids")):
         subject = ", ".join(map(str, ids[:_IDS_SHOWN])) + (" …" if len(ids) > _IDS_SHOWN else "")
     if not subject:
@@ -107,16 +108,18 @@ def sentence_of(entry: AuditEntry) -> str:
 
 def _describe_filter(subject: str) -> str:
     """Shorten ``status:dead job:a.b since:…`` to "(dead, a.b)". The entry's page has all of it."""
-    given = dict(re.findall(r"(\w+):(\S+)", subject))
+    conditions = dict(re.findall(r"(\w+):(\S+)", subject))
     texts = {
-        "job": given.get("job"),
-        "queue": _("Queue") + f" {given.get('queue')}",
-        "tenant": _("Tenant") + f" {given.get('tenant')}",
-        "batch": _("Batch") + f" {given.get('batch')}",
+        "job": conditions.get("job"),
+        "queue": _("Queue") + f" {conditions.get('queue')}",
+        "tenant": _("Tenant") + f" {conditions.get('tenant')}",
+        "batch": _("Batch") + f" {conditions.get('batch')}",
         "fingerprint": _("with the same error"),
     }
-    parts = [str(label) for status, label in JobStatus.choices if status == given.get("status")]
-    parts += [str(text) for name, text in texts.items() if name in given]
+    parts = [
+        str(label) for status, label in JobStatus.choices if status == conditions.get("status")
+    ]
+    parts += [str(text) for name, text in texts.items() if name in conditions]
     return f"({', '.join(parts) or subject})"
 
 

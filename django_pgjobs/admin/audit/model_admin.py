@@ -27,9 +27,10 @@ class AuditEntryAdmin(ReadOnlyAdmin):
         tenants = tenants_of(request.user)
         if tenants is None:
             return entries
-        # An empty list is a subset of any user's tenants, so only its own actor sees that entry.
-        own = Q(actor=request.user.get_username()) | ~Q(tenants__within=[])
-        return entries.filter(own, tenants__within=sorted(tenants))
+        # An empty list of tenants is a subset of every user's tenants. Show such an entry only to
+        # the user who took the action.
+        own_or_has_tenants = Q(actor=request.user.get_username()) | ~Q(tenants__within=[])
+        return entries.filter(own_or_has_tenants, tenants__within=sorted(tenants))
 
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None

@@ -36,7 +36,7 @@ from ..overview.pauses import read_redrive_pauses
 from .labels import label_of, sentence_of
 
 #: Entries per page.
-_PAGE: Final = 100
+_PAGE_SIZE: Final = 100
 
 #: The dropdowns offer the users and actions found in this many of the newest entries.
 _CHOICES_FROM: Final = 1_000
@@ -63,24 +63,24 @@ class LogForm(forms.Form):
 
     def condition(self, *, shows_origins: bool) -> Q:
         """Return the filter that the submitted values describe."""
-        given = self.cleaned_data
+        values = self.cleaned_data
         condition = Q()
-        if given["q"]:
-            condition &= _mentioning(given["q"]) | (
-                Q(origin__icontains=given["q"]) if shows_origins else Q()
+        if values["q"]:
+            condition &= _search_filter(values["q"]) | (
+                Q(origin__icontains=values["q"]) if shows_origins else Q()
             )
-        if given["who"]:
-            condition &= Q(actor=given["who"])
-        if given["what"]:
-            condition &= Q(act=given["what"])
-        if given["since"]:
-            condition &= Q(acted_at__gte=timezone.now() - _PERIODS[given["since"]][0])
-        if given["before"] is not None:
-            condition &= Q(pk__lt=given["before"])
+        if values["who"]:
+            condition &= Q(actor=values["who"])
+        if values["what"]:
+            condition &= Q(act=values["what"])
+        if values["since"]:
+            condition &= Q(acted_at__gte=timezone.now() - _PERIODS[values["since"]][0])
+        if values["before"] is not None:
+            condition &= Q(pk__lt=values["before"])
         return condition
 
 
-def _mentioning(text: str) -> Q:
+def _search_filter(text: str) -> Q:
     """Return a filter that searches users, subjects and reasons and, for a number, job ids."""
     condition = Q(actor__iexact=text) | Q(subject__icontains=text) | Q(reason__icontains=text)
     if may_be_hash(tenant := tenant_in(text)):
@@ -121,31 +121,35 @@ class Progress:
         return max(0, 100 - self._percent(self.left) - self.failed_percent)
 
     def _percent(self, jobs: int) -> int:
+        # Negating twice makes the division round up.
         return -(-100 * jobs // max(1, self.action.total))
 
 
 def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
     """Show the log. A bulk action is one entry: its individual batches are left out.
 
-    It opens on what people did. A search or an export also covers application code.
+    Without a filter, it shows only what people did. A search or an export also includes what
+    application code did.
     """
     if not page.has_view_permission(request):
         raise PermissionDenied
     form = LogForm(request.GET)
     entries = page.get_queryset(request).filter(part_of=None).order_by("-pk")
     shows_origins = _may_see_origins(request)
-    wanted = entries.none()
+    matching = entries.none()
     if form.is_valid():
-        wanted = entries.filter(form.condition(shows_origins=shows_origins))
+        matching = entries.filter(form.condition(shows_origins=shows_origins))
     if "csv" in request.GET:
-        return export_log(wanted, shows_origins=shows_origins)
+        return export_log(matching, shows_origins=shows_origins)
     # Unlike <>, two ranges can use the index on the actor when nearly all entries are by code.
     by_people = Q(actor__lt=name_of(None)) | Q(actor__gt=name_of(None))
     is_of_people = request.GET.keys() <= {"before"}
-    found = list((wanted.filter(by_people) if is_of_people else wanted)[: _PAGE + 1])
-    names = set(entries.filter(by_people).values_list("actor", "act")[:_CHOICES_FROM])
-    names |= {(entry.actor, entry.act) for entry in found}
-    bulk_actions = BulkAct.objects.in_bulk([entry.pk for entry in found[:_PAGE]])
+    page_entries = list(
+        (matching.filter(by_people) if is_of_people else matching)[: _PAGE_SIZE + 1]
+    )
+    actors_and_actions = set(entries.filter(by_people).values_list("actor", "act")[:_CHOICES_FROM])
+    actors_and_actions |= {(entry.actor, entry.act) for entry in page_entries}
+    bulk_actions = BulkAct.objects.in_bulk([entry.pk for entry in page_entries[:_PAGE_SIZE]])
     return page.render(
         request,
         "pgjobs/log.html",
@@ -154,12 +158,12 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
         form=form,
         is_of_people=is_of_people,
         shows_origins=shows_origins,
-        actors=sorted({actor for actor, _action in names} | {name_of(None)}),
-        actions=sorted({(label_of(action), action) for _actor, action in names}),
+        actors=sorted({actor for actor, _action in actors_and_actions} | {name_of(None)}),
+        actions=sorted({(label_of(action), action) for _actor, action in actors_and_actions}),
         periods=[(name, title) for name, (_period, title) in _PERIODS.items()],
-        rows=[(entry, bulk_actions.get(entry.pk)) for entry in found[:_PAGE]],
-        tenant_names=_read_tenant_names(request, found[:_PAGE]),
-        older=_older(request, found) if len(found) > _PAGE else None,
+        rows=[(entry, bulk_actions.get(entry.pk)) for entry in page_entries[:_PAGE_SIZE]],
+        tenant_names=_read_tenant_names(request, page_entries[:_PAGE_SIZE]),
+        older=_older_page_url(request, page_entries) if len(page_entries) > _PAGE_SIZE else None,
     )
 
 
@@ -173,7 +177,7 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
     if request.method == "POST":
         return _stop(page, request, entry)
     action = BulkAct.objects.filter(pk=entry.pk).first()
-    progress = _progress_of(action) if action else None
+    progress = _read_progress(action) if action else None
     pauses = None
     if progress and progress.outcomes.unfinished:
         pauses = with_timeout(lambda: read_redrive_pauses(request, progress.action))
@@ -191,7 +195,7 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
         may_stop=action
         and action.ended_at is None
         and may(request.user, bulk.KINDS[action.act].permission),
-        details=_details_of(entry),
+        details=_flatten_details(entry),
         ids=ids,
         has_more_ids=len(ids) < (entry.jobs or 0),
     )
@@ -220,7 +224,7 @@ def _may_see_origins(request: HttpRequest) -> bool:
     return tenants_of(request.user) is None
 
 
-def _details_of(entry: AuditEntry) -> dict[str, Any]:
+def _flatten_details(entry: AuditEntry) -> dict[str, Any]:
     """Flatten the details of an audit entry by one level, and leave out its job ids."""
     flat: dict[str, Any] = {}
     for name, value in entry.details.items():
@@ -231,13 +235,15 @@ def _details_of(entry: AuditEntry) -> dict[str, Any]:
     return flat
 
 
-def _older(request: HttpRequest, found: list[AuditEntry]) -> str:
+def _older_page_url(request: HttpRequest, entries: list[AuditEntry]) -> str:
     query = request.GET.copy()
-    query["before"] = str(found[_PAGE - 1].pk)
+    query["before"] = str(entries[_PAGE_SIZE - 1].pk)
     return f"?{query.urlencode()}"
 
 
-def _progress_of(action: BulkAct) -> Progress:
-    left = action.total - action.done - action.skipped
-    rate = action.rate if action.ended_at is None and left > 0 else None
-    return Progress(action, count_ends(action), timedelta(seconds=left / rate) if rate else None)
+def _read_progress(action: BulkAct) -> Progress:
+    remaining = action.total - action.done - action.skipped
+    rate = action.rate if action.ended_at is None and remaining > 0 else None
+    return Progress(
+        action, count_ends(action), timedelta(seconds=remaining / rate) if rate else None
+    )
