@@ -45,11 +45,11 @@ BIGINT: Final = range(-(2**63), 2**63)
 #: PostgreSQL rejects UTC offsets of this size or more.
 _OFFSET_BELOW: Final = timedelta(hours=16)
 
-#: Only the pages of limits read these.
+#: Only the pages of limits read these fields.
 _LIMIT_FIELDS: Final = ("concurrency", "per_period")
 
-#: What our pages read, besides model fields and job arguments. Other names are not checked,
-#: because a project's subclass may add filters and actions that take several values.
+#: The request parameters that take one value, besides model fields and job arguments. Other names
+#: are not checked, because a project's subclass may add filters and actions that take several.
 SINGLE_FIELDS: Final = frozenset(
     {
         *(PARAMETER, "id", "action", "q", "after", "before", "period", "claim", "enabled__exact"),
@@ -109,14 +109,14 @@ class GuardedAdmin(Admin):
         """The URL patterns, with each view running on the shard that its request names."""
         return [
             URLPattern(
-                one.pattern,
+                url.pattern,
                 without_repeats(
-                    self, on_its_shard(self, unless_standby(_with_origin(one.callback)))
+                    self, on_its_shard(self, unless_standby(_with_origin(url.callback)))
                 ),
-                one.default_args,
-                one.name,
+                url.default_args,
+                url.name,
             )
-            for one in self.get_urls()
+            for url in self.get_urls()
         ]
 
     def formfield_for_dbfield(
@@ -215,7 +215,10 @@ class GuardedAdmin(Admin):
 
     def _own_parameters(self, request: HttpRequest | None) -> set[str]:
         filters = self.get_list_filter(request) if request else self.list_filter
-        return {getattr(item, "parameter_name", "") for item in filters or ()} - {"", None}
+        return {getattr(list_filter, "parameter_name", "") for list_filter in filters or ()} - {
+            "",
+            None,
+        }
 
 
 class LinkedAdmin(GuardedAdmin):
@@ -224,17 +227,20 @@ class LinkedAdmin(GuardedAdmin):
     #: The extra pages by name, each with a function that returns its view. See ``admin.lazy``.
     pages: ClassVar[Mapping[str, Callable[[], View]]] = {}
 
-    #: Those of Django's own pages that exist, such as "changelist". Empty for all.
+    #: Which of Django's own pages to keep, such as "changelist". Empty keeps all of them.
     django_pages: ClassVar[tuple[str, ...]] = ()
 
     def get_urls(self) -> list[URLPattern]:
         """Return the URLs of the extra pages, followed by Django's."""
-        own = [
+        extra_urls = [
             path(f"{name}/", self._guarded(find_view), name=f"{self._url_prefix}_{name}")
             for name, find_view in self.pages.items()
         ]
         names = {f"{self._url_prefix}_{name}" for name in self.django_pages}
-        return [*own, *(url for url in super().get_urls() if not names or url.name in names)]
+        return [
+            *extra_urls,
+            *(url for url in super().get_urls() if not names or url.name in names),
+        ]
 
     def render(
         self, request: HttpRequest, template: str, *, title: Any, **context: Any
@@ -258,7 +264,7 @@ class LinkedAdmin(GuardedAdmin):
             return find_view()(self, request, **url_args)
 
         guarded: Any = self.admin_site.admin_view(view)
-        # As on Django's own views. Links find their site through it.
+        # Django sets this on its own views too. ``links`` uses it to find the admin site.
         guarded.model_admin = self
         return cast("View", guarded)
 
@@ -296,7 +302,7 @@ class ConfigAdmin(GuardedAdmin):
             def clean(self) -> Any:
                 self._check_tenant()
                 values = super().clean()
-                # A schedule's tenant may have followed its arguments.
+                # Check again: cleaning a schedule may take its tenant from the job's arguments.
                 self._check_tenant()
                 return values
 
@@ -309,8 +315,8 @@ class ConfigAdmin(GuardedAdmin):
     def get_changeform_initial_data(self, request: HttpRequest) -> dict[str, Any]:
         """Start with the tenant of a limited user, or with none if they have several."""
         initial: dict[str, Any] = super().get_changeform_initial_data(request)
-        if (own := tenants_of(request.user)) is not None:
-            initial.setdefault("tenant_id", min(own) if len(own) == 1 else None)
+        if (user_tenants := tenants_of(request.user)) is not None:
+            initial.setdefault("tenant_id", min(user_tenants) if len(user_tenants) == 1 else None)
         return initial
 
     def save_model(
@@ -333,7 +339,7 @@ class ConfigAdmin(GuardedAdmin):
                 request.user,
                 f"change {self.opts.verbose_name_raw}",
                 str(obj),
-                tenants=_tenants_of(obj),
+                tenants=_audited_tenants(obj),
                 reason=form.cleaned_data.get("reason", ""),
                 details=written,
             )
@@ -351,14 +357,17 @@ class ConfigAdmin(GuardedAdmin):
         return [name for name in form.changed_data if name != "reason"]
 
     def values_for_all_shards(self, form: forms.ModelForm[Any]) -> dict[str, Any]:
-        """Return the changed values, or else all: saving again updates a shard that was down."""
+        """Return the changed values, or all values if none changed.
+
+        So saving the form again updates a shard that was down the first time.
+        """
         values = {name: value for name, value in form.cleaned_data.items() if name != "reason"}
         return {name: values[name] for name in values if name in form.changed_data} or values
 
     def delete_model(self, request: HttpRequest, obj: Any) -> None:
         with transaction.atomic(using=get_settings().database):
             action = f"delete {self.opts.verbose_name_raw}"
-            record(request.user, action, str(obj), tenants=_tenants_of(obj))
+            record(request.user, action, str(obj), tenants=_audited_tenants(obj))
             obj.delete(using=get_settings().database)
 
     def delete_queryset(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
@@ -385,7 +394,7 @@ def _with_origin(view: View) -> View:
     return traced
 
 
-def _tenants_of(row: models.Model) -> list[int] | None:
+def _audited_tenants(row: models.Model) -> list[int] | None:
     tenant = getattr(row, "tenant_id", None)
     return None if tenant is None else [tenant]
 
@@ -408,13 +417,11 @@ def is_key(model: type[models.Model], text: str) -> bool:
         return False
 
 
-# Reject a request that has several values for a field that takes one.
-#
-# Django would use the last value, so ``tenant=7&tenant=`` would select the jobs of every tenant.
-
-
 def without_repeats(page: admin.ModelAdmin[Any], view: View) -> View:
-    """Wrap a view so that it answers such a request with status 400 and the field's name."""
+    """Wrap a view so that it rejects several values for a field that takes one, with status 400.
+
+    Django would use the last value, so ``tenant=7&tenant=`` would select the jobs of every tenant.
+    """
 
     @wraps(view)
     def checked(request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
@@ -432,7 +439,7 @@ def _is_single(page: admin.ModelAdmin[Any], name: str) -> bool:
         # Bulk actions take the id of each selected job.
         return page.opts.model_name not in {"activejob", "completedjob"}
     if name == "action" and page.actions_on_bottom:
-        # Both of Django's menus are sent.
+        # The action menus above and below the list each send a value.
         return False
     is_column = any(field.name == name for field in page.opts.fields)
     if name in _LIMIT_FIELDS:

@@ -44,7 +44,7 @@ class AttemptChangeList(ChangeList):
     def get_results(self, request: HttpRequest) -> None:
         """Read one page, plus one row to find out whether another page follows."""
         model_admin: Any = self.model_admin
-        position = _position(request.GET.get(BEFORE_VAR))
+        position = _parse_position(request.GET.get(BEFORE_VAR))
         queryset = self.queryset.defer(*model_admin.private_fields)
         if position is not None:
             queryset = _NEWEST.after(queryset, [*position])
@@ -66,7 +66,7 @@ class AttemptChangeList(ChangeList):
         self.can_show_all = self.multi_page = False
 
 
-def _position(text: str | None) -> tuple[int, int] | None:
+def _parse_position(text: str | None) -> tuple[int, int] | None:
     if text is None:
         return None
     match = _POSITION.fullmatch(text)

@@ -23,7 +23,8 @@ STEP: Final = 2
 class Chart:
     """A chart with axes. Heights and positions are percentages, so that it fits any width.
 
-    A bar is a tooltip, a height and the height of its failures. A tick is a position and a label.
+    A bar is a tooltip, a height and the height of its failures. ``levels`` and ``times`` are the
+    ticks of the vertical and horizontal axes, each a position and a label.
     """
 
     bars: list[tuple[str, float, float]]
@@ -40,15 +41,21 @@ def chart_of_counts(
     since: datetime, period: timedelta, completed: Sequence[int], failed: Sequence[int]
 ) -> Chart:
     """Chart the completed jobs and failed attempts of consecutive periods."""
-    text, pairs = _("%(good)s completed, %(bad)s failed"), zip(completed, failed, strict=True)
-    bars = [(text % {"good": grouped(a), "bad": grouped(b)}, a + b, b) for a, b in pairs]
+    text = _("%(good)s completed, %(bad)s failed")
+    bars = [
+        (text % {"good": grouped(good), "bad": grouped(bad)}, good + bad, bad)
+        for good, bad in zip(completed, failed, strict=True)
+    ]
     top = _rounded_up(max(bar[1] for bar in bars))
     return _chart(since, period, bars, top, grouped(top), grouped(top // 2))
 
 
 def chart_of_times(since: datetime, period: timedelta, times: Sequence[timedelta | None]) -> Chart:
     """Chart a duration for each of consecutive periods, or None if it is unknown."""
-    bars = [("–", 0, 0) if t is None else (duration(t), t.total_seconds(), 0) for t in times]
+    bars = [
+        ("–", 0, 0) if time is None else (duration(time), time.total_seconds(), 0)
+        for time in times
+    ]
     peak = max(bar[1] for bar in bars)
     unit = next((unit for unit in (3_600, 60, 1) if peak > unit), 0.001)
     top = timedelta(seconds=unit * _rounded_up(peak / unit))
@@ -57,26 +64,35 @@ def chart_of_times(since: datetime, period: timedelta, times: Sequence[timedelta
 
 def _rounded_up(peak: float) -> int:
     """Return the top of an axis: a round number whose half is round too."""
-    return int(next(d * 10**p for p in count() for d in (2, 4, 6, 10) if d * 10**p >= peak))
+    candidates = (factor * 10**power for power in count() for factor in (2, 4, 6, 10))
+    return int(next(top for top in candidates if top >= peak))
 
 
 def _chart(since: datetime, period: timedelta, bars: list[Any], top: float, *labels: str) -> Chart:
     def height(value: float) -> float:
+        if not value:
+            return value
         # One failure among thousands of jobs must be visible.
-        return value and max(2, round(100 * value / top, 1))
+        return max(2, round(100 * value / top, 1))
 
     style = "H:i" if period < timedelta(hours=1) else "D H:i"
-    starts = [date_format(local_time(since + at * period), style) for at in range(len(bars))]
-    every = len(bars) // 4
-    per_day = timedelta(days=1) // period
-    if every > per_day:
+    starts = [date_format(local_time(since + index * period), style) for index in range(len(bars))]
+    tick_step = len(bars) // 4
+    bars_per_day = timedelta(days=1) // period
+    if tick_step > bars_per_day:
         # Whole days apart, so that all labels have the same time of day.
-        every = per_day * round(every / per_day)
-    first = -round(since.timestamp() / period.total_seconds()) % every
+        tick_step = bars_per_day * round(tick_step / bars_per_day)
+    first_tick = -round(since.timestamp() / period.total_seconds()) % tick_step
     return Chart(
-        [(f"{starts[at]}: {b[0]}", height(b[1]), height(b[2])) for at, b in enumerate(bars)],
+        [
+            (f"{starts[index]}: {tooltip}", height(total), height(failures))
+            for index, (tooltip, total, failures) in enumerate(bars)
+        ],
         list(zip((0, 50, 100), (*labels, "0"), strict=True)),
-        [(round(100 * at / len(bars), 1), starts[at]) for at in range(first, len(bars), every)],
+        [
+            (round(100 * index / len(bars), 1), starts[index])
+            for index in range(first_tick, len(bars), tick_step)
+        ],
     )
 
 
@@ -99,7 +115,8 @@ def sparkline(up: Sequence[int], down: Sequence[int]) -> Sparkline:
     The axis leaves as much room as the ``down`` bars need, and is centered if there are no others.
     A nonzero value is at least one pixel tall.
     """
-    highest, deepest = max(up, default=0), max(down, default=0)
+    highest = max(up, default=0)
+    deepest = max(down, default=0)
     room = HEIGHT - 2
     below = room // 2 if deepest else 0
     if deepest and highest:

@@ -17,8 +17,8 @@ NOTHING: Final = "-"
 
 def local_time(instant: datetime) -> str:
     """Format a datetime in local time, to the second. Without USE_TZ it's already local."""
-    shown = instant if timezone.is_naive(instant) else timezone.localtime(instant)
-    return shown.strftime("%Y-%m-%d %H:%M:%S")
+    local = instant if timezone.is_naive(instant) else timezone.localtime(instant)
+    return local.strftime("%Y-%m-%d %H:%M:%S")
 
 
 def moment(field: str, label: Any) -> Callable[[Any, Any], str]:

@@ -18,7 +18,7 @@ from ...models import BulkAct
 #: The maximum number of rows in a file.
 EXPORTED_AT_MOST: Final = 100_000
 
-_OF_JOBS: Final = (
+_JOB_COLUMNS: Final = (
     "id",
     "job_name",
     "status",
@@ -35,8 +35,8 @@ _OF_JOBS: Final = (
     "held_by",
     "error_class",
 )
-_PRIVATE: Final = ("error_message", "payload")
-_OF_LOG: Final = (
+_PAYLOAD_COLUMNS: Final = ("error_message", "payload")
+_LOG_COLUMNS: Final = (
     "id",
     "acted_at",
     "actor",
@@ -49,7 +49,7 @@ _OF_LOG: Final = (
 )
 
 #: Spreadsheets run a cell that starts with one of these as a formula.
-_FORMULA: Final = ("=", "+", "-", "@", "\t", "\r")
+_FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
 
 
 class _Echo:
@@ -63,25 +63,25 @@ def export_jobs(
     pages: Callable[[], Iterable[list[Any]]], *, shows_payloads: bool, shows_workers: bool
 ) -> StreamingHttpResponse:
     """Return a CSV file of the jobs that ``pages`` yields, without columns the user can't see."""
-    columns = (name for name in _OF_JOBS if shows_workers or name != "locked_by")
-    return _download("jobs", pages(), (*columns, *(_PRIVATE if shows_payloads else ())))
+    columns = (name for name in _JOB_COLUMNS if shows_workers or name != "locked_by")
+    return _download("jobs", pages(), (*columns, *(_PAYLOAD_COLUMNS if shows_payloads else ())))
 
 
 def export_log(entries: QuerySet[Any], *, shows_origins: bool) -> StreamingHttpResponse:
     """Return a CSV file of audit log entries, newest first."""
 
     def pages() -> Iterator[list[Any]]:
-        rest = newest = entries.only(*_OF_LOG).order_by("-pk")
+        rest = newest = entries.only(*_LOG_COLUMNS).order_by("-pk")
         while page := list(rest[:1_000]):
             # A bulk action's entry has the number of jobs requested. Export the number changed.
             bulk = BulkAct.objects.using(entries.db).filter(pk__in=[entry.pk for entry in page])
-            done = dict(bulk.values_list("pk", "done"))
+            changed_counts = dict(bulk.values_list("pk", "done"))
             for entry in page:
-                entry.jobs = done.get(entry.pk, entry.jobs)
+                entry.jobs = changed_counts.get(entry.pk, entry.jobs)
             yield page
             rest = newest.filter(pk__lt=page[-1].pk)
 
-    columns = tuple(name for name in _OF_LOG if shows_origins or name != "origin")
+    columns = tuple(name for name in _LOG_COLUMNS if shows_origins or name != "origin")
     return _download("log", pages(), columns)
 
 
@@ -99,10 +99,10 @@ def _lines(pages: Iterable[list[Any]], columns: tuple[str, ...]) -> Iterator[str
     writer: Any = csv.writer(_Echo())
     yield writer.writerow(columns)
     for row in islice(chain.from_iterable(pages), EXPORTED_AT_MOST):
-        yield writer.writerow([_text(row, column) for column in columns])
+        yield writer.writerow([_format_cell(row, column) for column in columns])
 
 
-def _text(row: Any, column: str) -> Any:
+def _format_cell(row: Any, column: str) -> Any:
     value = getattr(row, "small_payload" if column == "payload" else column, None)
     if column == "payload":
         value = redact_arguments(row.job_name, unguard_payload(value))
@@ -112,4 +112,4 @@ def _text(row: Any, column: str) -> Any:
         return value
     # A terminal that prints the file would obey an escape sequence.
     text = value.replace("\x1b", "\\x1b")
-    return f"'{text}" if text.startswith(_FORMULA) else text
+    return f"'{text}" if text.startswith(_FORMULA_PREFIXES) else text

@@ -37,7 +37,10 @@ class TenantIdInput(IntegerField):
 
 
 class TenantField(forms.CharField):
-    """A tenant's id or UUID, or the name or key of one ``among`` those given. None is all."""
+    """A tenant's id or UUID, or the name or key of a tenant in ``among``.
+
+    If ``among`` is None, the name or key of any tenant is accepted.
+    """
 
     among: frozenset[int] | None = frozenset()
 

@@ -56,18 +56,18 @@ class Graph:
 
 def draw_graph(nodes: Sequence[Node]) -> Graph:
     """Lay out nodes, given with parents first: left to right, or downward for a long chain."""
-    levels = _levels_of(nodes)
+    levels = _assign_levels(nodes)
     sizes = Counter(levels.values())
     is_downward = len(sizes) > max(_LEVELS_ACROSS, *sizes.values())
     step_x, step_y = _DOWNWARD if is_downward else _RIGHTWARD
     positions: dict[Hashable, tuple[int, int]] = {}
     for key, level in levels.items():
-        before = sum(levels[other] == level for other in positions)
-        column, row = (before, level) if is_downward else (level, before)
+        position_in_level = sum(levels[other] == level for other in positions)
+        column, row = (position_in_level, level) if is_downward else (level, position_in_level)
         positions[key] = (column * step_x + 1, row * step_y + 1)
-    line = _downward_line if is_downward else _rightward_line
+    draw_line = _downward_line if is_downward else _rightward_line
     lines = [
-        line(positions[parent], positions[node.key])
+        draw_line(positions[parent], positions[node.key])
         for node in nodes
         for parent in node.parents
         if parent in positions and parent != node.key
@@ -80,26 +80,30 @@ def draw_graph(nodes: Sequence[Node]) -> Graph:
     )
 
 
-def _levels_of(nodes: Sequence[Node]) -> dict[Hashable, int]:
+def _assign_levels(nodes: Sequence[Node]) -> dict[Hashable, int]:
     """Return each node's level, which follows those of its parents."""
     levels = {node.key: 0 for node in nodes}
     for node in nodes:
-        before = [levels[key] for key in node.parents if key in levels]
+        parent_levels = [levels[key] for key in node.parents if key in levels]
         # A step of a batch may depend on its own job name. It stays in the first level.
-        if before and node.key not in node.parents:
-            levels[node.key] = max(before) + 1
+        if parent_levels and node.key not in node.parents:
+            levels[node.key] = max(parent_levels) + 1
     return levels
 
 
 def _rightward_line(start: tuple[int, int], end: tuple[int, int]) -> str:
-    x1, y1 = start[0] + _WIDTH, start[1] + _HEIGHT // 2
-    x2, y2 = end[0], end[1] + _HEIGHT // 2
+    x1 = start[0] + _WIDTH
+    y1 = start[1] + _HEIGHT // 2
+    x2 = end[0]
+    y2 = end[1] + _HEIGHT // 2
     middle = (x1 + x2) // 2
     return f"M{x1} {y1}C{middle} {y1} {middle} {y2} {x2} {y2}"
 
 
 def _downward_line(start: tuple[int, int], end: tuple[int, int]) -> str:
-    x1, y1 = start[0] + _WIDTH // 2, start[1] + _HEIGHT
-    x2, y2 = end[0] + _WIDTH // 2, end[1]
+    x1 = start[0] + _WIDTH // 2
+    y1 = start[1] + _HEIGHT
+    x2 = end[0] + _WIDTH // 2
+    y2 = end[1]
     middle = (y1 + y2) // 2
     return f"M{x1} {y1}C{x1} {middle} {x2} {middle} {x2} {y2}"

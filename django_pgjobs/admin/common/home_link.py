@@ -31,15 +31,15 @@ def add_overview_link(site: AdminSite) -> None:
 
     def get_app_list(request: HttpRequest, *args: Any, **kwargs: Any) -> list[Any]:
         apps = list_apps(request, *args, **kwargs)
-        # The list of one app stays whole, because "All pages" is made from it.
+        # Don't shorten the list for a single app, because "All pages" is built from it.
         if not (any(args) or kwargs.get("app_label")):
             for app in apps:
                 if app.get("app_label") == "django_pgjobs" and app.get("app_url"):
-                    overview = _entry("Overview", _name_of_overview(request), app["app_url"])
+                    overview = _entry("Overview", _overview_label(request), app["app_url"])
                     app["models"] = [overview, *_shorten(app["models"], app["app_url"])]
         return apps
 
-    # A model admin is created again when a project replaces it with a subclass.
+    # Wrap only once. A model admin is created again when a project replaces it with a subclass.
     if getattr(list_apps, "__module__", None) != __name__:
         site.get_app_list = get_app_list  # type: ignore[method-assign]
 
@@ -50,17 +50,17 @@ def _shorten(entries: list[dict[str, Any]], overview: str) -> list[dict[str, Any
     if len(ours) <= _OTHERS_AT_MOST:
         return entries
     # Either table's page lists the jobs of both.
-    lists = [entry for entry in ours if entry["model"] in {ActiveJob, CompletedJob}]
-    jobs = [entry | {"name": _("Jobs")} for entry in lists[:1]]
-    rest = _entry("AllPages", _("All pages"), f"{overview}?pages")
-    return [*jobs, *(entry for entry in entries if not _is_ours(entry)), rest]
+    job_lists = [entry for entry in ours if entry["model"] in {ActiveJob, CompletedJob}]
+    jobs = [entry | {"name": _("Jobs")} for entry in job_lists[:1]]
+    all_pages = _entry("AllPages", _("All pages"), f"{overview}?pages")
+    return [*jobs, *(entry for entry in entries if not _is_ours(entry)), all_pages]
 
 
 def _is_ours(entry: dict[str, Any]) -> bool:
     return str(getattr(entry.get("model"), "__module__", "")).startswith("django_pgjobs.")
 
 
-def _name_of_overview(request: HttpRequest) -> str:
+def _overview_label(request: HttpRequest) -> str:
     name = _("Overview")
     is_home = getattr(getattr(request, "resolver_match", None), "url_name", None) == "index"
     # ValueError: the static files have not been collected since the upgrade.

@@ -31,7 +31,7 @@ Key: TypeAlias = list[Any]
 #: The maximum number of rows that a scan examines when no index covers all filters.
 EXAMINED_AT_MOST: Final = 100_000
 
-#: A short scan examines this many times fewer rows.
+#: A short scan examines ``EXAMINED_AT_MOST`` divided by this many rows.
 _SHORTER: Final = 20
 
 
@@ -108,8 +108,8 @@ class Keyset:
             Value(value, output_field=field)
             for value, field in zip(key, self.fields(rows.model), strict=True)
         ]
-        ours = Func(*map(F, self.columns), function="ROW", output_field=TextField())
-        return lookup(ours, Func(*values, function="ROW", output_field=TextField()))
+        row = Func(*map(F, self.columns), function="ROW", output_field=TextField())
+        return lookup(row, Func(*values, function="ROW", output_field=TextField()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,28 +153,33 @@ class Scan:
         """Read up to ``limit`` rows."""
         boundary = self._find_boundary(limit)
         rows = self.shown(self._rest(self.rows))
-        found = list((self.keyset.until(rows, boundary) if boundary else rows)[: limit + 1])
-        if len(found) > limit:
-            return ScanResult(found[:limit], self.keyset.key_of(found[limit - 1]))
+        matches = list((self.keyset.until(rows, boundary) if boundary else rows)[: limit + 1])
+        if len(matches) > limit:
+            return ScanResult(matches[:limit], self.keyset.key_of(matches[limit - 1]))
         if boundary is None:
-            return ScanResult(found, None)
+            return ScanResult(matches, None)
         if self.is_common and not self.is_short:
             return replace(self, is_common=False).read(limit)
-        return ScanResult(found, self.keyset.key_of(boundary), is_cut=True)
+        return ScanResult(matches, self.keyset.key_of(boundary), is_cut=True)
 
     def _find_boundary(self, limit: int) -> models.Model | None:
         """Return the row at which the scan must stop, or None if it can run to the end."""
         if self.examined is None and self.keyset.partitioned_by is None:
             return None
         if self.examined is None:
-            rows, most = self.keyset.with_horizon(self.rows), limit + 1
+            rows = self.keyset.with_horizon(self.rows)
+            max_rows = limit + 1
         elif self.is_common or self.is_short:
-            rows, most = self.keyset.with_horizon(self.examined), EXAMINED_AT_MOST // _SHORTER + 1
+            rows = self.keyset.with_horizon(self.examined)
+            max_rows = EXAMINED_AT_MOST // _SHORTER + 1
         else:
-            rows, most = self.examined, EXAMINED_AT_MOST
+            rows = self.examined
+            max_rows = EXAMINED_AT_MOST
         # With values_list(), Django would order by the selected expressions. For datetimes, no
         # index matches those.
-        return next(iter(self._rest(rows).only(*self.keyset.columns)[most - 1 : most]), None)
+        return next(
+            iter(self._rest(rows).only(*self.keyset.columns)[max_rows - 1 : max_rows]), None
+        )
 
     def _rest(self, rows: models.QuerySet[Any]) -> models.QuerySet[Any]:
         rows = self.keyset.with_offset(self.keyset.order(rows))
@@ -183,8 +188,8 @@ class Scan:
 
 def write_position(ends: Mapping[str, Key | None]) -> str | None:
     """Encode, for a URL, where the next page starts in each table. None after the last page."""
-    left = {name: end for name, end in ends.items() if end is not None}
-    return json.dumps(left, default=str, separators=(",", ":")) if left else None
+    unfinished = {name: end for name, end in ends.items() if end is not None}
+    return json.dumps(unfinished, default=str, separators=(",", ":")) if unfinished else None
 
 
 def read_position(
@@ -195,11 +200,11 @@ def read_position(
     ``tables`` gives the name, model and keyset of each table in the list.
     """
     try:
-        given = json.loads(text)
+        keys = json.loads(text)
         return {
-            name: _read_key(given[name], model, keyset)
+            name: _read_key(keys[name], model, keyset)
             for name, model, keyset in tables
-            if name in given
+            if name in keys
         } or None
     except (ValueError, TypeError, OverflowError, RecursionError, ValidationError):
         return None

@@ -45,8 +45,8 @@ def admin_url(
         if page != "changelist" and is_on_site(request, model):
             raise
         return NO_PAGE
-    given = {name: value for name, value in query.items() if value not in {None, ""}}
-    return f"{url}?{urlencode(given)}" if given else url
+    parameters = {name: value for name, value in query.items() if value not in {None, ""}}
+    return f"{url}?{urlencode(parameters)}" if parameters else url
 
 
 def optional_url(request: HttpRequest, model: str, page: str, *args: Any, **query: Any) -> str:
@@ -70,7 +70,7 @@ def without_dead_links(html: str) -> SafeString:
 
 
 def without_forbidden_links(html: str, request: HttpRequest) -> SafeString:
-    """Like ``without_dead_links``, and also for the lists and rows that the user may not view.
+    """Like ``without_dead_links``, but also unlink the lists and rows that the user may not view.
 
     The model's admin decides, so a project's ``has_view_permission()`` applies.
     """
@@ -102,11 +102,11 @@ def _may_view(site: AdminSite, request: HttpRequest, model: str) -> bool:
     # The pages of either table show the jobs of both.
     names = _JOB_MODELS if model in _JOB_MODELS else {model}
     pages = [
-        site.get_model_admin(found)
-        for found in apps.get_app_config("django_pgjobs").get_models()
-        if found._meta.model_name in names and site.is_registered(found)
+        site.get_model_admin(model_class)
+        for model_class in apps.get_app_config("django_pgjobs").get_models()
+        if model_class._meta.model_name in names and site.is_registered(model_class)
     ]
-    # Without any, the URL is one that the project has added.
+    # If no admin of ours matches, the project has added this URL.
     return not pages or any(page.has_view_or_change_permission(request) for page in pages)
 
 

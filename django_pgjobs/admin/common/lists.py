@@ -45,7 +45,7 @@ class ListPage(LinkedAdmin):
 
 
 class ReadOnlyListPage(ReadOnlyAdmin, ListPage):
-    """A list whose rows have pages that can't be edited."""
+    """A list in which each row has a read-only page."""
 
     row_template: str
 

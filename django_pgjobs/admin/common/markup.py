@@ -19,8 +19,10 @@ from .columns import local_time
 #: Shown for an unknown value.
 NONE = "–"
 
+#: Numbers below this are shown with a decimal.
 _FRACTION_BELOW = 10
 
+#: The most characters in a table cell.
 _IN_CELL = 200
 
 _CONTROL = re.compile(r"\x1b(?:\[[0-9;?]*[A-Za-z])?|[\u202a-\u202e\u2066-\u2069]")
@@ -54,7 +56,8 @@ def clock(instant: datetime | None) -> str:
     """Format a datetime as a time if it's today or within 12 hours, and otherwise as a date."""
     if instant is None:
         return NONE
-    local, now = _local(instant), _local(timezone.now())
+    local = _local(instant)
+    now = _local(timezone.now())
     is_today = abs(now - local) < timedelta(hours=12) or local.date() == now.date()
     return moment(instant, date_format(local, "H:i" if is_today else "j M"))
 
@@ -107,7 +110,7 @@ def without_controls(html: str) -> SafeString:
     sentence. Form values are kept, because they are posted back.
     """
     if _CONTROL.search(html):
-        html = _KEPT_OR_CONTROL.sub(lambda found: found[1] or "", html)
+        html = _KEPT_OR_CONTROL.sub(lambda match: match[1] or "", html)
     return SafeString(html)
 
 

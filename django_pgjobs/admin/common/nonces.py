@@ -8,8 +8,8 @@ import django
 from django.http import HttpRequest
 from django.utils.html import format_html
 
-#: Where Django's admin has none, ours would put a nonce in the site's policy, and browsers would
-#: then ignore its 'unsafe-inline'.
+#: Before Django 6.1, the admin uses no nonces. Using one there would add it to the site's policy,
+#: and browsers would then ignore the policy's 'unsafe-inline'.
 _ADMIN_HAS_NONCES: Final = django.VERSION >= (6, 1)
 
 if _ADMIN_HAS_NONCES:

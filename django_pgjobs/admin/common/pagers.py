@@ -49,11 +49,11 @@ class Pager:
         """Return this page of all rows, whose order must have no ties."""
         return self.cut(list(rows[self.skipped : self.skipped + self.limit]))
 
-    def cut(self, found: Sequence[T]) -> Paged[T]:
+    def cut(self, rows: Sequence[T]) -> Paged[T]:
         """Return this page, given the rows that were read with ``skipped`` and ``limit``."""
-        return Paged(found[: self.size], self, has_next=len(found) > self.size)
+        return Paged(rows[: self.size], self, has_next=len(rows) > self.size)
 
-    def url_of(self, number: int) -> str:
+    def page_url(self, number: int) -> str:
         """Return the query string of another page, with the same filters."""
         query = self.request.GET.copy()
         query[self.parameter] = str(number)
@@ -66,8 +66,8 @@ class Paged(list[T]):
     def __init__(self, rows: Iterable[T], pager: Pager, *, has_next: bool) -> None:
         super().__init__(rows)
         self.pager = pager
-        self.next = pager.url_of(pager.number + 1) if has_next else ""
-        self.previous = pager.url_of(pager.number - 1) if pager.skipped else ""
+        self.next = pager.page_url(pager.number + 1) if has_next else ""
+        self.previous = pager.page_url(pager.number - 1) if pager.skipped else ""
 
     def with_rows(self, rows: Iterable[U]) -> Paged[U]:
         """Return the same page, with its rows prepared for display."""

@@ -89,9 +89,10 @@ def shard_links(request: HttpRequest, section: str) -> list[tuple[str, str, bool
     """
     if not get_settings().shards:
         return []
-    match, shown = request.resolver_match, shard_of_page(request)
-    url = section if match and "object_id" in match.kwargs else _without_shard(request)
-    return [(alias, with_shard(url, alias), alias == shown) for alias in get_shards()]
+    match = request.resolver_match
+    current = shard_of_page(request)
+    url = section if match and "object_id" in match.kwargs else _url_without_shard(request)
+    return [(alias, with_shard(url, alias), alias == current) for alias in get_shards()]
 
 
 def on_its_shard(page: admin.ModelAdmin[Any], view: View) -> View:
@@ -105,9 +106,9 @@ def on_its_shard(page: admin.ModelAdmin[Any], view: View) -> View:
             alias = _shard_of_job(page, request, kwargs) or shard_of_page(request)
             if request.GET.get(PARAMETER) != alias:
                 # Redirect POST requests too, because the response may contain another form.
-                url = with_shard(_without_shard(request), alias)
+                url = with_shard(_url_without_shard(request), alias)
                 return HttpResponseRedirect(url, preserve_request=request.method == "POST")
-            request.GET = _query_of(request)  # type: ignore[assignment]
+            request.GET = _query_without_shard(request)  # type: ignore[assignment]
             return ask_each(lambda: _rendered(view(request, *args, **kwargs)), [alias])[alias]
         except ShardUnavailable as error:
             for alias in error.errors:
@@ -165,15 +166,17 @@ def _rendered(response: HttpResponse) -> HttpResponse:
     """Render the response now, since templates run queries too. Keep redirects on the shard."""
     if response.has_header("Location"):
         response["Location"] = with_shard(response["Location"], get_settings().database)
-    done: HttpResponse = response.render() if hasattr(response, "render") else response
-    return done
+    rendered: HttpResponse = response.render() if hasattr(response, "render") else response
+    return rendered
 
 
-def _query_of(request: HttpRequest) -> QueryDict:
+def _query_without_shard(request: HttpRequest) -> QueryDict:
     query = request.GET.copy()
     query.pop(PARAMETER, None)
     return query
 
 
-def _without_shard(request: HttpRequest) -> str:
-    return f"{request.get_full_path().partition('?')[0]}?{_query_of(request).urlencode()}"
+def _url_without_shard(request: HttpRequest) -> str:
+    return (
+        f"{request.get_full_path().partition('?')[0]}?{_query_without_shard(request).urlencode()}"
+    )

@@ -59,8 +59,8 @@ TABS: Final = (
 )
 
 
-#: The pages of unfinished jobs that are under the tab for job names.
-_OF_NAMES: Final = ("_names", "_name", "_pause-job", "_resume-job", "_enqueue")
+#: Pages of the ``ActiveJob`` admin that belong under the "Job names" tab, by URL name suffix.
+_JOB_NAME_PAGES: Final = ("_names", "_name", "_pause-job", "_resume-job", "_enqueue")
 
 
 def tabs_of(request: HttpRequest) -> Iterator[ShownTab]:
@@ -69,32 +69,39 @@ def tabs_of(request: HttpRequest) -> Iterator[ShownTab]:
     yield ShownTab(
         _("Overview"),
         with_shard(overview, shard_of_page(request)),
-        _current(request, overview, ("queueconfig",)),
+        _aria_current(request, overview, ("queueconfig",)),
     )
     unused = _find_unused()
     for tab in TABS:
-        url = _url_of(tab, request)
+        url = _tab_url(tab, request)
         if url and ("tenantconfig" not in tab.models or shows_tenants(request)):
-            current = _current(request, url, tab.models, is_of_names=tab.page == "names")
+            current = _aria_current(request, url, tab.models, is_of_names=tab.page == "names")
             if current or tab.models[0] not in unused:
                 yield ShownTab(tab.label, url, current)
 
 
 def _find_unused() -> set[str]:
-    """Return the first model of each tab that has nothing to show. If in doubt, it has."""
-    sets: list[Any] = [("limit", JobPlace.objects.filter(gate__startswith=GROUP))]
-    sets += [("limit", rows) for rows in (_notable_limits(), _notable_breakers(), Quota.objects)]
-    sets += [("cronschedule", CronSchedule.objects), ("jobbatch", JobBatch.objects)]
-    first, *others = (rows.order_by().values_list(Value(tab), flat=True)[:1] for tab, rows in sets)
-    # The pages that explain a standby or an outage have tabs too.
+    """Return the first model of each tab that has nothing to show.
+
+    If that can't be determined, return an empty set, so that every tab is shown.
+    """
+    sources: list[Any] = [("limit", JobPlace.objects.filter(gate__startswith=GROUP))]
+    sources += [
+        ("limit", rows) for rows in (_notable_limits(), _notable_breakers(), Quota.objects)
+    ]
+    sources += [("cronschedule", CronSchedule.objects), ("jobbatch", JobBatch.objects)]
+    first, *others = (
+        rows.order_by().values_list(Value(tab), flat=True)[:1] for tab, rows in sources
+    )
+    # The database may be a standby or down, and the pages that explain that have tabs too.
     with suppress(DatabaseError):
         used = None if get_settings().shards else with_timeout(lambda: set(first.union(*others)))
-        return set() if used is None else {tab for tab, _rows in sets} - used
+        return set() if used is None else {tab for tab, _rows in sources} - used
     return set()
 
 
 def _notable_limits() -> QuerySet[Limit]:
-    """Leave out the limit that each scheduled command gets, unless an operator changed it."""
+    """Return the limits, except the default one of each scheduled command if it is unchanged."""
     return Limit.objects.exclude(
         name__in=[definition.name for definition in registry if definition.is_command],
         at_a_time=1,
@@ -104,24 +111,24 @@ def _notable_limits() -> QuerySet[Limit]:
 
 
 def _notable_breakers() -> QuerySet[Breaker]:
-    """Leave out the breakers that the email backend brings, while they are closed."""
+    """Return the breakers, except the closed ones that the email backend creates."""
     is_for_mail = Q(name=EMAIL_BREAKER) | Q(keyed_by=EMAIL_BREAKER)
     return Breaker.objects.exclude(is_for_mail, state=Breaker.State.CLOSED)
 
 
 def tenant_url(request: HttpRequest, tenant: int) -> str:
     """Return the URL of a tenant's page, or of its jobs if the user can't open that."""
-    page = _url_of(Tab("", ("tenantconfig",), "tenant"), request)
-    url = page or _url_of(Tab("", ("activejob", "completedjob")), request)
+    page = _tab_url(Tab("", ("tenantconfig",), "tenant"), request)
+    url = page or _tab_url(Tab("", ("activejob", "completedjob")), request)
     return f"{url or NO_PAGE}?tenant={tenant}"
 
 
 def tenants_url(request: HttpRequest) -> str | None:
     """Return the URL of the Tenants tab, if the user can open it."""
-    return _url_of(Tab("", ("tenantconfig",)), request) if shows_tenants(request) else None
+    return _tab_url(Tab("", ("tenantconfig",)), request) if shows_tenants(request) else None
 
 
-def _url_of(tab: Tab, request: HttpRequest) -> str | None:
+def _tab_url(tab: Tab, request: HttpRequest) -> str | None:
     for model in tab.models:
         if _may_see(request, model) and is_on_site(request, model):
             # A project's subclass may leave out a page.
@@ -135,13 +142,13 @@ def _may_see(request: HttpRequest, model: str) -> bool:
     return any(may(request.user, f"django_pgjobs.{verb}_{model}") for verb in ("view", "change"))
 
 
-def _current(
+def _aria_current(
     request: HttpRequest, url: str, models: tuple[str, ...], *, is_of_names: bool = False
 ) -> str:
     if request.path == url:
         return "page"
     match = request.resolver_match
     page = (match and match.url_name) or ""
-    if page.endswith(_OF_NAMES) != is_of_names:
+    if page.endswith(_JOB_NAME_PAGES) != is_of_names:
         return ""
     return "true" if page.startswith(tuple(f"django_pgjobs_{name}_" for name in models)) else ""

@@ -65,7 +65,8 @@ def pgjobs_tenant_names(context: template.Context, rows: Any, attribute: str) ->
 def pgjobs_block_label() -> str:
     """Return the label of the button that opens a breaker.
 
-    In a language that lacks it, a site's translation of the released label still applies.
+    An earlier release labeled it "Open…". If the current language has no translation of the new
+    label, a site's translation of the earlier one is used.
     """
     label = _("Block jobs…")
     released = _(_RELEASED_BLOCK_LABEL)
@@ -113,7 +114,7 @@ def pgjobs_breadcrumbs(context: dict[str, Any]) -> dict[str, Any]:
 @register.inclusion_tag("pgjobs/overview.html", takes_context=True)
 def pgjobs_overview(context: template.Context) -> dict[str, Any]:
     """Show the problems, queues, errors, workers and next schedules that the user may see."""
-    return _overview_of(context)
+    return _get_overview(context)
 
 
 @register.simple_tag(takes_context=True)
@@ -121,13 +122,13 @@ def pgjobs_overview_title(context: template.Context) -> str:
     """Return the title of the overview, such as "5 problems"."""
     if "pages" in context["request"].GET:
         return _("All pages")
-    return str(_overview_of(context)["title"])
+    return str(_get_overview(context)["title"])
 
 
-def _overview_of(context: template.Context) -> dict[str, Any]:
+def _get_overview(context: template.Context) -> dict[str, Any]:
     # The title, heading and body all need the overview. Read it only once.
     page = context.render_context
     if _OVERVIEW not in page:
         page[_OVERVIEW] = overview(context["request"])
-    found: dict[str, Any] = page[_OVERVIEW]
-    return found
+    sections: dict[str, Any] = page[_OVERVIEW]
+    return sections

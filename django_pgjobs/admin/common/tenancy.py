@@ -41,13 +41,13 @@ def _is_requested(request: HttpRequest) -> bool:
 
 def _is_stored() -> bool:
     try:
-        return with_timeout(_read) is not False
+        return with_timeout(_read_has_tenants) is not False
     except DatabaseError:
-        # The pages that explain a standby or an outage have tabs too.
+        # The database may be a standby or down, and the pages that explain that have tabs too.
         return True
 
 
-def _read() -> bool:
+def _read_has_tenants() -> bool:
     recent = DatabaseState.objects.filter(read_at__gt=Now() - _TRUSTED_FOR)
-    known = recent.values_list("facts__has_tenants", flat=True).first()
-    return has_tenants(get_connection()) if known is None else bool(known)
+    last_answer = recent.values_list("facts__has_tenants", flat=True).first()
+    return has_tenants(get_connection()) if last_answer is None else bool(last_answer)

@@ -15,7 +15,7 @@ from .base import may_see_payloads
 def read_labels(
     request: HttpRequest, texts: Iterable[str], others: Iterable[int] = ()
 ) -> dict[int, str]:
-    """Return what the user may see of the tenants in some texts, and of some ``others``."""
+    """Return the labels that the user may see, for the tenants in ``texts`` and in ``others``."""
     tenants = hashes_in(texts).union(others)
     if tenants and (own := tenants_of(request.user)) is not None:
         # A user can write any number into a text, such as the name of a schedule.

@@ -39,5 +39,5 @@ def cached(request: HttpRequest, read: Callable[[], T], *key: object) -> T | Non
     if "X-Pgjobs-Live" not in request.headers:
         _CACHE.delete(name)
         return with_timeout(read)
-    found: T | None = _CACHE.get_or_set(name, lambda: with_timeout(read))
-    return found
+    result: T | None = _CACHE.get_or_set(name, lambda: with_timeout(read))
+    return result
