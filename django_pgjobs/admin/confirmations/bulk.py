@@ -137,7 +137,7 @@ class BulkConfirmation(Confirmation[Selection]):
         query["until"] = query.get("until") or local_time().isoformat()
         try:
             if request.method == "POST":
-                # The form of a confirmation passes, because its URL has the cutoff.
+                # Require a filter. A confirmation's own form passes, because its URL has "until".
                 require_selection(parse_filter(request.GET, self.filter))
                 wanted = parse_filter(query, self.filter)
             else:
@@ -157,16 +157,16 @@ class BulkConfirmation(Confirmation[Selection]):
     def describe(
         self, page: LinkedAdmin, request: HttpRequest, selection: Selection
     ) -> dict[str, Any]:
-        seen = Preview.sum(selection.previews.values())
-        button = texts.button_text(self.name, seen.affected)
+        summary = Preview.sum(selection.previews.values())
+        button = texts.button_text(self.name, summary.affected)
         visible = ungrouped(page.get_queryset(request))
-        samples = list(visible.filter(pk__in=seen.samples).order_by("-pk"))
+        samples = list(visible.filter(pk__in=summary.samples).order_by("-pk"))
         if may_see_payloads(request):
             for job in samples:
                 job.arguments = preview(job.payload, job.job_name)
         query = request.GET
         conditions = [f"{key}:{query[key]}" for key in FilterForm.base_fields if query.get(key)]
-        title = _("%(action)s?") % {"action": button} if seen.count else _("No matching jobs")
+        title = _("%(action)s?") % {"action": button} if summary.count else _("No matching jobs")
         effects, _unreachable = ask_available_shards(
             lambda: [
                 text
@@ -176,7 +176,7 @@ class BulkConfirmation(Confirmation[Selection]):
                 )
             ]
         )
-        explained = seen if shows_tenants(request) else replace(seen, tenants=0)
+        explained = summary if shows_tenants(request) else replace(summary, tenants=0)
         return {
             "paragraphs": [text for alias in effects for text in effects[alias]],
             "title": title,
@@ -184,8 +184,8 @@ class BulkConfirmation(Confirmation[Selection]):
             "back": admin_url(request, page.opts.model_name, status=query.get("status")),
             "address": f"{request.path}?{selection.query.urlencode()}",
             "blocked_url": _blocked_url(request, selection.wanted),
-            "seen": seen,
-            "is_futile": 0 < seen.affected <= seen.notes[REPEATS_FAILURE],
+            "seen": summary,
+            "is_futile": 0 < summary.affected <= summary.notes[REPEATS_FAILURE],
             "explanation": self.explain(explained),
             "warning": self.warn(samples) if self.warn else None,
             "samples": samples,
@@ -217,8 +217,8 @@ class BulkConfirmation(Confirmation[Selection]):
         audit_admin = page.admin_site._registry.get(AuditEntry)
         if audit_admin is not None and audit_admin.has_view_permission(request):
             return _redirect_to_progress(request, started, counts)
-        seen = Preview.sum(selection.previews.values())
-        button = texts.button_text(self.name, seen.affected)
+        summary = Preview.sum(selection.previews.values())
+        button = texts.button_text(self.name, summary.affected)
         text = _("Started: %(action)s.") % {"action": button}
         page.message_user(request, text, messages.SUCCESS)
         return HttpResponseRedirect(admin_url(request, page.opts.model_name))
@@ -343,9 +343,9 @@ class _Move(BulkConfirmation):
         return super().describe(page, request, selection) | {"queues": queues}
 
     def report(self, request: HttpRequest, action_id: int, form: forms.Form) -> None:
-        """Say why jobs of the first batch were refused, and if no worker would run the others."""
+        """Report why jobs of the first batch were refused, and warn if the queue has no worker."""
         refused: Counter[str] = Counter()
-        # The bound lets the primary key find them.
+        # The lower bound lets PostgreSQL find the entries through the primary key.
         for entry in AuditEntry.objects.filter(pk__gt=action_id, part_of=action_id):
             refused.update(entry.details.get("refused", {}))
         for reason, jobs in refused.items():

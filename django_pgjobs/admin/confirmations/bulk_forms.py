@@ -68,7 +68,8 @@ class FilterForm(forms.Form):
 
     def clean(self) -> None:
         """Reject a list of names, which would match nothing. A job's name may have a comma."""
-        job, queue = self.cleaned_data.get("job", ""), self.cleaned_data.get("queue", "")
+        job = self.cleaned_data.get("job", "")
+        queue = self.cleaned_data.get("queue", "")
         has_jobs = "," in job and any(registry.find(name.strip()) for name in job.split(","))
         if has_jobs or "," in queue:
             name = "job" if has_jobs else "queue"
@@ -87,8 +88,8 @@ def parse_filter(query: QueryDict, kind: type[UnfinishedFilter | UnsuccessfulFil
         return ChosenJobs(tuple(wanted_ids(ids)))
     form = FilterForm(query)
     # Ignoring an unknown parameter would apply the action to more jobs than intended.
-    known = {PARAMETER, *(field.name for field in fields(kind))}
-    if unknown := sorted(name for name in query if query[name] and name not in known):
+    allowed_names = {PARAMETER, *(field.name for field in fields(kind))}
+    if unknown := sorted(name for name in query if query[name] and name not in allowed_names):
         raise OperationError(_("This action cannot filter by %(name)s.") % {"name": unknown[0]})
     if not form.is_valid():
         name, errors = next(iter(form.errors.items()))
@@ -147,7 +148,7 @@ class RedriveForm(BulkForm):
 
 
 def _job_choices() -> list[tuple[str, Any]]:
-    names = sorted(one.name for one in registry if not one.is_foreign)
+    names = sorted(definition.name for definition in registry if not definition.is_foreign)
     return [("", _("unchanged")), *zip(names, names, strict=True)]
 
 
@@ -177,5 +178,5 @@ class MoveForm(BulkForm):
         return super().arguments() | {"options": self._options()}
 
     def _options(self) -> dict[str, str]:
-        given = {name: self.cleaned_data.get(f"to_{name}") for name in ("queue", "job")}
-        return {name: value for name, value in given.items() if value}
+        destination = {name: self.cleaned_data.get(f"to_{name}") for name in ("queue", "job")}
+        return {name: value for name, value in destination.items() if value}

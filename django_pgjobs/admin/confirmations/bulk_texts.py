@@ -38,9 +38,10 @@ def button_text(action: str, jobs: int) -> str:
     return labels[action] % {"count": grouped(jobs)}
 
 
-def explain_cancel(seen: Preview) -> str:
+def explain_cancel(preview: Preview) -> str:
     """Describe the effects of cancelling the matching jobs."""
-    waiting, running = max(0, seen.affected - seen.exceptions), seen.exceptions
+    waiting = max(0, preview.affected - preview.exceptions)
+    running = preview.exceptions
     immediate = ngettext(
         "%(count)s job is not running and will be cancelled immediately.",
         "%(count)s jobs are not running and will be cancelled immediately.",
@@ -51,32 +52,32 @@ def explain_cancel(seen: Preview) -> str:
         "%(count)s jobs are running. They will be asked to stop, but may still finish.",
         running,
     )
-    return _explain(seen, (waiting, immediate), (running, requested))
+    return _explain(preview, (waiting, immediate), (running, requested))
 
 
-def explain_redrive(seen: Preview) -> str:
+def explain_redrive(preview: Preview) -> str:
     """Describe the effects of redriving the matching jobs."""
     effect = _("Each job will run again with a full set of attempts.")
-    return _explain(seen, (0 if seen.notes[CANCELLED_AGAIN] else seen.affected, effect))
+    return _explain(preview, (0 if preview.notes[CANCELLED_AGAIN] else preview.affected, effect))
 
 
-def explain_reschedule(seen: Preview) -> str:
+def explain_reschedule(preview: Preview) -> str:
     """Describe the effects of rescheduling the matching jobs."""
     effect = _("The jobs will be due at the time below, which replaces any retry backoff.")
     effect += " " + _("A job that would expire before then is skipped.")
-    return _explain(seen, (seen.affected, effect))
+    return _explain(preview, (preview.affected, effect))
 
 
-def explain_move(seen: Preview) -> str:
+def explain_move(preview: Preview) -> str:
     """Describe the effects of moving the matching jobs."""
     effect = _("The jobs keep their ids, arguments, start times and dependencies.")
     effect += " " + _("A job whose arguments, key or shard don't fit the destination is skipped.")
-    return _explain(seen, (seen.affected, effect))
+    return _explain(preview, (preview.affected, effect))
 
 
-def explain_purge(seen: Preview) -> str:
+def explain_purge(preview: Preview) -> str:
     """Describe the effects of deleting the matching jobs."""
-    return _explain(seen, (seen.affected, _("The jobs and their attempts will be deleted.")))
+    return _explain(preview, (preview.affected, _("The jobs and their attempts will be deleted.")))
 
 
 def warn_of_purge(samples: Sequence[object]) -> tuple[str, str]:
@@ -113,26 +114,26 @@ def _last_attempts(dead: list[CompletedJob]) -> QuerySet[JobAttempt]:
 
 def _failing_release_in_use(dead: list[CompletedJob]) -> str | None:
     """Return a release on which one of the jobs died and that this process or a worker runs."""
-    of_workers = claiming_workers().values("release")
-    is_in_use = Q(release=get_settings().current_release) | Q(release__in=of_workers)
+    worker_releases = claiming_workers().values("release")
+    is_in_use = Q(release=get_settings().current_release) | Q(release__in=worker_releases)
     attempts = _last_attempts(dead).filter(is_in_use).exclude(release="")
     release: str | None = attempts.order_by("release").values_list("release", flat=True).first()
     return release
 
 
-def _explain(seen: Preview, *effects: tuple[int, str]) -> str:
+def _explain(preview: Preview, *effects: tuple[int, str]) -> str:
     """Join the effects whose count is not zero, and say which jobs will be skipped."""
     tenants = ngettext(
-        "This affects %(count)s tenant.", "This affects %(count)s tenants.", seen.tenants
+        "This affects %(count)s tenant.", "This affects %(count)s tenants.", preview.tenants
     )
-    sentences = [*effects, (seen.tenants, tenants)]
-    for why, jobs in seen.skipped.items():
+    sentences = [*effects, (preview.tenants, tenants)]
+    for reason, jobs in preview.skipped.items():
         text = ngettext("%(count)s job will be skipped:", "%(count)s jobs will be skipped:", jobs)
-        sentences.append((jobs, text + " " + _(why)))
-    for note, jobs in seen.notes.items():
+        sentences.append((jobs, text + " " + _(reason)))
+    for note, jobs in preview.notes.items():
         text = ngettext("Note on %(count)s job:", "Note on each of %(count)s jobs:", jobs)
-        count = "%(count)s" if seen.is_checked and seen.is_complete else "%(count)s+"
+        count = "%(count)s" if preview.is_checked and preview.is_complete else "%(count)s+"
         sentences.append((jobs, text % {"count": count} + " " + _(note)))
-    if not seen.is_checked:
+    if not preview.is_checked:
         sentences.append((1, _("There was no time to check every job, so more may be skipped.")))
     return " ".join(text % {"count": grouped(count)} for count, text in sentences if count)
