@@ -46,7 +46,8 @@ _SCANNED: Final = 2_000
 #: Counts of a batch's jobs stop here.
 COUNT_AT_MOST: Final = 100_000
 
-#: After this long without a finished job, and five times the usual gap, the rate says nothing.
+#: A batch counts as stalled, and gets no estimate of its time left, once no job has finished for
+#: this long and for five times the average gap between its jobs.
 _QUIET_AT_MOST: Final = timedelta(seconds=30)
 
 
@@ -86,7 +87,8 @@ class BatchLine:
     @property
     def time_left(self) -> timedelta | None:
         """The time left at the average rate so far, or None if it cannot be estimated."""
-        row, now = self.row, timezone.now()
+        row = self.row
+        now = timezone.now()
         if not self.finished or row.last_at is None or row.paused or not row.unfinished:
             return None
         pace = (row.last_at - row.created_at) / self.finished
@@ -166,9 +168,9 @@ class StepLine:
 def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     """Return a page of the unfinished batches, or of the finished ones."""
     are_finished = "finished" in request.GET
-    last = id_in(request.GET.get("before", "")) or BIGINT.stop - 1
+    before_id = id_in(request.GET.get("before", "")) or BIGINT.stop - 1
     read = _read_finished if are_finished else _read_open
-    batches, older = with_timeout(lambda: read(last)) or (None, None)
+    batches, older = with_timeout(lambda: read(before_id)) or (None, None)
     return {
         "batches": batches and _with_tenants(request, batches),
         "older": older,
@@ -184,7 +186,7 @@ def show_batch(page: ListPage, request: HttpRequest, object_id: str) -> HttpResp
     batch = page.get_object(request, object_id)
     if batch is None:
         raise Http404
-    line, steps = with_timeout(lambda: _read_one(batch)) or (None, None)
+    line, steps = with_timeout(lambda: _read_batch(batch)) or (None, None)
     return page.render(
         request,
         "pgjobs/batch.html",
@@ -213,34 +215,36 @@ def _permissions(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     }
 
 
-def _read_open(last: int) -> tuple[list[BatchLine], int | None]:
-    found = find_open_batches(
-        get_connection(), before=last, walked=_SCANNED, limit=_UNFINISHED_SHOWN + 1
+def _read_open(before_id: int) -> tuple[list[BatchLine], int | None]:
+    created_by_id = find_open_batches(
+        get_connection(), before=before_id, walked=_SCANNED, limit=_UNFINISHED_SHOWN + 1
     )
-    return _read_page(found, _UNFINISHED_SHOWN)
+    return _read_page(created_by_id, _UNFINISHED_SHOWN)
 
 
-def _read_finished(last: int) -> tuple[list[BatchLine], int | None]:
+def _read_finished(before_id: int) -> tuple[list[BatchLine], int | None]:
     unfinished = ActiveJob.objects.filter(batch_id=OuterRef("pk"))
-    finished = JobBatch.objects.filter(~Exists(unfinished), pk__lt=last).order_by("-pk")
-    found = dict(finished.values_list("pk", "created_at")[: _FINISHED_SHOWN + 1])
-    return _read_page(found, _FINISHED_SHOWN)
+    finished = JobBatch.objects.filter(~Exists(unfinished), pk__lt=before_id).order_by("-pk")
+    created_by_id = dict(finished.values_list("pk", "created_at")[: _FINISHED_SHOWN + 1])
+    return _read_page(created_by_id, _FINISHED_SHOWN)
 
 
-def _read_page(found: dict[int, datetime | None], size: int) -> tuple[list[BatchLine], int | None]:
+def _read_page(
+    created_by_id: dict[int, datetime | None], size: int
+) -> tuple[list[BatchLine], int | None]:
     """Return the first batches, and the id below which the next page starts, if there is one."""
-    shown = {pk: created for pk, created in list(found.items())[:size] if created}
-    rest = found.keys() - shown.keys()
-    return _read(shown), max(rest) + 1 if rest else None
+    page = {pk: created for pk, created in list(created_by_id.items())[:size] if created}
+    later_ids = created_by_id.keys() - page.keys()
+    return _read_lines(page), max(later_ids) + 1 if later_ids else None
 
 
-def _read(created: dict[int, datetime]) -> list[BatchLine]:
+def _read_lines(created: dict[int, datetime]) -> list[BatchLine]:
     connection = get_connection()
     return [BatchLine(row) for row in list_batches(connection, created, counted=COUNT_AT_MOST)]
 
 
-def _read_one(batch: JobBatch) -> tuple[BatchLine | None, list[StepLine]]:
-    lines = _read({batch.pk: batch.created_at})
+def _read_batch(batch: JobBatch) -> tuple[BatchLine | None, list[StepLine]]:
+    lines = _read_lines({batch.pk: batch.created_at})
     steps = list_steps(get_connection(), batch.pk, made_at=batch.created_at, counted=COUNT_AT_MOST)
     return next(iter(lines), None), [StepLine(row, batch.pk) for row in steps]
 
@@ -250,9 +254,9 @@ def draw_steps(steps: Sequence[StepLine]) -> Graph | None:
     if len(steps) > NODES_AT_MOST or not any(step.row.waits_for for step in steps):
         return None
     # Steps are in enqueue order, so parents come first.
-    return draw_graph([_node_of(step) for step in steps])
+    return draw_graph([_step_node(step) for step in steps])
 
 
-def _node_of(step: StepLine) -> Node:
+def _step_node(step: StepLine) -> Node:
     name = step.row.job_name
     return Node(name, step.row.waits_for, name.rpartition(".")[2], step.text, step.state)

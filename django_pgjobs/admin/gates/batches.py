@@ -22,7 +22,7 @@ class JobBatchAdmin(ReadOnlyAdmin, ListPage):
     pages: ClassVar[Any] = {"cancel": lambda: views.batch_actions.CANCEL.view}
 
     def get_queryset(self, request: HttpRequest) -> QuerySet[Any]:
-        # Only what the page shows, so that a new column doesn't break it before ``migrate``.
+        # Select only what the page shows, so that a new column doesn't break it before migrating.
         return super().get_queryset(request).only("name", "created_at")
 
     def read(self, request: HttpRequest) -> dict[str, Any]:

@@ -87,8 +87,8 @@ def _read_errors(request: HttpRequest, job_names: Sequence[str]) -> list[ErrorRo
     """Return the errors of a breaker's first jobs in the last hour, or None on a timeout."""
     rows: list[ErrorRow] = []
     for name in job_names[:_NAMES_AT_MOST]:
-        found = read_recent_errors(request, name)
-        if found is None:
+        errors = read_recent_errors(request, name)
+        if errors is None:
             return None
-        rows += found
+        rows += errors
     return rows

@@ -49,7 +49,7 @@ class OverrideForm(forms.Form):
         return str(self.initial["key"])
 
     def read_numbers(self) -> dict[str, int | None]:
-        """Return the numbers to write. None removes one."""
+        """Return the numbers to write. None removes that number's override."""
         numbers: dict[str, int | None] = {option: self.cleaned_data[option] for option in COLUMNS}
         return {**numbers, **without_pause(self, COLUMNS)}
 
@@ -89,7 +89,7 @@ class NewOverrideForm(OverrideForm):
         return stored_key(self._declaration, tenant=tenant, key=key)
 
     def read_numbers(self) -> dict[str, int | None]:
-        """Leave out the empty fields, which must not lift a pause that the form didn't show."""
+        """Return only the filled fields. An empty one must not lift a pause the form hid."""
         numbers = super().read_numbers()
         if all(number is None for number in numbers.values()):
             raise OperationError(_("Enter at least one number."))
@@ -105,7 +105,7 @@ def override_view(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         raise PermissionDenied
     key = request.GET.get("key", "")
     data = request.POST if request.method == "POST" else None
-    form = _form_of_key(data, limit, key) if key else _form_of_new_key(data, limit)
+    form = _form_for_key(data, limit, key) if key else _form_for_new_key(data, limit)
     back = admin_url(request, "limit")
     if form.is_valid():
         try:
@@ -144,7 +144,7 @@ def check_key(key: str) -> None:
         raise Http404("No job can have this key.")
 
 
-def _form_of_key(data: Any, limit: Limit, key: str) -> OverrideForm:
+def _form_for_key(data: Any, limit: Limit, key: str) -> OverrideForm:
     check_key(key)
     return OverrideForm(data, initial={"key": key, **read_override(limit, key)})
 
@@ -157,7 +157,7 @@ def read_override(limit: Limit, key: str) -> dict[str, Any]:
     return dict(stored.values(*COLUMNS).first() or {})
 
 
-def _form_of_new_key(data: Any, limit: Limit) -> OverrideForm:
+def _form_for_new_key(data: Any, limit: Limit) -> OverrideForm:
     for declaration in declarations_of(limit.name):
         if declaration.per_tenant or declaration.by:
             return NewOverrideForm(data, declaration)
@@ -187,7 +187,7 @@ def _is_unused(limit: Limit, key: str) -> bool:
 
 
 def warn_if_paused(page: LinkedAdmin, request: HttpRequest, limit: Limit, key: str) -> bool:
-    """Warn if jobs that were just resumed still can't start, and return whether that is so."""
+    """Warn if jobs that were just resumed still can't start. Return whether it warned."""
     subject = f"{limit.name}/{key}" if key else limit.name
     is_paused = any(rule.is_zero for rule in list_limit_rules(get_connection(), [subject]))
     if is_paused:

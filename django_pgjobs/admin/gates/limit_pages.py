@@ -37,8 +37,10 @@ from .limit_search import find_prefixes
 #: Counts of blocked jobs stop here.
 COUNT_AT_MOST: Final = 10_000
 
-#: The most keys of limits that are scanned, and the keys or breakers per page.
+#: The most keys of limits that are scanned.
 _SCANNED: Final = 1_000
+
+#: Keys or breakers per page.
 _SHOWN: Final = 100
 
 #: Groups per page.
@@ -119,7 +121,7 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
 
 def read_usage(request: HttpRequest, name: str) -> dict[str, Any]:
     """Return the template context that shows one limit's usage."""
-    ranges = _with_parts(name, "/")
+    ranges = _ranges_with_subkeys(name, "/")
     declarations = declarations_of(name)
     return {
         "is_per_tenant": any(limit.per_tenant for limit in declarations),
@@ -133,7 +135,7 @@ def read_usage(request: HttpRequest, name: str) -> dict[str, Any]:
 
 def read_limits_of(request: HttpRequest, tenant: int) -> Paged[LimitLine]:
     """Return a tenant's usage of the limits that are declared with ``per_tenant``."""
-    return _read_limits(request, _ranges_of(tenant))
+    return _read_limits(request, _tenant_ranges(tenant))
 
 
 def _read_breakers(request: HttpRequest, text: str) -> Paged[BreakerLine]:
@@ -155,13 +157,13 @@ def describe_breakers(breakers: Sequence[Breaker]) -> list[BreakerLine]:
     """Return the table row of each breaker."""
     connection = get_connection()
     names = dict(Breaker.objects.filter(keyed_by=None).values_list("pk", "job_names"))
-    held = {row.name: row.jobs for row in count_held(connection, limit=COUNT_AT_MOST)}
+    blocked_counts = {row.name: row.jobs for row in count_held(connection, limit=COUNT_AT_MOST)}
     hours = {hour.name: hour for hour in list_outcomes(connection, [row.pk for row in breakers])}
     return [
         BreakerLine(
             breaker,
             names.get(breaker.keyed_by or breaker.pk, ()),
-            held.get(breaker.pk, 0),
+            blocked_counts.get(breaker.pk, 0),
             _chart(hours.get(breaker.pk)),
         )
         for breaker in breakers
@@ -171,7 +173,10 @@ def describe_breakers(breakers: Sequence[Breaker]) -> list[BreakerLine]:
 def _read_groups(
     request: HttpRequest, jobs: QuerySet[Any], text: str
 ) -> Paged[tuple[str, int, str, int]]:
-    """Return the gate, tenant, key and blocked jobs of the longest groups among the first rows."""
+    """Return the groups with the most blocked jobs, each as its gate, tenant, key and count.
+
+    Only the first ``COUNT_AT_MOST`` blocked jobs are counted.
+    """
     blocked = jobs.filter(held_by__startswith=GROUP, held_by__icontains=text).order_by("held_by")
     counts = Counter(blocked.values_list("held_by", flat=True)[:COUNT_AT_MOST])
     groups = Pager(request, _GROUPS, "groups").read(counts.most_common())
@@ -199,20 +204,22 @@ def _search_limits(request: HttpRequest, text: str) -> Paged[LimitRow]:
     prefixes = [text, *(prefix for name in names for prefix in find_prefixes(name, text))]
     ranges = [_starting_with(prefix) for prefix in prefixes]
     if text:
-        ranges += _ranges_of(tenant_of_text(text))
+        ranges += _tenant_ranges(tenant_of_text(text))
     if (tenant := tenant_in(text)) is not None:
-        ranges += _ranges_of(tenant)
+        ranges += _tenant_ranges(tenant)
     return _read_rows(request, ranges)
 
 
-def _ranges_of(tenant: int) -> list[tuple[str, str]]:
+def _tenant_ranges(tenant: int) -> list[tuple[str, str]]:
     key = shared_key({}, (), tenant_id=tenant)
     names = Limit.objects.values_list("pk", flat=True)
-    return [one for name in names for one in _with_parts(f"{name}/{key}", ",")]
+    return [
+        gate_range for name in names for gate_range in _ranges_with_subkeys(f"{name}/{key}", ",")
+    ]
 
 
-def _with_parts(subject: str, separator: str) -> list[tuple[str, str]]:
-    """Return the ranges of one gate, and of those that add further parts to it."""
+def _ranges_with_subkeys(subject: str, separator: str) -> list[tuple[str, str]]:
+    """Return the ranges that cover one gate and the gates whose keys extend its key."""
     return [(subject, subject + _LOWEST), _starting_with(subject + separator)]
 
 
@@ -240,7 +247,7 @@ def _read_rows(request: HttpRequest, ranges: Sequence[tuple[str, str]]) -> Paged
 
 def is_in_use(name: str, key: str) -> bool:
     """Return whether a job runs with this key, is blocked by it, or counts toward its rate."""
-    ranges = _with_parts(f"{name}/{key}", ",")
+    ranges = _ranges_with_subkeys(f"{name}/{key}", ",")
     rows = list_limits(
         get_connection(), ranges, walked=_SCANNED, counted=1, limit=_SCANNED, skipped=0
     )
@@ -248,13 +255,13 @@ def is_in_use(name: str, key: str) -> bool:
 
 
 def _label_limits(rows: Paged[LimitRow], names: dict[int, str]) -> Paged[LimitLine]:
-    return rows.with_rows(_line_of(row, label_key(row.key, names)) for row in rows)
+    return rows.with_rows(_limit_line(row, label_key(row.key, names)) for row in rows)
 
 
 def _read_names(
     request: HttpRequest, keys: Iterable[str], others: Iterable[int] = ()
 ) -> dict[int, str]:
-    """Return what the user may see of the keys' tenants, and of some ``others``."""
+    """Return the labels that the user may see, for the tenants in ``keys`` and in ``others``."""
     tenants = [tenant for tenant, _arguments in map(split_key, keys) if tenant is not None]
     return names_or_keys([*tenants, *others], shows_payloads=may_see_payloads(request))
 
@@ -265,7 +272,7 @@ def read_label(request: HttpRequest, key: str) -> str:
 
 
 def label_key(key: str, names: dict[int, str]) -> str:
-    """Like ``read_label``, with the tenants' names at hand."""
+    """Like ``read_label``, for tenant names that have already been read."""
     tenant, arguments = split_key(key)
     if tenant is None or tenant not in names:
         return key
@@ -273,7 +280,7 @@ def label_key(key: str, names: dict[int, str]) -> str:
     return f"{label}, {arguments}" if arguments else label
 
 
-def _line_of(row: LimitRow, key_label: str) -> LimitLine:
+def _limit_line(row: LimitRow, key_label: str) -> LimitLine:
     """Return a limit's table row. The text lists all its bounds; the bar shows the fullest."""
     period = duration(row.period)
     bounds = [

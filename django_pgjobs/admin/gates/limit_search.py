@@ -25,10 +25,14 @@ _FOUND_AT_MOST: Final = 100
 
 
 def find_prefixes(name: str, text: str) -> list[str]:
-    """Return how the gates of a limit start if a part of their key starts with ``text``."""
+    """Return the prefixes of a limit's gates in which a part of the key starts with ``text``."""
     declarations = declarations_of(name)
     open_string = json.dumps(text, ensure_ascii=False).removesuffix('"')
-    starts = {text, open_string, *(key for limit in declarations for key in _keys(limit, text))}
+    starts = {
+        text,
+        open_string,
+        *(key for limit in declarations for key in _possible_keys(limit, text)),
+    }
     prefixes = [f"{name}/{start}" for start in starts]
     if any(len(limit.by) + limit.per_tenant > 1 for limit in declarations):
         # No index serves this search, so its timeout must not hide the other results.
@@ -36,7 +40,7 @@ def find_prefixes(name: str, text: str) -> list[str]:
     return prefixes
 
 
-def _keys(limit: Limit, text: str) -> set[str]:
+def _possible_keys(limit: Limit, text: str) -> set[str]:
     keys: set[str] = set()
     for argument in limit.by:
         with suppress(ParseError):
@@ -45,14 +49,14 @@ def _keys(limit: Limit, text: str) -> set[str]:
 
 
 def _search_later_parts(name: str, starts: set[str]) -> list[str]:
-    """Return the gates with such a part after their tenant, or after another part."""
+    """Return the gates in which a key part other than the first begins with one of ``starts``."""
     columns: dict[type[Model], str] = {ActiveJob: "held_by", JobSeat: "gate", LimitUse: "gate"}
     if may_override_keys(get_connection()):
         columns[LimitOverride] = "gate"
     gates: set[str] = set()
     for model, column in columns.items():
-        of_limit = Q((f"{column}__startswith", f"{LIMIT}{name}/"))
+        in_limit = Q((f"{column}__startswith", f"{LIMIT}{name}/"))
         has_part = Q(*((f"{column}__contains", f",{start}") for start in starts), _connector=Q.OR)
-        found = model._default_manager.filter(of_limit, has_part).values_list(column, flat=True)
-        gates.update(found.distinct()[:_FOUND_AT_MOST])
+        matches = model._default_manager.filter(in_limit, has_part).values_list(column, flat=True)
+        gates.update(matches.distinct()[:_FOUND_AT_MOST])
     return [gate.removeprefix(LIMIT) for gate in gates]

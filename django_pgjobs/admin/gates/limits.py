@@ -94,7 +94,8 @@ class LimitAdmin(ConfigAdmin, ListPage):
         numbers = {
             option: values[name] for option, name in views.limits.COLUMNS.items() if name in values
         }
-        reason, resume = form.cleaned_data.get("reason", ""), values.get("resume", False)
+        reason = form.cleaned_data.get("reason", "")
+        resume = values.get("resume", False)
         with on_shard(None):
             views.limits.override_limit(request.user, obj.pk, reason, resume=resume, **numbers)
 

@@ -1,4 +1,4 @@
-"""Read the key of a limit as a person types it, by the annotations of the limit's jobs."""
+"""Parse a limit's key as a person types it, using the type annotations of the limit's jobs."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def _read_for(job: JobDefinition, name: str, text: str) -> dict[str, Any]:
 
 
 def _needs_building(annotation: Any) -> bool:
-    """Return whether a value is an object, a tuple or a set, which are all typed as JSON."""
+    """Return whether the annotation is an object, tuple or set. People enter those as JSON."""
     annotation = unwrapped(annotation)
     if is_union(annotation):
         members = [member for member in get_args(annotation) if member is not NoneType]
