@@ -124,7 +124,7 @@ class _Enqueue(Confirmation[ArgumentsForm]):
 
     def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         if not request.GET.get("job"):
-            names = sorted(one.name for one in registry if not one.is_foreign)
+            names = sorted(job.name for job in registry if not job.is_foreign)
             return page.render(
                 request, self.template, title=_("Enqueue a job"), parents=(), names=names
             )
@@ -152,33 +152,38 @@ class _Enqueue(Confirmation[ArgumentsForm]):
     ) -> HttpResponse | None:
         if not arguments.is_valid():
             return None
-        options = {name: one for name, one in form.cleaned_data.items() if one not in {None, ""}}
+        options = {
+            name: value for name, value in form.cleaned_data.items() if value not in {None, ""}
+        }
         job = registry.get(request.GET["job"])
         values = arguments.cleaned_data["arguments"]
-        own = tenants_of(request.user) or ()
+        user_tenants = tenants_of(request.user) or ()
         if "tenant" in options:
             options["tenant"] = with_entered_key(options["tenant"], form["tenant"].data)
-        elif len(own) == 1 and job.tenant_by is None:
-            options["tenant"] = without_key(*own)
+        elif len(user_tenants) == 1 and job.tenant_by is None:
+            options["tenant"] = without_key(*user_tenants)
         note = describe_input(job, values, options.get("at"))
-        past = list(warn_of_start(options.get("at")))
-        # A warning after the job has run is too late. Scripts don't post this field.
-        if past and request.POST.get("confirmed_at") not in {None, request.POST["at"]}:
-            form.add_error("at", " ".join([*past, _("Submit the form again to confirm."), note]))
+        past_warnings = list(warn_of_start(options.get("at")))
+        # Ask for confirmation of a past start time, because a warning after the job has run is too
+        # late. Scripts don't post this field, so they aren't asked.
+        if past_warnings and request.POST.get("confirmed_at") not in {None, request.POST["at"]}:
+            form.add_error(
+                "at", " ".join([*past_warnings, _("Submit the form again to confirm."), note])
+            )
             return None
         try:
-            made = enqueue_job(request.user, request.GET["job"], values, **options)
+            enqueued = enqueue_job(request.user, request.GET["job"], values, **options)
         except OperationError as error:
             form.add_error(None, str(error))
             return None
-        if made.created:
+        if enqueued.created:
             page.message_user(request, _("The job was enqueued.") + " " + note, messages.SUCCESS)
             for warning in warn_of_options(job, options):
                 page.message_user(request, warning, messages.WARNING)
         else:
             text = _("No job was added, because this one has the same unique key.")
             page.message_user(request, text, messages.WARNING)
-        return HttpResponseRedirect(admin_url(request, "activejob", "change", made.id))
+        return HttpResponseRedirect(admin_url(request, "activejob", "change", enqueued.id))
 
 
 def _context(request: HttpRequest, name: str, *, button: str, **context: Any) -> dict[str, Any]:

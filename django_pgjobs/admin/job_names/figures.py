@@ -125,7 +125,7 @@ def read_activity(name: str | None, visible: QuerySet[Any] | None, span: Span) -
     periods = JobPeriod.objects.filter(period__gte=since)
     if name is None:
         totals = sum_figures(periods.values_list("job_name"))
-        return Activity(since, {key: one for (key,), one in totals})
+        return Activity(since, {job_name: figures for (job_name,), figures in totals})
     return Activity(since, _sum_by_period(periods.filter(job_name=name), span, since))
 
 
@@ -137,8 +137,8 @@ def read_week(since: datetime) -> list[Figures]:
 
 def _sum_by_period(periods: QuerySet[Any], span: Span, since: datetime) -> dict[int, Figures]:
     figures: defaultdict[int, Figures] = defaultdict(Figures)
-    for (period,), one in sum_figures(periods.values_list("period")):
-        figures[span.index_of(period, since)] += one
+    for (period,), period_figures in sum_figures(periods.values_list("period")):
+        figures[span.index_of(period, since)] += period_figures
     return dict(figures)
 
 
@@ -166,8 +166,8 @@ def count_unfinished(
     newest = jobs.filter(pk__gt=too_old, **({} if name is None else {"job_name": name}))
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
     suspended = (
-        When(Q(status=JobStatus.RETRYABLE) & BY_STATUS[one].part, Value(one.value))
-        for one in Suspension
+        When(Q(status=JobStatus.RETRYABLE) & BY_STATUS[suspension].part, Value(suspension.value))
+        for suspension in Suspension
     )
     state = Case(*suspended, default=Cast("status", TextField()), output_field=TextField())
     for job_name, status, count in (
@@ -189,7 +189,7 @@ def _newest(jobs: QuerySet[Any], name: str | None, span: Span, since: datetime) 
 
 
 def _count_history(jobs: QuerySet[Any], name: str | None, span: Span, since: datetime) -> Activity:
-    """Count the newest finished jobs. Their failed attempts count when the job finished."""
+    """Count the newest finished jobs, with each job's failed attempts in the period it ended."""
     columns = ("job_name", "status", "attempt", "locked_at", "completed_at")
     rows = list(_newest(jobs, name, span, since).values_list(*columns)[:COUNT_AT_MOST])
     figures: defaultdict[Any, Figures] = defaultdict(Figures)

@@ -43,7 +43,7 @@ from .figures import (
 )
 from .releases import Change, read_changes, read_deploys, read_releases
 
-_PAGE: Final = 100
+_PAGE_SIZE: Final = 100
 _RELEASES_AT_MOST: Final = 20
 
 #: The values of ``?order=`` that sort by the change since the previous release.
@@ -83,7 +83,7 @@ class Sources:
             "more": "+" if self.unfinished and self.unfinished[1] else "",
         }
 
-    def counts_of(self, name: str) -> Counter[str]:
+    def unfinished_counts(self, name: str) -> Counter[str]:
         """Return the number of unfinished jobs with a name, by status."""
         return self.unfinished[0].get(name, Counter()) if self.unfinished else Counter()
 
@@ -92,25 +92,26 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     """List the names of registered, unfinished and recently finished jobs."""
     if not page.has_view_permission(request):
         raise PermissionDenied
-    found = _read(page, request, None, DAY)
-    text, order = search_text(request), request.GET.get("order", "")
-    if order not in {_SLOWER, _FAILING} or not found.sees_releases:
+    sources = _read_sources(page, request, None, DAY)
+    text = search_text(request)
+    order = request.GET.get("order", "")
+    if order not in {_SLOWER, _FAILING} or not sources.sees_releases:
         order = ""
-    changes = _changes(request, found, None) if order else {}
-    totals = found.activity.figures if found.activity else {}
+    changes = _changes(request, sources, None) if order else {}
+    totals = sources.activity.figures if sources.activity else {}
     names = {
         *(definition.name for definition in registry),
         *totals,
         *(changes or ()),
-        *(found.unfinished[0] if found.unfinished else ()),
-        *(pause.job_name for pause in found.pauses.values() if found.sees_all),
+        *(sources.unfinished[0] if sources.unfinished else ()),
+        *(pause.job_name for pause in sources.pauses.values() if sources.sees_all),
     }
     rows: list[dict[str, Any]] = [
         {
             "name": name,
             "figures": totals.get(name, Figures()),
-            "unfinished": found.counts_of(name).total(),
-            "is_paused": name in found.pauses,
+            "unfinished": sources.unfinished_counts(name).total(),
+            "is_paused": name in sources.pauses,
         }
         for name in sorted(names)
         if text.casefold() in name.casefold()
@@ -118,10 +119,10 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     rows.sort(key=lambda row: row["figures"].attempts + row["unfinished"], reverse=True)
     if order:
         rows.sort(key=lambda row: _rank((changes or {}).get(row["name"]), order), reverse=True)
-    shown = Pager(request, _PAGE).read(rows)
+    page_rows = Pager(request, _PAGE_SIZE).read(rows)
     if not order:
-        changes = _changes(request, found, [row["name"] for row in shown])
-    for row in shown:
+        changes = _changes(request, sources, [row["name"] for row in page_rows])
+    for row in page_rows:
         row["change"] = (changes or {}).get(row["name"])
         # Some jobs are loaded on demand, and only workers declare Celery's hook.
         row["is_registered"] = row["name"] == SETTLE or registry.load(row["name"]) is not None
@@ -130,14 +131,14 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         "pgjobs/job_names.html",
         title=_("Job names"),
         parents=(),
-        rows=shown,
+        rows=page_rows,
         text=text,
         order=order,
         is_compared=changes is not None,
         has_changes=bool(changes),
         page_of_name=admin_url(request, "activejob", "name"),
         enqueue=ENQUEUE.is_allowed(request) and admin_url(request, "activejob", "enqueue"),
-        **found.context(),
+        **sources.context(),
     )
 
 
@@ -149,9 +150,11 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     if not is_text(name, MAX_NAME_BYTES):
         raise Http404
     span = WEEK if request.GET.get("span") == "week" else DAY
-    found = _read(page, request, name, span)
-    counts, pause = found.counts_of(name), found.pauses.get(name)
-    now, is_cut = timezone.now(), found.unfinished and found.unfinished[1]
+    sources = _read_sources(page, request, name, span)
+    counts = sources.unfinished_counts(name)
+    pause = sources.pauses.get(name)
+    now = timezone.now()
+    is_cut = sources.unfinished and sources.unfinished[1]
     return page.render(
         request,
         "pgjobs/job_name.html",
@@ -176,22 +179,22 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         dead=_url(request, "changelist", name, status=JobStatus.DEAD.value),
         errors=may(request.user, "django_pgjobs.view_jobattempt")
         and admin_url(request, "jobattempt", "errors", job=name),
-        **found.context(),
+        **sources.context(),
         is_week=span is WEEK,
-        **_trends(name, found, span),
+        **_trends(name, sources, span),
     )
 
 
 def _changes(
-    request: HttpRequest, found: Sources, names: list[str] | None
+    request: HttpRequest, sources: Sources, names: list[str] | None
 ) -> dict[str, Change] | None:
-    if not found.sees_releases:
+    if not sources.sees_releases:
         return {}
     return cached(request, lambda: read_changes(names), "job name changes", names)
 
 
 def _rank(change: Change | None, order: str) -> tuple[bool, bool, float]:
-    """Rank a change with few samples below all that have enough."""
+    """Return a change's sort key. One with few samples ranks below all that have enough."""
     if change is None:
         return False, False, 0
     if order == _SLOWER:
@@ -199,9 +202,12 @@ def _rank(change: Change | None, order: str) -> tuple[bool, bool, float]:
     return True, not change.has_few_attempts, change.failure_rise
 
 
-def _read(page: LinkedAdmin, request: HttpRequest, name: str | None, span: Span) -> Sources:
+def _read_sources(
+    page: LinkedAdmin, request: HttpRequest, name: str | None, span: Span
+) -> Sources:
     tables = visible_jobs(page.admin_site, request)
-    active, history = tables[ActiveJob], tables.get(CompletedJob)
+    active = tables[ActiveJob]
+    history = tables.get(CompletedJob)
     sees_all = tenants_of(request.user) is None and not any(
         is_narrowed(jobs, request) for jobs in tables.values()
     )
@@ -214,7 +220,7 @@ def _read(page: LinkedAdmin, request: HttpRequest, name: str | None, span: Span)
             request, lambda: read_activity(name, None if sees_all else history, span), span, key
         ),
         unfinished=cached(request, lambda: count_unfinished(name, active), "unfinished", key),
-        pauses={one: pause for pause in pauses for one in pause.job_names},
+        pauses={job_name: pause for pause in pauses for job_name in pause.job_names},
         history=history,
         sees_all=sees_all,
     )
@@ -242,12 +248,13 @@ def _url(request: HttpRequest, page: str, name: str, **query: str) -> str:
     return admin_url(request, "activejob", page, job=name, **query)
 
 
-def _trends(name: str, found: Sources, span: Span) -> dict[str, Any]:
-    activity, history = found.activity, found.history
+def _trends(name: str, sources: Sources, span: Span) -> dict[str, Any]:
+    activity = sources.activity
+    history = sources.history
     if activity is None or history is None:
         return {}
     releases = (
-        with_timeout(lambda: _releases(name, activity, span)) if found.sees_releases else None
+        with_timeout(lambda: _releases(name, activity, span)) if sources.sees_releases else None
     )
     return {
         "percentiles": with_timeout(lambda: read_percentiles(name, history, span)),
@@ -266,9 +273,9 @@ def _releases(name: str, activity: Activity, span: Span) -> dict[str, Any]:
 
 def _charts(activity: Activity, span: Span) -> dict[str, Any]:
     periods = [activity.figures.get(index, Figures()) for index in range(span.periods)]
-    completed = [one.completed for one in periods]
-    failed = [one.failed for one in periods]
-    times = [one.run_time for one in periods]
+    completed = [figures.completed for figures in periods]
+    failed = [figures.failed for figures in periods]
+    times = [figures.run_time for figures in periods]
     return {
         "total": sum(periods, Figures()),
         "counts_chart": chart_of_counts(activity.since, span.period, completed, failed),

@@ -25,7 +25,7 @@ ENOUGH: Final = 10
 _NOISE_RATIO: Final = 1.2
 _NOISE_TIME: Final = timedelta(milliseconds=10)
 
-#: Likewise a failure rate, in standard errors.
+#: A failure rate varies by this many standard errors without any cause in the code.
 _NOISE_ERRORS: Final = 2
 
 
@@ -58,7 +58,8 @@ class Change:
     @property
     def slowdown(self) -> float:
         """The growth of the mean run time in percent; 0 if it is unknown or within the noise."""
-        before, after = self.before.figures.run_time, self.after.figures.run_time
+        before = self.before.figures.run_time
+        after = self.after.figures.run_time
         if not before or not after or abs(after - before) < _NOISE_TIME:
             return 0
         ratio = after / before
@@ -67,7 +68,8 @@ class Change:
     @property
     def failure_rise(self) -> float:
         """The growth of the failure rate in percentage points; 0 if chance would explain it."""
-        before, after = self.before.figures, self.after.figures
+        before = self.before.figures
+        after = self.after.figures
         if not before.attempts or not after.attempts:
             return 0
         # A two-proportion z-test.
@@ -93,22 +95,26 @@ def read_releases(names: Sequence[str] | None) -> dict[str, list[Release]]:
     The latest is the one that ran last, which after a rollback is not the newest. Of those that
     ran in the same period, it is the release of this process, or else the newest.
     """
-    ours = release_or_checksum()
+    current = release_or_checksum()
     groups = _periods(names).values_list("job_name", "release")
     sums = sum_figures(groups.annotate(first=Min("first_seen"), last=Max("period")))
     ranked = [
-        ((last, release == ours, first), job_name, Release(release, first, figures))
+        ((last, release == current, first), job_name, Release(release, first, figures))
         for (job_name, release, first, last), figures in sums
     ]
     releases: defaultdict[str, list[Release]] = defaultdict(list)
-    for _rank, job_name, release in sorted(ranked, key=lambda one: one[0], reverse=True):
+    for _rank, job_name, release in sorted(ranked, key=lambda entry: entry[0], reverse=True):
         releases[job_name].append(release)
     return dict(releases)
 
 
 def read_changes(names: Sequence[str] | None) -> dict[str, Change]:
-    """Return the change of each of some job names, or of all, that two releases have run."""
-    return {name: _change_of(found) for name, found in read_releases(names).items() if found[1:]}
+    """Return the change of each job name that two or more releases have run. None means all."""
+    return {
+        name: _latest_change(releases)
+        for name, releases in read_releases(names).items()
+        if len(releases) > 1
+    }
 
 
 def read_deploys(name: str) -> list[datetime]:
@@ -121,7 +127,7 @@ def read_deploys(name: str) -> list[datetime]:
     previous: dict[str, datetime] = {}
     for running in periods.values():
         starts += [(release, time) for release, time in running.items() if release not in previous]
-        # A rollback so quick that the old release never missed a period.
+        # Detect a rollback so quick that the old release ran in every period.
         if starts[-1][0] not in running:
             starts.append(next(iter(running.items())))
         previous = running
@@ -129,10 +135,10 @@ def read_deploys(name: str) -> list[datetime]:
     return [time for _release, time in starts[1:]]
 
 
-def _change_of(releases: Sequence[Release]) -> Change:
+def _latest_change(releases: Sequence[Release]) -> Change:
     latest, *earlier = releases
     # A release that was replaced at once would never have enough samples.
-    sampled = (one for one in earlier if one.figures.attempts >= ENOUGH)
+    sampled = (release for release in earlier if release.figures.attempts >= ENOUGH)
     return Change(next(sampled, earlier[0]), latest)
 
 
