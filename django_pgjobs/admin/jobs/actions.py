@@ -134,7 +134,8 @@ class JobAction(Confirmation[BaseJob]):
 
     def describe(self, page: LinkedAdmin, request: HttpRequest, job: BaseJob) -> dict[str, Any]:
         back = admin_url(request, job._meta.model_name, "change", job.pk)
-        paragraphs, alternative = list(self.paragraphs), None
+        paragraphs = list(self.paragraphs)
+        alternative = None
         if self in (CANCEL, FORCE_STOP) and isinstance(job, ActiveJob):
             visible = visible_jobs(page.admin_site, request)[ActiveJob]
             paragraphs[1:1] = describe_dependents("cancel", ChosenJobs((job.pk,)), visible)
@@ -226,15 +227,15 @@ def _redrive(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
     return redrive_result(job, operations.redrive(user, [job.pk], **data))
 
 
-def redrive_result(job: BaseJob, done: operations.Redrive) -> Result:
+def redrive_result(job: BaseJob, result: operations.Redrive) -> Result:
     """Return the result of a job's redrive, or raise OperationError."""
-    if job.pk not in done.redriven and (reason := explain_refusal(job)):
+    if job.pk not in result.redriven and (reason := explain_refusal(job)):
         raise OperationError(reason)
-    if job.pk in done.conflicting:
+    if job.pk in result.conflicting:
         raise OperationError(_("An unfinished job has the same idempotency key."))
-    if done.redriven and get_job(job.pk).status == JobStatus.CANCELLED:
+    if result.redriven and get_job(job.pk).status == JobStatus.CANCELLED:
         raise OperationError(_("The job was cancelled again. Retry the jobs it depends on."))
-    return Result(_("The job was retried.") if done.redriven else "", job.pk)
+    return Result(_("The job was retried.") if result.redriven else "", job.pk)
 
 
 def _run_now(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
@@ -244,19 +245,19 @@ def _run_now(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 
 def _reschedule(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    done = reschedule(user, [job.pk], **data)
-    if done.expiring:
+    result = reschedule(user, [job.pk], **data)
+    if result.expiring:
         raise OperationError(_("The job expires before that time."))
     text = _("The job was rescheduled.") if "at" in data else _("The job is now due to run.")
-    return Result(text if done.rescheduled else "", job.pk)
+    return Result(text if result.rescheduled else "", job.pk)
 
 
 def _cancel(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
     cancel = cancel_with_children if data.get("children") else operations.cancel
-    done = cancel(user, [job.pk], reason=data["reason"])
-    if job.pk in done.requested:
+    result = cancel(user, [job.pk], reason=data["reason"])
+    if job.pk in result.requested:
         return Result(_("The worker has been asked to stop the job."), job.pk)
-    return Result(_("The job was cancelled.") if done.cancelled else "", job.pk)
+    return Result(_("The job was cancelled.") if result.cancelled else "", job.pk)
 
 
 def _inspect(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
@@ -279,15 +280,15 @@ def _run_again(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 
 def _prioritize(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    done = prioritize(user, [job.pk], **data)
-    return Result(_("The job's priority was changed.") if done.changed else "", job.pk)
+    result = prioritize(user, [job.pk], **data)
+    return Result(_("The job's priority was changed.") if result.changed else "", job.pk)
 
 
 def _clone(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    made = clone(user, job.pk, data["arguments"])
-    if made.created:
-        return Result(_("This is a clone of job #%(id)d.") % {"id": job.pk}, made.id)
-    return Result(_("No clone was created because it would duplicate this job."), made.id)
+    enqueued = clone(user, job.pk, data["arguments"])
+    if enqueued.created:
+        return Result(_("This is a clone of job #%(id)d.") % {"id": job.pk}, enqueued.id)
+    return Result(_("No clone was created because it would duplicate this job."), enqueued.id)
 
 
 REDRIVE: Final[JobAction] = JobAction(

@@ -24,7 +24,7 @@ from ...parsing import ParseError
 from ...translation import gettext as _
 
 #: Longer values get a textarea.
-_LINE: Final = 60
+_LINE_LENGTH: Final = 60
 
 
 class ArgumentsForm(forms.Form):
@@ -52,10 +52,10 @@ class ArgumentsForm(forms.Form):
         ):
             self.original = definition.by_name(self.original)
             signature = definition.call_signature
-        self._shown = mask_arguments(definition.name if definition else "", self.original)
-        for name in dict.fromkeys([*_parameters_of(signature), *self.original]):
+        self._masked = mask_arguments(definition.name if definition else "", self.original)
+        for name in dict.fromkeys([*_parameter_names(signature), *self.original]):
             if name not in self.in_files:
-                self.fields[name] = _field_of(name, self._shown, signature)
+                self.fields[name] = _argument_field(name, self._masked, signature)
 
     def clean(self) -> dict[str, Any]:
         """Parse each value by its type, then validate all of them against the signature."""
@@ -93,11 +93,11 @@ class ArgumentsForm(forms.Form):
         initial = self.fields[name].initial.replace("\r\n", "\n")
         if name in self.original and text == initial:
             if not (isinstance(current, str) and current):
-                # Its text loses details, such as the name of a time zone.
+                # Keep the original value: its text loses details, such as a time zone's name.
                 return {name: current}
-            # A string that was enqueued for an int is corrected.
+            # Parse an unchanged string too, which corrects one that was enqueued for an int.
             text = current
-        elif REDACTED in text and self._shown.get(name) != current:
+        elif REDACTED in text and self._masked.get(name) != current:
             raise forms.ValidationError(
                 _("To change this argument, replace %(mask)s with the real value.")
                 % {"mask": REDACTED}
@@ -113,7 +113,7 @@ class CloneForm(ArgumentsForm):
     def __init__(self, job: BaseJob, data: QueryDict | None = None) -> None:
         self.job = job
         self.in_files = files_of(job.payload).keys()
-        super().__init__(registry.load(job.job_name), _arguments_of(job), data)
+        super().__init__(registry.load(job.job_name), _read_arguments(job), data)
 
     def _read_files(self) -> dict[str, Any]:
         """Return the arguments stored in files. They are too large to edit, so they are copied."""
@@ -124,30 +124,36 @@ class CloneForm(ArgumentsForm):
         return {name: value for name, value in stored.items() if name not in self.original}
 
 
-def _arguments_of(job: BaseJob) -> dict[str, Any]:
+def _read_arguments(job: BaseJob) -> dict[str, Any]:
     try:
         return upcast_arguments(job, with_files=False)
     except (EncryptionKeyMissing, UndecodablePayload):
         return {}
 
 
-def _parameters_of(signature: inspect.Signature) -> list[str]:
+def _parameter_names(signature: inspect.Signature) -> list[str]:
     parameters = signature.parameters.values()
-    return [one.name for one in parameters if one.kind is not inspect.Parameter.VAR_KEYWORD]
+    return [
+        parameter.name
+        for parameter in parameters
+        if parameter.kind is not inspect.Parameter.VAR_KEYWORD
+    ]
 
 
-def _hint_of(default: Any) -> str:
+def _format_default(default: Any) -> str:
     return str(default.value) if isinstance(default, Enum) else repr(default)
 
 
-def _field_of(
+def _argument_field(
     name: str, original: dict[str, Any], signature: inspect.Signature
 ) -> forms.CharField:
     value = original.get(name)
     text = "" if value is None else text_of(value)
     parameter = signature.parameters.get(name)
     has_default = parameter is not None and parameter.default is not inspect.Parameter.empty
-    attrs = {"placeholder": _hint_of(parameter.default)} if parameter and has_default else {}
-    is_long = len(text) > _LINE or "\n" in text
+    attrs = (
+        {"placeholder": _format_default(parameter.default)} if parameter and has_default else {}
+    )
+    is_long = len(text) > _LINE_LENGTH or "\n" in text
     widget = forms.Textarea({**attrs, "rows": 4}) if is_long else forms.TextInput(attrs)
     return forms.CharField(label=name, initial=text, required=False, strip=False, widget=widget)

@@ -39,10 +39,10 @@ from .facts import Facts, is_unusual
 from .lists import MEANINGS, State, Suspension, state_of
 
 #: The number of characters of a job's arguments that the list shows.
-_PREVIEW: Final = 100
+_PREVIEW_LENGTH: Final = 100
 
 #: The arguments that tell outbox events apart.
-_OF_EVENTS: Final = ("type", "host", "target", "key")
+_EVENT_ARGUMENTS: Final = ("type", "host", "target", "key")
 
 _RIGHT: Final = "pg-num"
 _RIGHT_2: Final = "pg-num pg-2"
@@ -64,11 +64,11 @@ class Column:
 
 
 def preview_of(job: Any) -> str:
-    """Format the arguments of a job in a list. An outbox event shows what it is and where to."""
+    """Format the arguments of a job in a list. An outbox event shows its type and destination."""
     payload = job.small_payload
     if job.job_name in EVENT_JOBS and isinstance(payload, dict):
         event = unguard_payload(payload)
-        payload = {name: event[name] for name in _OF_EVENTS if event.get(name)} or payload
+        payload = {name: event[name] for name in _EVENT_ARGUMENTS if event.get(name)} or payload
     return preview(payload, job.job_name)
 
 
@@ -79,26 +79,27 @@ def preview(payload: Any, job_name: str = "") -> str:
     ``payload`` is None if it was too large to load.
     """
     if not isinstance(payload, dict):
-        return "…" if payload is None else str(mask(payload))[:_PREVIEW]
+        return "…" if payload is None else str(mask(payload))[:_PREVIEW_LENGTH]
     payload = unguard_payload(payload)
     hidden = encrypted_names(payload) | files_of(payload).keys()
     try:
-        shown = decode_stored(
+        arguments = decode_stored(
             {name: None if name in hidden else value for name, value in payload.items()}
         )
     except UndecodablePayload:
-        return str(mask(payload))[:_PREVIEW]
-    if shown.keys() == {"envelope", "body"} and (call := read_call(shown)):
+        return str(mask(payload))[:_PREVIEW_LENGTH]
+    if arguments.keys() == {"envelope", "body"} and (call := read_call(arguments)):
         text = summarize(without_secrets(call))
     else:
-        # A task's hidden arguments have no names.
-        masked = (mask_arguments if hidden else show_arguments)(job_name, shown)
+        # A task's hidden arguments have no names, so they can't be shown by name.
+        show = mask_arguments if hidden else show_arguments
+        masked = show(job_name, arguments)
         text = _format_arguments(job_name, masked, hidden)
-    return text if len(text) <= _PREVIEW else f"{text[:_PREVIEW]}…"
+    return text if len(text) <= _PREVIEW_LENGTH else f"{text[:_PREVIEW_LENGTH]}…"
 
 
 def _format_arguments(job_name: str, arguments: dict[str, Any], hidden: set[str]) -> str:
-    """Format each argument with its name, except that an email is known by its recipients."""
+    """Format each argument with its name. For an email, show only its recipients."""
     if job_name in EMAIL_JOBS and "recipients" in arguments:
         if isinstance(recipients := arguments["recipients"], list):
             return ", ".join(map(str, recipients))
@@ -173,10 +174,10 @@ def _attempts(job: ActiveJob | CompletedJob, facts: Facts) -> str:
 
 def _run_time(job: ActiveJob, facts: Facts) -> SafeString:
     length = running_for(job, facts.now)
-    shown = moment(job.locked_at or facts.now, duration(length))
+    html = moment(job.locked_at or facts.now, duration(length))
     if is_unusual(length, facts.usual.get(job.job_name)):
-        return format_html('<span class="pg-alarm">{}</span>', shown)
-    return shown
+        return format_html('<span class="pg-alarm">{}</span>', html)
+    return html
 
 
 def _usual(job: ActiveJob, facts: Facts) -> str:

@@ -36,18 +36,18 @@ def count_jobs(
 
     With ``roughly``, stop ten times sooner.
     """
-    most = COUNTED_AT_MOST // 10 if roughly else COUNTED_AT_MOST
+    max_count = COUNTED_AT_MOST // 10 if roughly else COUNTED_AT_MOST
     # With a condition, examine extra rows so that a common state still reaches the round number.
-    limit = most + 1 + (most // 5 if condition else 0)
+    limit = max_count + 1 + (max_count // 5 if condition else 0)
     if rows.query.distinct:
         # Compare ids instead of whole rows.
         rows = rows.values("pk")
     if condition:
-        examined, found = (
+        examined, matches = (
             rows.annotate(is_counted=models.Case(models.When(condition, then=True)))[:limit]
             .aggregate(examined=models.Count("*"), found=models.Count("is_counted"))
             .values()
         )
     else:
-        examined = found = rows[:limit].count()
-    return Count(min(found, most), is_cut=examined == limit or found > most)
+        examined = matches = rows[:limit].count()
+    return Count(min(matches, max_count), is_cut=examined == limit or matches > max_count)

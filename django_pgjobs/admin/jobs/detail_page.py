@@ -67,7 +67,7 @@ from .tables import find_visible_job, visible_jobs
 ATTEMPTS_SHOWN: Final = 100
 
 #: The number of finished jobs with the same name that the typical run time is based on.
-_USUAL_OF: Final = 1_000
+_USUAL_SAMPLE_SIZE: Final = 1_000
 
 #: The state whose color an attempt's outcome gets. Other outcomes get the color of ``failed``.
 _COLORS: Final = {"released": "retryable", "snoozed": "retryable", "cancelled": "cancelled"}
@@ -134,21 +134,25 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         redirect = page._get_obj_does_not_exist_redirect  # type: ignore[attr-defined]
         gone: HttpResponse = redirect(request, page.opts, object_id)
         return gone
-    shows = may_see_payloads(request)
+    shows_payloads = may_see_payloads(request)
     connection = get_connection()
     with read_only(connection):
-        history = _newest_attempts(job, shows_payloads=shows)
-        listed = Pager(request, ATTEMPTS_SHOWN, "attempts").read(history)
-        newest = list(history[:ATTEMPTS_SHOWN]) if listed.previous else listed
-        saved = JobCursor.objects.filter(pk=job.pk).first() if shows else None
-        output = show_output(job) if shows and job.claims else None
+        history = _newest_attempts(job, shows_payloads=shows_payloads)
+        attempt_page = Pager(request, ATTEMPTS_SHOWN, "attempts").read(history)
+        newest = list(history[:ATTEMPTS_SHOWN]) if attempt_page.previous else attempt_page
+        saved_cursor = JobCursor.objects.filter(pk=job.pk).first() if shows_payloads else None
+        output = show_output(job) if shows_payloads and job.claims else None
         workflow = read_workflow(request, job)
-    wait, steps = workflow.wait, workflow.rows
+    wait = workflow.wait
+    steps = workflow.rows
     attempts = newest[::-1]
-    status, tenants = JobStatus(job.status), tenants_of(request.user)
+    status = JobStatus(job.status)
+    tenants = tenants_of(request.user)
     is_running = status == JobStatus.RUNNING
     is_waiting = status not in FINAL and not is_running
-    diagnosis = diagnose_row(job, shows_errors=shows, tenants=tenants) if is_waiting else None
+    diagnosis = (
+        diagnose_row(job, shows_errors=shows_payloads, tenants=tenants) if is_waiting else None
+    )
     reasons = diagnosis.reasons if diagnosis else describe_predecessor(job)
     if is_running:
         holder = find_lock_holder(connection, job.pk)
@@ -164,12 +168,12 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
             )
         ]
     conditions = diagnosis.conditions if diagnosis else []
-    texts = [*reasons, *(reason for one in conditions for reason in one.reasons)]
-    linked = link_jobs(page.admin_site, request, job, texts)
-    reasons = [linked(reason) for reason in reasons]
+    texts = [*reasons, *(reason for condition in conditions for reason in condition.reasons)]
+    add_links = link_jobs(page.admin_site, request, job, texts)
+    reasons = [add_links(reason) for reason in reasons]
     # Typical run times are based on the jobs of all tenants.
     usual = _read_usual(job) if tenants is None else None
-    acts = actions_for_job(
+    actions = actions_for_job(
         job,
         request,
         is_suspended=wait is not None,
@@ -177,27 +181,34 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         repeats_failure=workflow.repeated is not None,
     )
     events = list(
-        _events_of(job, listed[::-1], steps, is_newest=not listed.previous, shows_payloads=shows)
+        _past_events(
+            job,
+            attempt_page[::-1],
+            steps,
+            is_newest=not attempt_page.previous,
+            shows_payloads=shows_payloads,
+        )
     )
-    events += [] if wait or listed.previous else _last_events(job, shows_payloads=shows)
+    if not (wait or attempt_page.previous):
+        events += _last_events(job, shows_payloads=shows_payloads)
     return page.render(
         request,
         "pgjobs/job.html",
         title=str(job),
         crumb=str(job.pk),
-        parents=[(TITLES[workflow.state], _list_of(request, job, status=workflow.state.value))],
+        parents=[(TITLES[workflow.state], _list_url(request, job, status=workflow.state.value))],
         job=job,
-        tenant_names=names_of_jobs([job], shows_payloads=shows),
+        tenant_names=names_of_jobs([job], shows_payloads=shows_payloads),
         headline=workflow.headline()
         or headline_of(
             job,
             attempts,
             usual,
             reasons,
-            shows_payloads=shows,
+            shows_payloads=shows_payloads,
             fatal_step=workflow.find_fatal_step(),
         ),
-        acts=list(acts),
+        acts=list(actions),
         step_notes=workflow.notes,
         choose_step_url=workflow.url_to_choose_step(request),
         wait=wait,
@@ -206,35 +217,38 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         send_url=send_url(request, job, wait),
         fix=fix_for_job(job, request),
         bar=progress_bar(job) if isinstance(job, ActiveJob) else "",
-        conditions=[replace(one, reasons=[*map(linked, one.reasons)]) for one in conditions],
+        conditions=[
+            replace(condition, reasons=[*map(add_links, condition.reasons)])
+            for condition in conditions
+        ],
         others=_count_others(page, request, job),
         failure=_read_failure(
-            workflow, listed[::-1], request.GET.get("claim"), shows_payloads=shows
+            workflow, attempt_page[::-1], request.GET.get("claim"), shows_payloads=shows_payloads
         ),
-        query=find_query(connection, job.pk) if shows and is_running else None,
+        query=find_query(connection, job.pk) if shows_payloads and is_running else None,
         handler=read_handler_state(job)
-        if shows and isinstance(job, ActiveJob) and is_running
+        if shows_payloads and isinstance(job, ActiveJob) and is_running
         else None,
         events=_link_workers(request, events),
         shows_workers=tenants is None,
-        attempts=listed,
-        log_note=explain_missing_log(job, attempts) if shows else "",
+        attempts=attempt_page,
+        log_note=explain_missing_log(job, attempts) if shows_payloads else "",
         schedule=find_schedule(page.admin_site, request, job),
-        cursor=saved and CURSOR.show(job.pk, saved.cursor),
+        cursor=saved_cursor and CURSOR.show(job.pk, saved_cursor.cursor),
         relatives=read_relatives(page.admin_site, request, job),
-        shows_payloads=shows,
-        **(_private_context(job) if shows else {}),
+        shows_payloads=shows_payloads,
+        **(_private_context(job) if shows_payloads else {}),
     )
 
 
 def _read_usual(job: ActiveJob | CompletedJob) -> UsualTime | None:
     if job.status not in {JobStatus.RUNNING, JobStatus.COMPLETED}:
         return None
-    usual = with_timeout(lambda: find_usual_times({job.job_name}, most=_USUAL_OF))
+    usual = with_timeout(lambda: find_usual_times({job.job_name}, most=_USUAL_SAMPLE_SIZE))
     return (usual or {}).get(job.job_name)
 
 
-def _list_of(request: HttpRequest, job: ActiveJob | CompletedJob, **query: Any) -> str:
+def _list_url(request: HttpRequest, job: ActiveJob | CompletedJob, **query: Any) -> str:
     return admin_url(request, job._meta.model_name, **query)
 
 
@@ -258,8 +272,8 @@ def _read_failure(
     if attempt is None:
         return None
     # Filter by the table's real key, because the model's primary key has no index.
-    this = attempts_of([workflow.job]).filter(claim=attempt.claim)
-    text = this.values_list("traceback", flat=True)[0] or ""
+    attempt_rows = attempts_of([workflow.job]).filter(claim=attempt.claim)
+    text = attempt_rows.values_list("traceback", flat=True)[0] or ""
     message = display_message(attempt.error_message) if shows_payloads else None
     return Failure(
         text=": ".join(filter(None, (short_class(attempt.error_class), message))),
@@ -271,7 +285,7 @@ def _read_failure(
     )
 
 
-def _events_of(
+def _past_events(
     job: ActiveJob | CompletedJob,
     attempts: Sequence[JobAttempt],
     steps: Sequence[Row],
@@ -285,19 +299,20 @@ def _events_of(
         if attempt.generation > generation:
             generation = attempt.generation
             yield Event(attempt.started_at, _("Retried manually"))
-        known = {"attempt": attempt.attempt, "outcome": attempt.get_outcome_display()}
+        values = {"attempt": attempt.attempt, "outcome": attempt.get_outcome_display()}
         outcome = attempt.outcome
         if outcome == "snoozed" and attempt.fingerprint:
-            outcome, known["outcome"] = "failed", _("failed in a step")
+            outcome = "failed"
+            values["outcome"] = _("failed in a step")
         elif outcome == "snoozed" and any(row.waits_at(attempt.finished_at) for row in steps):
-            known["outcome"] = _("suspended")
+            values["outcome"] = _("suspended")
         is_end = is_newest and job.status == JobStatus.DEAD and attempt is attempts[-1]
         color = "dead" if is_end else _COLORS.get(outcome, "failed")
         yield Event(
             attempt.started_at,
             _("the task asked for a retry")
             if is_task_retry(job, attempt)
-            else _("attempt %(attempt)d %(outcome)s") % known,
+            else _("attempt %(attempt)d %(outcome)s") % values,
             color,
             error_text(attempt, shows_payloads=shows_payloads),
             attempt.duration,
@@ -310,23 +325,23 @@ def _events_of(
 
 
 def _last_events(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> Iterator[Event]:
-    known = {"attempt": job.attempt, "next": job.attempt + 1, "most": job.max_attempts}
+    values = {"attempt": job.attempt, "next": job.attempt + 1, "most": job.max_attempts}
     worker = job.locked_by or ""
     match job:
         case ActiveJob(status=JobStatus.RUNNING):
-            text = _("attempt %(attempt)d running") % known
+            text = _("attempt %(attempt)d running") % values
             yield Event(job.locked_at, text, "running", worker=worker)
         case CompletedJob() if completed_by(job):
             yield Event(job.completed_at, _("completed without running"), "completed")
         case CompletedJob(status=JobStatus.COMPLETED):
-            text = _("attempt %(attempt)d completed") % known
+            text = _("attempt %(attempt)d completed") % values
             took = job.completed_at - job.locked_at if job.locked_at else None
             log = show_log(job.pk, job.log) if shows_payloads else None
             yield Event(job.locked_at, text, "completed", took=took, worker=worker, log=log)
         case CompletedJob(status=JobStatus.CANCELLED):
             yield Event(job.completed_at, _("cancelled"), "cancelled")
         case ActiveJob(status=JobStatus.SCHEDULED | JobStatus.FAILED | JobStatus.RETRYABLE):
-            yield Event(job.scheduled_at, _("Attempt %(next)d of %(most)d is due") % known)
+            yield Event(job.scheduled_at, _("Attempt %(next)d of %(most)d is due") % values)
 
 
 def _link_workers(request: HttpRequest, events: list[Event]) -> list[Event]:
@@ -347,7 +362,7 @@ def _count_others(
     if isinstance(job, ActiveJob) or job.status != JobStatus.DEAD or not job.fingerprint:
         return None
     if job.fingerprint == EXPECTED:
-        # All expected errors share it.
+        # All expected errors share this fingerprint.
         return None
     dead = visible_jobs(page.admin_site, request)[CompletedJob].filter(
         status=JobStatus.DEAD, fingerprint=job.fingerprint
@@ -360,7 +375,7 @@ def _count_others(
     return {
         "count": others.jobs,
         "text": str(others),
-        "url": _list_of(request, job, status="dead", q=f"fingerprint:{job.fingerprint}"),
+        "url": _list_url(request, job, status="dead", q=f"fingerprint:{job.fingerprint}"),
         "redrive": admin_url(request, "completedjob", REDRIVE.name, **values)
         if may(request.user, REDRIVE.permission)
         else None,
@@ -384,23 +399,24 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     except (EncryptionKeyMissing, UndecodablePayload) as error:
         return context | {"undecodable": str(error), "arguments": []}
     definition = registry.load(job.job_name)
-    files, masked = files_of(job.payload), show_arguments(job.job_name, arguments)
+    files = files_of(job.payload)
+    masked = show_arguments(job.job_name, arguments)
     if context["task_id"]:
         call = read_call(arguments)
-        shown = (show_call(call) if call else masked).items()
+        pairs = (show_call(call) if call else masked).items()
         return context | {
-            "arguments": [(as_text(name), as_text(value)) for name, value in shown],
+            "arguments": [(as_text(name), as_text(value)) for name, value in pairs],
             "files": list(files.items()),
         }
     return context | {
         "arguments": [(name, display(value)) for name, value in masked.items()],
         "files": list(files.items()),
-        "code": None if files else _code_of(job, arguments),
+        "code": None if files else _enqueue_code(job, arguments),
         "clone_form": CloneForm(job) if definition else None,
     }
 
 
-def _code_of(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> str | None:
+def _enqueue_code(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> str | None:
     try:
         options = options_of_copy(job)
     except UndecodablePayload:
@@ -409,9 +425,6 @@ def _code_of(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> str | 
     if not is_plain or mask_arguments(job.job_name, arguments) != arguments:
         return None
     return code_of(job.job_name, registry.load(job.job_name), arguments, **options)
-
-
-# Why a job's page shows no log, and which setting keeps one.
 
 
 def explain_missing_log(job: ActiveJob | CompletedJob, attempts: Sequence[JobAttempt]) -> str:
@@ -423,9 +436,9 @@ def explain_missing_log(job: ActiveJob | CompletedJob, attempts: Sequence[JobAtt
     if last is None or last.log or job.status == JobStatus.RUNNING:
         return ""
     definition = registry.load(job.job_name)
-    own = definition and definition.keep_logs
-    kept = own or get_settings().keep_logs
-    setting = '@job(keep_logs="{}")' if own else 'PGJOBS["KEEP_LOGS"] = "{}"'
+    job_setting = definition and definition.keep_logs
+    kept = job_setting or get_settings().keep_logs
+    setting = '@job(keep_logs="{}")' if job_setting else 'PGJOBS["KEEP_LOGS"] = "{}"'
     if kept == "none" or (kept == "failed" and completed):
         text = _("No log was stored. To keep the log of every attempt, set %(setting)s.")
         return text % {"setting": setting.format("all")}
@@ -436,11 +449,11 @@ def explain_missing_log(job: ActiveJob | CompletedJob, attempts: Sequence[JobAtt
     return text % {"setting": setting.format(kept)}
 
 
-# A job's result for its page, which has to open even if its key is missing.
-
-
 def show_result(job: CompletedJob) -> str | None:
-    """Return the result as text, or why it can't be read."""
+    """Return the result as text, or why it can't be read.
+
+    This doesn't raise if the encryption key is missing, because the job's page must still open.
+    """
     if (result := RESULT.show(job.pk, job.result)) is None:
         return None
     try:

@@ -29,7 +29,7 @@ _AFTER_FAILURE: Final = frozenset(
 #: Characters to read from the end of a traceback, where the innermost frames are.
 _END_OF_TRACEBACK: Final = 4_000
 
-#: Of the attempts that are stored as a snooze, only a step's failure is in an error group.
+#: A step's failure is stored as a snooze. It is the only kind of snooze that has a fingerprint.
 _IS_STEP_FAILURE: Final = Q(outcome="snoozed", fingerprint__isnull=False)
 
 _RECENT: Final = timedelta(days=1)
@@ -95,12 +95,12 @@ def read_facts(
         attempts={attempt.job_id: attempt for attempt in attempts},
         usual={} if is_limited else find_usual_times(running),
         obstacles=_find_obstacles(
-            pending, [one for one in workers if not one.is_unresponsive], queues
+            pending, [worker for worker in workers if not worker.is_unresponsive], queues
         ),
         waits=find_waits(jobs),
         step_retries=find_step_retries(jobs),
-        unresponsive=frozenset(one.pk for one in workers if one.is_unresponsive),
-        queues=[one.queue_name for one in (jobs if is_limited else queues)],
+        unresponsive=frozenset(worker.pk for worker in workers if worker.is_unresponsive),
+        queues=[row.queue_name for row in (jobs if is_limited else queues)],
     )
 
 
@@ -127,7 +127,7 @@ def _find_obstacles(
     served = {queue for worker in workers for queue in worker.queues}
     claimed = {queue for worker in workers if not worker.is_draining for queue in worker.queues}
     paused = {queue.pk for queue in queues if queue.paused}
-    full = {tenant.tenant_id for tenant in caps if tenant.running >= tenant.cap}
+    capped_tenants = {tenant.tenant_id for tenant in caps if tenant.running >= tenant.cap}
     obstacles = {}
     for job in pending:
         if job.queue_name in paused:
@@ -136,7 +136,7 @@ def _find_obstacles(
             obstacles[job.pk] = _("no worker serves its queue")
         elif job.queue_name not in claimed:
             obstacles[job.pk] = _("its workers are draining")
-        elif job.tenant_id in full:
+        elif job.tenant_id in capped_tenants:
             obstacles[job.pk] = _("its tenant has reached its concurrency cap")
     return obstacles
 

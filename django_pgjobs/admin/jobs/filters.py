@@ -32,7 +32,7 @@ PERIODS: Final = {
 
 
 #: The bulk action parameter for each column.
-_VALUES: Final = {
+_BULK_PARAMETERS: Final = {
     "job_name": "job",
     "queue_name": "queue",
     "tenant_id": "tenant",
@@ -62,9 +62,9 @@ class NameField(forms.ChoiceField):
     def __init__(self, **options: Any) -> None:
         super().__init__(validators=[ProhibitNullCharactersValidator()], **options)
 
-    def offer(self, first: Any, names: Iterable[str], given: str | None) -> None:
-        """Set the choices to ``names`` and the name ``given`` in the URL."""
-        offered = dict.fromkeys(filter(None, (given, *names)))
+    def offer(self, first: Any, names: Iterable[str], requested: str | None) -> None:
+        """Offer an empty choice labeled ``first``, the name from the URL, and ``names``."""
+        offered = dict.fromkeys(filter(None, (requested, *names)))
         self.choices = [("", first), *((name, name) for name in offered)]
 
     def valid_value(self, value: Any) -> bool:
@@ -121,9 +121,9 @@ class JobFilter:
         exact = self.columns | self.search.columns
         # The list adds its own state.
         exact.pop("status", None)
-        if not (self.search.is_exact and exact.keys() <= _VALUES.keys()):
+        if not (self.search.is_exact and exact.keys() <= _BULK_PARAMETERS.keys()):
             return None
-        values = {_VALUES[name]: value for name, value in exact.items()}
+        values = {_BULK_PARAMETERS[name]: value for name, value in exact.items()}
         if self.period is not None:
             values["since"] = (timezone.now() - self.period).isoformat()
         return values
@@ -202,15 +202,15 @@ class JobFilterForm(forms.Form):
     @cached_property
     def wanted(self) -> JobFilter:
         """The filter that a valid form describes."""
-        given = self.cleaned_data
+        values = self.cleaned_data
         columns = {
-            "queue_name": given["queue"],
-            "job_name": given["job"],
-            "tenant_id": given["tenant"],
+            "queue_name": values["queue"],
+            "job_name": values["job"],
+            "tenant_id": values["tenant"],
         }
         return JobFilter(
             {name: value for name, value in columns.items() if value not in {"", None}},
-            given["q"],
-            PERIODS[given["since"]][0] if given["since"] else None,
+            values["q"],
+            PERIODS[values["since"]][0] if values["since"] else None,
             self.shows_payloads,
         )

@@ -76,24 +76,26 @@ def headline_of(
                 text = _("The task asked for a retry, which starts in %(time)s.")
             text %= {"time": duration(job.scheduled_at - now)}
             return Headline(text, [_at(job.scheduled_at)])
-    state, time = job.get_status_display().capitalize(), duration(now - job.scheduled_at)
+    state = job.get_status_display().capitalize()
+    time = duration(now - job.scheduled_at)
     return Headline(_("%(state)s for %(time)s.") % {"state": state, "time": time}, [*reasons[:1]])
 
 
 def headline_of_wait(job: ActiveJob | CompletedJob, wait: JobStep) -> Headline:
     """Return the headline of a job that is suspended in a step."""
     details = [describe_deadline(wait, datetime.now(job.created_at.tzinfo))]
-    details += [_at(wait.deadline)] if wait.deadline else []
+    if wait.deadline:
+        details.append(_at(wait.deadline))
     return Headline(f"{describe_wait(wait)}.", details)
 
 
 def headline_of_step_retry(job: ActiveJob | CompletedJob, step: JobStep) -> Headline:
     """Return the headline of a job that waits for the next try of a step."""
-    left = max(timedelta(0), job.scheduled_at - datetime.now(job.created_at.tzinfo))
+    time_left = max(timedelta(0), job.scheduled_at - datetime.now(job.created_at.tzinfo))
     text = _("Step '%(step)s' failed. Retries in %(time)s.")
     tries = _("Failed tries of this step: %(tries)d.") % {"tries": step.retries or 0}
     return Headline(
-        text % {"step": step.name, "time": duration(left)}, [_at(job.scheduled_at), tries]
+        text % {"step": step.name, "time": duration(time_left)}, [_at(job.scheduled_at), tries]
     )
 
 
@@ -109,32 +111,36 @@ def _running(
     progress = progress_of(job.progress)
     text = _("Running for %(time)s.") % {"time": duration(time)}
     if progress and progress.percent is not None:
-        known = {"time": duration(time), "percent": progress.percent}
-        text = _("Running for %(time)s: %(percent)d%% done.") % known
-        if left := _time_left(job, progress, time):
-            known |= {"left": duration(left)}
-            text = _("Running for %(time)s: %(percent)d%% done, about %(left)s left.") % known
+        values = {"time": duration(time), "percent": progress.percent}
+        text = _("Running for %(time)s: %(percent)d%% done.") % values
+        if time_left := _time_left(job, progress, time):
+            values |= {"left": duration(time_left)}
+            text = _("Running for %(time)s: %(percent)d%% done, about %(left)s left.") % values
     details = []
     if job.cancel_requested:
         details.append(_("Cancellation has been requested."))
         details.append(_("If the handler doesn't react, force stop the job."))
-    details += [f"{progress_text(job, shows_payloads=shows_payloads)}."] if progress else []
-    return Headline(text, [*details, *_usually(usual), *_timeout(job)])
+    if progress:
+        details.append(f"{progress_text(job, shows_payloads=shows_payloads)}.")
+    return Headline(text, [*details, *_describe_usual_time(usual), *_describe_timeout(job)])
 
 
 def _time_left(job: ActiveJob, progress: JobProgress, running: timedelta) -> timedelta | None:
     """Estimate from this attempt's speed, since a resumed job starts with work already done."""
-    start, since = job.baseline, job.baseline_at
-    # Workers of older releases store no baseline, and leave that of an earlier attempt.
+    start = job.baseline
+    since = job.baseline_at
+    # Workers of older releases store no baseline, so the row may have an earlier attempt's.
     if start is not None and since and job.locked_at and since >= job.locked_at:
-        done, time = progress.current - start, running - (since - job.locked_at)
+        work_done = progress.current - start
+        time = running - (since - job.locked_at)
     elif job.claims <= 1:
-        done, time = progress.current, running
+        work_done = progress.current
+        time = running
     else:
         return None
-    if done <= 0:
+    if work_done <= 0:
         return None
-    seconds = time.total_seconds() * ((progress.total or 0) - progress.current) / done
+    seconds = time.total_seconds() * ((progress.total or 0) - progress.current) / work_done
     return timedelta(seconds=seconds) if 0 < seconds < _LONGEST_ESTIMATE.total_seconds() else None
 
 
@@ -159,7 +165,7 @@ def _retrying(job: ActiveJob, attempts: Sequence[JobAttempt], now: datetime) -> 
 def _dead(
     job: CompletedJob, attempts: Sequence[JobAttempt], fatal_step: JobStep | None, now: datetime
 ) -> Headline:
-    known = {
+    values = {
         "time": duration(now - job.completed_at),
         "attempt": job.attempt,
         "most": job.max_attempts,
@@ -177,7 +183,7 @@ def _dead(
     details = [_("It will not be retried automatically.")]
     if reason := _explain_death(job, fatal_step):
         details.append(reason)
-    return Headline(text % known, details)
+    return Headline(text % values, details)
 
 
 def _explain_death(job: CompletedJob, fatal_step: JobStep | None) -> str:
@@ -219,14 +225,14 @@ def _covers(classes: Sequence[type], path: str | None) -> bool:
 
 
 def _finished(job: CompletedJob, usual: UsualTime | None, now: datetime) -> Headline:
-    known = {"ago": duration(now - job.completed_at), "time": took(job)}
+    values = {"ago": duration(now - job.completed_at), "time": took(job)}
     if job.status == JobStatus.CANCELLED:
-        return Headline(_("Cancelled %(ago)s ago.") % known, [_at(job.completed_at)])
-    text = _("Completed %(ago)s ago. Took %(time)s.") % known
-    return Headline(text, [_at(job.completed_at), *_usually(usual)])
+        return Headline(_("Cancelled %(ago)s ago.") % values, [_at(job.completed_at)])
+    text = _("Completed %(ago)s ago. Took %(time)s.") % values
+    return Headline(text, [_at(job.completed_at), *_describe_usual_time(usual)])
 
 
-def _usually(usual: UsualTime | None) -> list[str]:
+def _describe_usual_time(usual: UsualTime | None) -> list[str]:
     if usual is None:
         return []
     if usual.jobs == 1:
@@ -243,7 +249,7 @@ def _usually(usual: UsualTime | None) -> list[str]:
     ]
 
 
-def _timeout(job: ActiveJob) -> list[str]:
+def _describe_timeout(job: ActiveJob) -> list[str]:
     definition = registry.find(job.job_name)
     if (
         definition is None

@@ -101,35 +101,38 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
     jobs = visible_jobs(page.admin_site, request)
     if not jobs:
         raise PermissionDenied
-    shows, is_limited = may_see_payloads(request), tenants_of(request.user) is not None
-    form = JobFilterForm(request.GET, shows_payloads=shows, user=request.user)
-    problem = _problem_of(form)
+    shows_payloads = may_see_payloads(request)
+    is_limited = tenants_of(request.user) is not None
+    form = JobFilterForm(request.GET, shows_payloads=shows_payloads, user=request.user)
+    problem = _error_text(form)
     status = None if problem else form.state
     wanted = None if problem else form.wanted
     if wanted and "csv" in request.GET:
         pages = partial(_pages, jobs, status, wanted)
-        return export_jobs(pages, shows_payloads=shows, shows_workers=not is_limited)
-    found, position, notes = None, request.GET.get("after"), []
+        return export_jobs(pages, shows_payloads=shows_payloads, shows_workers=not is_limited)
+    result = None
+    position = request.GET.get("after")
+    notes = []
     if wanted:
-        found = read_page_in_time(jobs, status, wanted, position, PAGE)
-        if found is None:
+        result = read_page_in_time(jobs, status, wanted, position, PAGE)
+        if result is None:
             problem = _("The search timed out. Narrow it down by queue, job or time.")
-        elif not found.jobs and any(request.GET.get(name) for name in _FILTERS):
+        elif not result.jobs and any(request.GET.get(name) for name in _FILTERS):
             problem = wanted.search.hint
             notes = explain_empty(request, form, jobs, partial(_find_some, jobs))
-    is_all = status is None and found is not None and found.next is None and not position
-    counts = _count(request, jobs, wanted, found, is_all=is_all) if wanted else {}
+    is_all = status is None and result is not None and result.next is None and not position
+    counts = _count_by_state(request, jobs, wanted, result, is_all=is_all) if wanted else {}
     tabs = list(_tabs(request, jobs, counts, status))
     count = next((tab.count for tab in tabs if tab.is_current), None)
-    shown = found or Page([], None, is_cut=False)
+    shown_page = result or Page([], None, is_cut=False)
     facts = with_timeout(
-        lambda: read_facts(shown.jobs, shows_payloads=shows, is_limited=is_limited)
+        lambda: read_facts(shown_page.jobs, shows_payloads=shows_payloads, is_limited=is_limited)
     )
     form.offer_queues(facts.queues if facts else ())
     return page.render(
         request,
         "pgjobs/jobs.html",
-        title=_title(form, status, found),
+        title=_title(form, status, result),
         parents=(),
         form=form,
         problem=problem,
@@ -138,11 +141,13 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
         blocked_url=_blocked_url(request, counts) if status == JobStatus.FAILED else None,
         state=status and status.label,
         order_label=_order_label(request, status),
-        acts=list(bulk_buttons_for(request, status, wanted, count, _is_alone(status, counts)))
+        acts=list(
+            bulk_buttons_for(request, status, wanted, count, _can_act_on_all(status, counts))
+        )
         if status and wanted and wanted.allows(BY_STATUS[status].status) and count != "0"
         else [],
         is_filter_inexact=wanted and wanted.values() is None,
-        **_context_of(request, shown, status, facts),
+        **_rows_context(request, shown_page, status, facts),
     )
 
 
@@ -150,10 +155,10 @@ def _blocked_url(request: HttpRequest, counts: dict[str, Count]) -> str | None:
     """Return the URL of the matching blocked jobs, unless there are known to be none."""
     if counts.get(JobStatus.BLOCKED) == Count(0):
         return None
-    return _query(request, status=JobStatus.BLOCKED.value)
+    return _query_string(request, status=JobStatus.BLOCKED.value)
 
 
-def _is_alone(state: State, counts: dict[str, Count]) -> bool:
+def _can_act_on_all(state: State, counts: dict[str, Count]) -> bool:
     """Return whether an action on all jobs, which selects by status, stays within this list."""
     if not BY_STATUS[state].part:
         return True
@@ -176,8 +181,8 @@ def read_page_in_time(
 
 
 def _find_some(jobs: dict[Any, models.QuerySet[Any]], wanted: JobFilter) -> list[Any]:
-    found = with_timeout(lambda: read_page(jobs, None, wanted, position=None, size=1))
-    return found.jobs if found else []
+    page = with_timeout(lambda: read_page(jobs, None, wanted, position=None, size=1))
+    return page.jobs if page else []
 
 
 def _pages(
@@ -193,51 +198,58 @@ def _pages(
             return
 
 
-def _problem_of(form: JobFilterForm) -> str:
+def _error_text(form: JobFilterForm) -> str:
     return " ".join(str(text) for errors in form.errors.values() for text in errors)
 
 
-def _count(
+def _count_by_state(
     request: HttpRequest,
     jobs: dict[Any, models.QuerySet[Any]],
     wanted: JobFilter,
-    found: Page | None,
+    page: Page | None,
     *,
     is_all: bool,
 ) -> dict[str, Count]:
     """Return the number of jobs in each state, or {} if counting would be too expensive."""
-    lists = {str(state): one for state, one in BY_STATUS.items() if one.model in jobs}
+    lists = {
+        str(state): job_list for state, job_list in BY_STATUS.items() if job_list.model in jobs
+    }
 
     def count_tabs() -> dict[str, Count]:
-        return {name: _count_tab(one, jobs[one.model], wanted) for name, one in lists.items()}
+        return {
+            name: _count_tab(job_list, jobs[job_list.model], wanted)
+            for name, job_list in lists.items()
+        }
 
     if wanted.search.is_exact:
         # Cached per user, because a project's get_queryset() can differ for each one.
         key = (request.user.pk, request.build_absolute_uri())
         return cached(request, count_tabs, "counts", key) or {}
-    if not (is_all and found):
+    if not (is_all and page):
         return {}
     # The page already holds every job that matches the search.
-    states = Counter(map(str, find_states(found.jobs)))
+    states = Counter(map(str, find_states(page.jobs)))
     return {name: Count(states[name]) for name in lists}
 
 
-def _count_tab(one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter) -> Count:
+def _count_tab(job_list: JobList, jobs: models.QuerySet[Any], wanted: JobFilter) -> Count:
     """Count the matching jobs in one state, among a limited number of rows from an index."""
-    exact = wanted.exact(one.model)
-    matching = wanted.narrow(one.of(jobs))
-    if matching.query.is_empty() or not wanted.allows(one.status):
+    exact = wanted.exact(job_list.model)
+    matching = wanted.narrow(job_list.of(jobs))
+    if matching.query.is_empty() or not wanted.allows(job_list.status):
         return Count(0)
-    if one.status in FINAL and not exact:
+    if job_list.status in FINAL and not exact:
         # Limiting the matches is enough here. Dead and cancelled jobs have an index, and nearly
         # all other rows are completed. A sample could land on a run of dead jobs instead.
         return count_jobs(matching.order_by(), roughly=True)
-    examined = one.examined(jobs, exact, is_all=True)
+    examined = job_list.examined(jobs, exact, is_all=True)
     if examined is None:
         return count_jobs(matching.order_by())
     # Order by the first column only. Breaking ties would sort all jobs that are due at one time.
-    first = replace(one.keyset, columns=one.keyset.columns[:1])
-    return count_jobs(first.order(examined), Q(**exact | {"status": one.status}) & one.part)
+    first_column = replace(job_list.keyset, columns=job_list.keyset.columns[:1])
+    return count_jobs(
+        first_column.order(examined), Q(**exact | {"status": job_list.status}) & job_list.part
+    )
 
 
 def _tabs(
@@ -246,20 +258,20 @@ def _tabs(
     counts: dict[str, Count],
     current: State | None,
 ) -> Iterator[Tab]:
-    yield Tab(_("All"), _query(request, status=None), None, current is None)
-    for status, one in BY_STATUS.items():
+    yield Tab(_("All"), _query_string(request, status=None), None, current is None)
+    for status, job_list in BY_STATUS.items():
         is_unused = status not in {current, *ALWAYS_SHOWN} and counts.get(str(status)) == Count(0)
-        if one.model in jobs and status is not None and not is_unused:
+        if job_list.model in jobs and status is not None and not is_unused:
             yield Tab(
                 status.label.capitalize(),
-                _query(request, status=status.value),
+                _query_string(request, status=status.value),
                 str(counts[str(status)]) if counts else None,
                 status == current,
                 MEANINGS[status],
             )
 
 
-def _query(request: HttpRequest, **changes: str | None) -> str:
+def _query_string(request: HttpRequest, **changes: str | None) -> str:
     """Return the current query string with ``changes``, reset to the first page."""
     query = request.GET.copy()
     query.pop("after", None)
@@ -270,13 +282,13 @@ def _query(request: HttpRequest, **changes: str | None) -> str:
     return f"?{query.urlencode()}"
 
 
-def _title(form: JobFilterForm, status: State | None, found: Page | None) -> str:
+def _title(form: JobFilterForm, status: State | None, page: Page | None) -> str:
     typed = Truncator(str(form.data.get("q", "")).strip()).chars(80)
     if status is not None or not typed:
         return str(TITLES[status])
-    if found is None or found.next is not None:
+    if page is None or page.next is not None:
         return _("Jobs matching %(text)s") % {"text": typed}
-    count = len(found.jobs)
+    count = len(page.jobs)
     sentence = ngettext("%(count)d job matches %(text)s", "%(count)d jobs match %(text)s", count)
     return sentence % {"count": count, "text": typed}
 
@@ -285,12 +297,12 @@ def rows_of(
     request: HttpRequest, jobs: list[Any], columns: tuple[Column, ...], facts: Facts | None
 ) -> list[tuple[Any, ...]]:
     """Return each job with its URL, its arguments and its cells."""
-    shows = may_see_payloads(request)
+    shows_payloads = may_see_payloads(request)
     return [
         (
             job,
             admin_url(request, job._meta.model_name, "change", job.pk),
-            preview_of(job) if shows else "",
+            preview_of(job) if shows_payloads else "",
             [(column.css, column.cell(job, facts)) for column in columns] if facts else [],
         )
         for job in jobs
@@ -310,21 +322,21 @@ def offers_retry(request: HttpRequest, jobs: list[Any]) -> bool:
     return True
 
 
-def _context_of(
-    request: HttpRequest, found: Page, status: State | None, facts: Facts | None
+def _rows_context(
+    request: HttpRequest, page: Page, status: State | None, facts: Facts | None
 ) -> dict[str, Any]:
     """Return the template context for the rows and the pagination links."""
-    names = names_of_jobs(found.jobs, shows_payloads=may_see_payloads(request))
+    names = names_of_jobs(page.jobs, shows_payloads=may_see_payloads(request))
     facts = facts and replace(facts, tenant_names=names)
     return {
         "columns": COLUMNS[status],
-        "rows": rows_of(request, found.jobs, COLUMNS[status], facts),
+        "rows": rows_of(request, page.jobs, COLUMNS[status], facts),
         "tenant_names": names,
-        "offers_retry": offers_retry(request, found.jobs),
-        "next": _query(request, after=found.next) if found.next else None,
-        "is_cut": found.is_cut,
-        "first": _query(request) if "after" in request.GET else None,
-        "csv": _query(request, csv="1"),
+        "offers_retry": offers_retry(request, page.jobs),
+        "next": _query_string(request, after=page.next) if page.next else None,
+        "is_cut": page.is_cut,
+        "first": _query_string(request) if "after" in request.GET else None,
+        "csv": _query_string(request, csv="1"),
     }
 
 
@@ -334,13 +346,11 @@ def _order_label(request: HttpRequest, status: State | None) -> str:
     return str((BY_STATUS[status] if status else ALL[0]).order_label)
 
 
-# The bulk action buttons of the job list, which lead to confirmation pages.
-
-
 @dataclass(frozen=True, slots=True)
 class BulkButtons:
     """The two buttons of a bulk action: for the selected jobs, and for all matching jobs.
 
+    Both lead to the action's confirmation page.
     ``address_of_all`` is None if the confirmation page cannot express the list's filter.
     """
 
@@ -358,7 +368,8 @@ def bulk_buttons_for(
 
     ``count`` is the formatted number of matching jobs, or None if they were not counted.
     """
-    values, stored = wanted.values(), str(BY_STATUS[status].status)
+    values = wanted.values()
+    stored_status = str(BY_STATUS[status].status)
     model = "completedjob" if status in FINAL else "activejob"
     for action in _actions_for(status):
         if action.is_allowed(request) and is_on_site(request, model):
@@ -370,7 +381,7 @@ def bulk_buttons_for(
                 label_of_all % {"count": count or ""},
                 None
                 if values is None or not offers_all
-                else admin_url(request, model, action.name, status=stored, **values),
+                else admin_url(request, model, action.name, status=stored_status, **values),
                 is_primary=is_retry or action is REDRIVE,
             )
 

@@ -1,4 +1,9 @@
-"""For the list of each state: its table, and the index that it reads in order."""
+"""The job list's tabs: which table each one reads, in which order, and through which index.
+
+A page reads only its own rows if an index provides the sort order and covers the filter.
+Otherwise, ``JobList.examined`` says which rows the index does find, and ``keysets.Scan`` limits
+how many of them a page examines.
+"""
 
 from __future__ import annotations
 
@@ -21,8 +26,8 @@ from .search import IDS
 _NEWEST: Final = Keyset(("id",), descending=True)
 _NEWEST_OF_HISTORY: Final = Keyset(("id",), descending=True, partitioned_by="completed_at")
 
-# The oldest epochs in use. While something holds back vacuum, the index has dead entries below
-# them, which these bounds skip.
+# The oldest epochs in use. While something holds back vacuum, the index has dead entries for older
+# epochs. These lower bounds let a scan skip them.
 _PENDING_SINCE: Final = RawSQL(
     "SELECT coalesce((SELECT min(epoch) FROM kept_epochs), last_value) FROM jobs_epoch_low", ()
 )
@@ -37,7 +42,10 @@ _NOT_INDEXED: Final = {"status": JobStatus.COMPLETED.value, "tenant_id": 0}
 
 
 class Suspension(models.TextChoices):
-    """The states of workflows at a wait or in a step's backoff. They are stored as snoozed."""
+    """The states of a workflow that is waiting, or is about to retry a step.
+
+    Both are stored with the status of a snoozed job, ``JobStatus.RETRYABLE``.
+    """
 
     WAITING = "waiting", _("waiting")
     STEP_RETRY = "step_retry", _("retrying a step")
@@ -48,7 +56,7 @@ State: TypeAlias = JobStatus | Suspension
 
 
 def state_of(status: str, *, is_waiting: bool, is_retrying_step: bool) -> State:
-    """Return the state whose list has a job."""
+    """Return the state under which a job is listed: its status, unless it is suspended."""
     if is_waiting:
         return Suspension.WAITING
     return Suspension.STEP_RETRY if is_retrying_step else JobStatus(status)
@@ -56,7 +64,8 @@ def state_of(status: str, *, is_waiting: bool, is_retrying_step: bool) -> State:
 
 def find_states(jobs: Sequence[BaseJob]) -> list[State]:
     """Return the state of each job, in a fixed number of queries."""
-    waits, retries = find_waits(jobs), find_step_retries(jobs)
+    waits = find_waits(jobs)
+    retries = find_step_retries(jobs)
     return [
         state_of(job.status, is_waiting=job.pk in waits, is_retrying_step=job.pk in retries)
         for job in jobs
@@ -90,11 +99,12 @@ class JobList:
         keyset: The sort order.
         order_label: The sort order in words.
         status: The state, or None for the whole table.
-        condition: A condition that the state implies, which lets the planner use an index.
-        finds: The columns that this index can filter by.
-        is_implied: The condition also implies the state, so an index-only scan can count the jobs.
-        is_short: The number of rows is limited by the number of worker slots.
-        part: Selects this list's jobs, if several lists share a status.
+        condition: A condition that all jobs in the state meet, so that the planner uses an index.
+        finds: The columns that the list's index can filter by.
+        is_implied: Only jobs in the state meet ``condition``. The status is then left out of the
+            query, so that an index-only scan can count the jobs.
+        is_short: The list has no more jobs than there are worker slots, so scans need no limit.
+        part: An extra filter, for when the status alone doesn't select this list's jobs.
     """
 
     model: type[models.Model]
@@ -109,14 +119,16 @@ class JobList:
 
     def of(self, jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
         """Return those of ``jobs`` that belong in this list."""
-        return jobs.filter(
-            self.part, **({} if self.is_implied else self._status), **self.condition
-        )
+        status = {} if self.is_implied else self._status
+        return jobs.filter(self.part, **status, **self.condition)
 
     def examined(
         self, jobs: models.QuerySet[Any], exact: Mapping[str, Any], *, is_all: bool
     ) -> models.QuerySet[Any] | None:
-        """Return the rows that an index finds, or None if they need no limit on the scan.
+        """Return the rows that a scan has to examine, or None if the scan needs no limit.
+
+        They are the rows that meet those of the conditions that one index covers. No limit is
+        needed if there are few rows, or if the index covers the whole filter.
 
         Args:
             jobs: The jobs that the user may see.
@@ -125,24 +137,27 @@ class JobList:
         """
         if self.is_short or IDS in exact:
             return None
-        wanted = {**exact, **self._status}
+        conditions = {**exact, **self._status}
         if self.model is CompletedJob:
-            found = _find_in_history(wanted)
+            indexed = _best_history_condition(conditions)
         elif "batch_id" in exact:
             return None
         else:
-            found = {name: value for name, value in wanted.items() if name in self.finds}
-        return None if is_all and found == wanted else jobs.filter(**found, **self.condition)
+            indexed = {name: value for name, value in conditions.items() if name in self.finds}
+        if is_all and indexed == conditions:
+            return None
+        return jobs.filter(**indexed, **self.condition)
 
     @property
     def _status(self) -> dict[str, str]:
         return {} if self.status is None else {"status": self.status.value}
 
 
-def _find_in_history(wanted: Mapping[str, Any]) -> dict[str, Any]:
+def _best_history_condition(conditions: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the most selective condition that an index of the history covers, if any."""
     for name in _INDEXED:
-        if name in wanted and wanted[name] != _NOT_INDEXED.get(name):
-            return {name: wanted[name]}
+        if name in conditions and conditions[name] != _NOT_INDEXED.get(name):
+            return {name: conditions[name]}
     return {}
 
 
@@ -192,15 +207,19 @@ FINISHED: Final = tuple(
     for status in (JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED)
 )
 
-BY_STATUS: Final[dict[State | None, JobList]] = {one.status: one for one in UNFINISHED}
+#: The list of each state, in the order of the tabs.
+BY_STATUS: Final[dict[State | None, JobList]] = {
+    job_list.status: job_list for job_list in UNFINISHED
+}
 BY_STATUS[Suspension.STEP_RETRY] = replace(
     BY_STATUS[JobStatus.RETRYABLE], part=~is_waiting() & is_retrying_step()
 )
 BY_STATUS[Suspension.WAITING] = replace(BY_STATUS[JobStatus.RETRYABLE], part=is_waiting())
-BY_STATUS.update({one.status: one for one in FINISHED})
+BY_STATUS.update({job_list.status: job_list for job_list in FINISHED})
 
-#: The unfinished jobs that have failed, in any state. A running attempt is already counted. The
-#: oldest come first, so that a scan finds them ahead of a backlog that has not started.
+#: The unfinished jobs that have failed before, in any state. ``attempt`` includes a running
+#: attempt, so a running job has failed only if it is above 1. The oldest jobs come first, so that
+#: a scan finds them ahead of a backlog that has not started.
 FAILED_BEFORE: Final = JobList(
     ActiveJob,
     Keyset(("id",)),

@@ -54,72 +54,87 @@ def read_page(
         size: Jobs per page.
         is_short: Examine fewer rows than usual.
     """
-    named = []
+    # Jobs that the search may name by id are read separately, and lead the first page.
+    jobs_by_id = []
     if by_id := wanted.search.by_id:
-        named = read_page(
+        jobs_by_id = read_page(
             jobs, status, replace(wanted, search=by_id), position=None, size=size
         ).jobs
         jobs = {
-            model: rows.exclude(pk__in=[job.pk for job in named]) for model, rows in jobs.items()
+            model: rows.exclude(pk__in=[job.pk for job in jobs_by_id])
+            for model, rows in jobs.items()
         }
-    lists = {_name(one): one for one in _lists_of(status)}
+    lists = {_table_name(job_list): job_list for job_list in _lists_to_read(status)}
     lists = {
-        name: one for name, one in lists.items() if one.model in jobs and wanted.allows(one.status)
+        name: job_list
+        for name, job_list in lists.items()
+        if job_list.model in jobs and wanted.allows(job_list.status)
     }
-    tables = [(name, one.model, one.keyset) for name, one in lists.items()]
+    tables = [(name, job_list.model, job_list.keyset) for name, job_list in lists.items()]
     starts = (read_position(position, tables) if position else None) or {}
     results = {
         name: replace(
-            _scan_of(one, jobs[one.model], wanted, starts.get(name)), is_short=is_short
+            _build_scan(job_list, jobs[job_list.model], wanted, starts.get(name)),
+            is_short=is_short,
         ).read(size)
-        for name, one in lists.items()
+        for name, job_list in lists.items()
         # A table that is missing from the position has been read to its end.
         if not starts or name in starts
     }
-    found = [job for result in results.values() for job in result.rows]
+    matches = [job for result in results.values() for job in result.rows]
     if len(lists) > 1:
-        found.sort(key=lambda job: -job.pk)
-    shown = found[:size]
-    ends = {name: _end(lists[name], results[name], shown, starts.get(name)) for name in results}
+        matches.sort(key=lambda job: -job.pk)
+    page_jobs = matches[:size]
+    ends = {
+        name: _next_start(lists[name], results[name], page_jobs, starts.get(name))
+        for name in results
+    }
     # Unless the scans share a snapshot, a job that finishes between them is found twice.
-    unique = list({job.pk: job for job in (shown if starts else named + shown)}.values())
-    return Page(unique, write_position(ends), any(one.is_cut for one in results.values()))
+    unique = list(
+        {job.pk: job for job in (page_jobs if starts else jobs_by_id + page_jobs)}.values()
+    )
+    return Page(unique, write_position(ends), any(result.is_cut for result in results.values()))
 
 
-def _lists_of(status: State | JobList | None) -> tuple[JobList, ...]:
+def _lists_to_read(status: State | JobList | None) -> tuple[JobList, ...]:
     if isinstance(status, JobList):
         return (status,)
     return (BY_STATUS[status],) if status else ALL
 
 
-def _scan_of(
-    one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter, after: Key | None
+def _build_scan(
+    job_list: JobList, jobs: models.QuerySet[Any], wanted: JobFilter, after: Key | None
 ) -> Scan:
-    exact = wanted.exact(one.model)
+    exact = wanted.exact(job_list.model)
     return Scan(
-        wanted.narrow(one.of(jobs)),
-        one.keyset,
+        wanted.narrow(job_list.of(jobs)),
+        job_list.keyset,
         after,
-        examined=one.examined(jobs, exact, is_all=wanted.search.is_exact),
+        examined=job_list.examined(jobs, exact, is_all=wanted.search.is_exact),
         is_common=wanted.search.is_exact and not exact,
-        shown=partial(_light, shows_payloads=wanted.shows_payloads),
+        shown=partial(_without_large_columns, shows_payloads=wanted.shows_payloads),
     )
 
 
-def _end(
-    one: JobList, result: ScanResult, shown: list[ActiveJob | CompletedJob], start: Key | None
+def _next_start(
+    job_list: JobList,
+    result: ScanResult,
+    page_jobs: list[ActiveJob | CompletedJob],
+    start: Key | None,
 ) -> Key | None:
     """Return where the next page starts in a table. Not every row read may fit on this page."""
-    mine = [job for job in shown if isinstance(job, one.model)]
-    if len(mine) == len(result.rows):
+    from_table = [job for job in page_jobs if isinstance(job, job_list.model)]
+    if len(from_table) == len(result.rows):
         return result.end
-    if mine:
-        return one.keyset.key_of(mine[-1])
+    if from_table:
+        return job_list.keyset.key_of(from_table[-1])
     # None of the table's rows were shown, so continue from just before the first one.
     return start if start is not None else [result.rows[0].pk + 1]
 
 
-def _light(jobs: models.QuerySet[Any], *, shows_payloads: bool) -> models.QuerySet[Any]:
+def _without_large_columns(
+    jobs: models.QuerySet[Any], *, shows_payloads: bool
+) -> models.QuerySet[Any]:
     """Defer the large columns, and annotate ``small_payload`` if the payload is small."""
     fields = {field.name for field in jobs.model._meta.fields}
     jobs = jobs.defer(*fields & {"payload", "meta", "result", "log"})
@@ -137,5 +152,5 @@ def _light(jobs: models.QuerySet[Any], *, shows_payloads: bool) -> models.QueryS
     return light
 
 
-def _name(one: JobList) -> str:
-    return str(one.model._meta.model_name)
+def _table_name(job_list: JobList) -> str:
+    return str(job_list.model._meta.model_name)

@@ -87,57 +87,60 @@ def read_relatives(
         # The page of a batch has its own graph.
         is_member = job.batch_id not in {None, job.pk}
         chain = [] if is_member else list_chain(connection, job.pk, limit=NODES_AT_MOST)
-    ids = {link.id for link in links} | {i for one in chain for i in (one.job_id, one.parent_id)}
-    found: dict[int, Any] = {}
+    ids = {link.id for link in links} | {
+        job_id for edge in chain for job_id in (edge.job_id, edge.parent_id)
+    }
+    jobs_by_id: dict[int, Any] = {}
     for rows in visible_jobs(site, request).values():
-        found |= {one.pk: one for one in rows.filter(pk__in=ids).only("job_name", "status")}
+        jobs_by_id |= {row.pk: row for row in rows.filter(pk__in=ids).only("job_name", "status")}
 
-    def url_of(key: int, is_batch: bool) -> str:
+    def page_url(key: int, is_batch: bool) -> str:
         return admin_url(request, "jobbatch" if is_batch else job._meta.model_name, "change", key)
 
     direct = links.with_rows(
         ShownRelative(
             link,
-            found[link.id].job_name if link.id in found else "",
-            state_badge(found[link.id].status) if link.id in found else "",
-            url_of(link.id, link.is_batch),
+            jobs_by_id[link.id].job_name if link.id in jobs_by_id else "",
+            state_badge(jobs_by_id[link.id].status) if link.id in jobs_by_id else "",
+            page_url(link.id, link.is_batch),
         )
         for link in links
     )
-    nodes = _nodes_of(chain, found, job.pk, url_of)
+    nodes = _build_nodes(chain, jobs_by_id, job.pk, page_url)
     return Relatives(direct, draw_graph(nodes) if nodes else None, len(nodes) >= NODES_AT_MOST)
 
 
 def _read_links(request: HttpRequest, job_id: int) -> Paged[Relative]:
     """Return a page of a job's parents, followed by its dependents, whose ids are higher."""
     rows = JobDependency.objects.filter(Q(job_id=job_id) | Q(parent_id=job_id)).only("is_batch")
-    found = Pager(request, _RELATIVES_SHOWN, "relatives").read(
-        rows.order_by("job_id", "parent_id")
-    )
-    return found.with_rows(
+    page = Pager(request, _RELATIVES_SHOWN, "relatives").read(rows.order_by("job_id", "parent_id"))
+    return page.with_rows(
         Relative(row.parent_id, is_batch=row.is_batch, is_parent=True)
         if row.job_id == job_id
         else Relative(row.job_id, is_batch=False, is_parent=False)
-        for row in found
+        for row in page
     )
 
 
-def _nodes_of(
+def _build_nodes(
     chain: Collection[ChainLink],
-    found: Mapping[int, Any],
+    jobs_by_id: Mapping[int, Any],
     current: int,
-    url_of: Callable[[int, bool], str],
+    page_url: Callable[[int, bool], str],
 ) -> list[Node]:
-    batches = {one.parent_id for one in chain if one.is_batch}
+    batches = {edge.parent_id for edge in chain if edge.is_batch}
     nodes = []
     # A job is enqueued after those it depends on, so ascending ids put parents first.
-    for key in sorted({key for one in chain for key in (one.job_id, one.parent_id)}):
-        name, text, state = _("Batch") if key in batches else _("Job"), f"#{key}", ""
-        if job := found.get(key):
-            name, state = job.job_name.rpartition(".")[2], job.status
+    for key in sorted({key for edge in chain for key in (edge.job_id, edge.parent_id)}):
+        name = _("Batch") if key in batches else _("Job")
+        text = f"#{key}"
+        state = ""
+        if job := jobs_by_id.get(key):
+            name = job.job_name.rpartition(".")[2]
+            state = job.status
             text = f"#{key} {job.get_status_display()}"
-        parents = [one.parent_id for one in chain if one.job_id == key]
-        url = url_of(key, key in batches)
+        parents = [edge.parent_id for edge in chain if edge.job_id == key]
+        url = page_url(key, key in batches)
         nodes.append(Node(key, parents, name, text, state, url, is_current=key == current))
     return nodes
 
@@ -150,14 +153,18 @@ def link_jobs(
     Only other jobs in the same table are linked, and only those that the user may see. A batch is
     written the same way, but never has the id of a job.
     """
-    ids = {int(one[1:]) for text in texts for one in _REFERENCE.findall(text)} - {job.pk}
+    ids = {int(reference[1:]) for text in texts for reference in _REFERENCE.findall(text)} - {
+        job.pk
+    }
     jobs = visible_jobs(site, request).get(type(job))
-    known = [] if jobs is None or not ids else jobs.filter(pk__in=ids).values_list("pk", flat=True)
+    visible_ids = (
+        [] if jobs is None or not ids else jobs.filter(pk__in=ids).values_list("pk", flat=True)
+    )
     links = {
         f"#{pk}": format_html(
             '<a href="{}">#{}</a>', admin_url(request, job._meta.model_name, "change", pk), pk
         )
-        for pk in known
+        for pk in visible_ids
     }
 
     def linked(text: str) -> SafeString:

@@ -142,10 +142,12 @@ class Search:
         model = jobs.model
         if not self.columns.keys() <= {IDS, *(column.name for column in model._meta.fields)}:
             return jobs.none()
-        found = Q(*(term.condition(model, shows_payloads=shows_payloads) for term in self.terms))
+        condition = Q(
+            *(term.condition(model, shows_payloads=shows_payloads) for term in self.terms)
+        )
         if self.phrase:
-            found |= self.phrase.condition(model, shows_payloads=shows_payloads)
-        return jobs.filter(found, **self.columns)
+            condition |= self.phrase.condition(model, shows_payloads=shows_payloads)
+        return jobs.filter(condition, **self.columns)
 
     def describe(self) -> list[str]:
         """Return how each part of the text was understood."""
@@ -164,16 +166,17 @@ def parse(text: str, tenants: Collection[int] | None = ()) -> Search:
     """
     if len(text) > _LONGEST or "\x00" in text:
         raise SearchError(_("“%(text)s” is not a valid search.") % {"text": f"{text[:50]}…"})
-    typed, text = text, text.translate(_TYPOGRAPHY).strip()
+    typed = text
+    text = text.translate(_TYPOGRAPHY).strip()
     if ids := _read_ids(text):
         return Search({IDS: ids})
     if page := _PAGE.search(text):
         return _read_url(page, text, tenants)
     if logged := _LOG_LINE.findall(text):
-        return Search({IDS: _ids_of(logged)})
+        return Search({IDS: _parse_ids(logged)})
     if task := _CELERY_LOG_LINE.search(text):
         return Search(terms=(Text(task[1]),), phrase=Text(text))
-    mentioned = _ids_of([first or second for first, second in _MENTION.findall(text)])
+    mentioned = _parse_ids([first or second for first, second in _MENTION.findall(text)])
     if error := _read_error(typed.strip()):
         return Search(terms=(error,), by_id=Search({IDS: mentioned}) if mentioned else None)
     return _read_problem(text) or _read_terms(_WITHOUT_COLON.sub(r"\1:", text), mentioned, tenants)
@@ -197,7 +200,7 @@ def read_id(text: str) -> int:
     return ids[0]
 
 
-def _ids_of(texts: list[str]) -> tuple[int, ...]:
+def _parse_ids(texts: list[str]) -> tuple[int, ...]:
     if len(texts) > _IDS_AT_MOST:
         raise SearchError(_("The search is too long. Use fewer ids or terms."))
     ids = []
@@ -210,22 +213,22 @@ def _ids_of(texts: list[str]) -> tuple[int, ...]:
 
 def _read_ids(text: str) -> tuple[int, ...]:
     """Return the ids if the text has nothing else, such as ``job #1,317`` or ``17, 18``."""
-    found = _ID_LIST.fullmatch(text)
-    numbers = found[1].rstrip(",;. ") if found else ""
+    match = _ID_LIST.fullmatch(text)
+    numbers = match[1].rstrip(",;. ") if match else ""
     parts = re.split(r"[,;\s]+", numbers)
     listed = parts if all(re.fullmatch(_NUMBER, part) for part in parts) else []
     if not re.fullmatch(_GROUPED, numbers):
-        return _ids_of(listed)
+        return _parse_ids(listed)
     # "101,102" and "17 123" can be one id or two, but nobody lists 1 and 317 as "1,317".
     is_ambiguous = " " in numbers or len({len(part.lstrip("#")) for part in parts}) == 1
-    return _ids_of([re.sub(r"\D", "", numbers), *(listed if is_ambiguous else [])])
+    return _parse_ids([re.sub(r"\D", "", numbers), *(listed if is_ambiguous else [])])
 
 
 def _read_url(page: re.Match[str], text: str, tenants: Collection[int] | None) -> Search:
     """Return the search for the job, batch or list that an admin URL shows."""
     if page[2]:
         column = "batch_id" if page[1] == "jobbatch" else IDS
-        return Search({column: _value_of(column, page[2])})
+        return Search({column: _parse_value(column, page[2])})
     query = parse_qs(urlsplit(text[page.start() :].split(maxsplit=1)[0]).query)
     filters = [f'{name}:"{value}"' for name in WORDS for value in query.get(name, ())]
     return _read_terms(" ".join([*filters, *query.get("q", ())]).replace("\x00", ""), (), tenants)
@@ -234,11 +237,11 @@ def _read_url(page: re.Match[str], text: str, tenants: Collection[int] | None) -
 def _read_error(text: str) -> Error | None:
     """Return the error if the text is ``Class: message``, or a traceback that ends in one."""
     _frames, is_traceback, end = text.rpartition('File "')
-    found = _EXCEPTION.search(end) if is_traceback else _EXCEPTION.match(end)
-    if found is None or (not is_traceback and _word_of(found[1]) in _PREFIXES):
+    match = _EXCEPTION.search(end) if is_traceback else _EXCEPTION.match(end)
+    if match is None or (not is_traceback and _canonical_prefix(match[1]) in _PREFIXES):
         return None
     # Without the module, because a traceback doesn't always print the one that is stored.
-    return Error(end[found.start(1) :])
+    return Error(end[match.start(1) :])
 
 
 def _read_problem(text: str) -> Search | None:
@@ -247,12 +250,12 @@ def _read_problem(text: str) -> Search | None:
         columns = {"job_name": dead[1], "status": JobStatus.DEAD.value}
         return Search(columns, (Error(dead[2]),) if dead[2] else ())
     for column, pattern in (("job_name", _JOBS_OF_NAME), ("queue_name", _QUEUE)):
-        if found := pattern.search(text):
-            return Search({column: found[1]})
+        if match := pattern.search(text):
+            return Search({column: match[1]})
     return None
 
 
-def _word_of(name: str) -> str:
+def _canonical_prefix(name: str) -> str:
     return _ALIASES.get(name.lower(), name.lower())
 
 
@@ -274,8 +277,9 @@ class _Reading:
         """Add a match of ``_TERM``."""
         kinds = ("double", "single", "wrapped", "items", "time", "bare")
         value = next(term[kind] for kind in kinds if term[kind] is not None)
-        name, text = term["name"] or "", term[0].strip()
-        word = _word_of(name)
+        name = term["name"] or ""
+        text = term[0].strip()
+        word = _canonical_prefix(name)
         # In a sentence, "the key: …" is no prefix. In JSON, "name": is an argument.
         is_prose = term["quote"] or (term["space"] and len(self.words) > 1)
         if term["sign"] == ":" and word in _PREFIXES and value.strip() and not is_prose:
@@ -293,33 +297,40 @@ class _Reading:
     def _add_prefixed(self, word: str, value: str) -> None:
         self.is_private |= word in {"tag", "key"}
         if word in WORDS:
-            wanted = _value_of(WORDS[word], value, self.tenants)
-            if self.columns.setdefault(WORDS[word], wanted) != wanted:
+            parsed = _parse_value(WORDS[word], value, self.tenants)
+            if self.columns.setdefault(WORDS[word], parsed) != parsed:
                 raise SearchError(_("The filter has two different values for one field."))
         else:
             self.prefixed.append(_TERMS[word](value))
 
     def _add_argument(self, term: re.Match[str], value: str) -> None:
-        name, word, column = term["name"], _word_of(term["name"]), None
+        name = term["name"]
+        word = _canonical_prefix(name)
+        column = None
         if word in _LOGGED:
             with suppress(SearchError):
-                column = WORDS[word], _value_of(WORDS[word], value)
+                column = WORDS[word], _parse_value(WORDS[word], value)
         if term["sign"] == ":":
             self.hint = _(
                 "“%(text)s” is not a valid search. Use one of these prefixes: %(words)s"
-            ) % {"text": term[0].strip(), "words": ", ".join(f"{one}:" for one in _PREFIXES)}
+            ) % {"text": term[0].strip(), "words": ", ".join(f"{prefix}:" for prefix in _PREFIXES)}
         else:
             self.is_private |= column is None
-        values = [one.strip(" \"'") for one in value.split(",")] if term["items"] else [value]
-        self.terms += [Argument(name, one, column) for one in values]
+        values = (
+            [element.strip(" \"'") for element in value.split(",")] if term["items"] else [value]
+        )
+        self.terms += [Argument(name, element, column) for element in values]
 
 
 def _read_terms(text: str, mentioned: tuple[int, ...], tenants: Collection[int] | None) -> Search:
-    reading, position = _Reading(tenants), 0
+    reading = _Reading(tenants)
+    position = 0
     while term := _TERM.match(text, position):
         reading.add(term)
         position = term.end()
-    columns, terms, words = reading.columns, tuple(reading.terms), reading.words
+    columns = reading.columns
+    terms = tuple(reading.terms)
+    words = reading.words
     prefixed = tuple(reading.prefixed)
     whole = Text(" ".join(reading.loose))
     search = Search(columns, prefixed + terms, is_private=reading.is_private, hint=reading.hint)
@@ -340,14 +351,14 @@ def _with_ids(search: Search, words: list[str], mentioned: tuple[int, ...]) -> S
     if mentioned and (words != numbers or search.hint):
         # A message or log line about a job. The rest of it need not match anything.
         return replace(search, by_id=Search(search.columns | {IDS: mentioned}))
-    if not (ids := mentioned or _ids_of(numbers)):
+    if not (ids := mentioned or _parse_ids(numbers)):
         return search
     as_text: list[Term] = [Text(number) for number in numbers]
     rest = tuple(term for term in search.terms if term not in as_text)
     return replace(search, by_id=Search(search.columns | {IDS: ids}, rest))
 
 
-def _value_of(column: str, text: str, tenants: Collection[int] | None = ()) -> Any:
+def _parse_value(column: str, text: str, tenants: Collection[int] | None = ()) -> Any:
     if column == "tenant_id":
         try:
             return read_tenant(text, tenants)
@@ -371,10 +382,10 @@ def read_status(text: str) -> str:
     for status in JobStatus:
         if text.lower().replace("canceled", "cancelled") in {status.value, status.label.lower()}:
             return status.value
-    known = ", ".join(str(status.label) for status in JobStatus)
+    labels = ", ".join(str(status.label) for status in JobStatus)
     raise SearchError(
         _("“%(text)s” is not a state. Use one of these: %(states)s")
-        % {"text": text[:50], "states": known}
+        % {"text": text[:50], "states": labels}
     )
 
 

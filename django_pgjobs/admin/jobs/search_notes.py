@@ -48,7 +48,8 @@ def explain_empty(
         tables: The jobs that the user may see, by model.
         find: Returns some jobs in any state that match a filter.
     """
-    search, typed = form.wanted.search, form.data.get("q", "")
+    search = form.wanted.search
+    typed = form.data.get("q", "")
     notes = []
     if parts := search.describe():
         text = "; ".join(Truncator(part).chars(200) for part in parts)
@@ -59,41 +60,48 @@ def explain_empty(
             text = _("Job #%(id)d (%(state)s) matches, but is outside this list.")
             (state,) = find_states(jobs[:1])
             text %= {"id": jobs[0].pk, "state": state.label}
-            return [*notes, Note(text, _("Search all jobs"), _url_of(typed))]
+            return [*notes, Note(text, _("Search all jobs"), _search_url(typed))]
     elif len(tables) > 1:
         notes.append(Note(_("Searched in unfinished and finished jobs.")))
     notes += [*_suggest(search, typed), *_list_gaps(request, form.wanted, tables)]
     may_be_name = get_settings().tenant_names and search.terms
     if (may_be_name or tenant_in(typed)) and not search.columns and (url := tenants_url(request)):
         notes.append(
-            Note(_("It may also be a tenant."), _("Search tenants"), url + _url_of(typed))
+            Note(_("It may also be a tenant."), _("Search tenants"), url + _search_url(typed))
         )
     return [*notes, *_list_other_shards(request, search)]
 
 
-def _url_of(text: str) -> str:
+def _search_url(text: str) -> str:
     return f"?{urlencode({'q': text})}"
 
 
 def _describe_filters(form: JobFilterForm) -> Iterator[str]:
-    given = form.cleaned_data
+    values = form.cleaned_data
     if form.state:
         yield _("State") + f": {form.state.label}"
     for name in ("queue", "job", "tenant", "since"):
-        if given[name] not in {"", None}:
-            value = PERIODS[given[name]][1] if name == "since" else given[name]
+        if values[name] not in {"", None}:
+            value = PERIODS[values[name]][1] if name == "since" else values[name]
             yield f"{form[name].label}: {value}"
 
 
 def _suggest(search: Search, typed: str) -> Iterator[Note]:
     """Yield the other things that the text may have meant."""
-    for column, known in (("job_name", sorted(registry.names)), ("queue_name", known_queues(()))):
+    for column, known_names in (
+        ("job_name", sorted(registry.names)),
+        ("queue_name", known_queues(())),
+    ):
         name = search.columns.get(column)
-        if name and name not in known:
-            same = (one for one in known if f".{one}".lower().endswith(f".{name}".lower()))
-            if close := next(same, None) or nearest(name, known):
-                text = _("Did you mean %(name)s?") % {"name": close}
-                yield Note(text, _("Search"), _url_of(close.join(typed.rsplit(name, 1))))
+        if name and name not in known_names:
+            same_ending = (
+                candidate
+                for candidate in known_names
+                if f".{candidate}".lower().endswith(f".{name}".lower())
+            )
+            if suggestion := next(same_ending, None) or nearest(name, known_names):
+                text = _("Did you mean %(name)s?") % {"name": suggestion}
+                yield Note(text, _("Search"), _search_url(suggestion.join(typed.rsplit(name, 1))))
     if IDS in search.columns and len(search.columns) == 1 and search.is_exact:
         yield Note(
             _(
@@ -104,7 +112,7 @@ def _suggest(search: Search, typed: str) -> Iterator[Note]:
     is_text = not search.columns and all(isinstance(term, Text) for term in search.terms)
     if not is_text and '"' not in typed:
         text = _("It may also be the value of an argument, or part of an error.")
-        yield Note(text, _("Search for it as text"), _url_of(f'text:"{typed.strip()}"'))
+        yield Note(text, _("Search for it as text"), _search_url(f'text:"{typed.strip()}"'))
 
 
 def _list_gaps(request: HttpRequest, wanted: JobFilter, tables: dict[Any, Any]) -> Iterator[Note]:

@@ -46,7 +46,8 @@ _TOKENS: Final = rf'(?:[^"]|{_STRING})*'
 #: A positional argument of a Celery task is found if none before it is nested more deeply.
 _DEPTH: Final = 3
 
-#: What follows the task's own arguments. It has those of the other tasks in a chain.
+#: Celery's "embed" object, which follows a task's own arguments. It holds the arguments of the
+#: other tasks in a chain, which must not match.
 _EMBED: Final = r'\{"callbacks":'
 
 #: kombu's wrapper around a date, a decimal or a UUID.
@@ -68,13 +69,15 @@ class Text:
     text: str
 
     def condition(self, model: type[Model], *, shows_payloads: bool) -> Q:
-        found = Q(job_name__icontains=self.text) | Q(queue_name=self.text) | Q(group_key=self.text)
+        condition = (
+            Q(job_name__icontains=self.text) | Q(queue_name=self.text) | Q(group_key=self.text)
+        )
         if model is CompletedJob:
-            found |= Q(fingerprint=self.text)
+            condition |= Q(fingerprint=self.text)
         if shows_payloads:
-            found |= Q(idempotency_key=self.text) | Q(meta__tags__contains=[self.text])
-            found |= _has_value((), self.text) | has_task_id(self.text)
-        return found | Error(self.text).condition(model, shows_payloads=shows_payloads)
+            condition |= Q(idempotency_key=self.text) | Q(meta__tags__contains=[self.text])
+            condition |= _has_value((), self.text) | has_task_id(self.text)
+        return condition | Error(self.text).condition(model, shows_payloads=shows_payloads)
 
     def __str__(self) -> str:
         return _("“%(text)s” in the job name or an error, or as a whole value") % {
@@ -123,12 +126,12 @@ class Argument:
     column: tuple[str, Any] | None = None
 
     def condition(self, model: type[Model], *, shows_payloads: bool) -> Q:
-        found = Q(self.column) if self.column else Q(pk__in=[])
+        condition = Q(self.column) if self.column else Q(pk__in=[])
         if not shows_payloads:
-            return found
+            return condition
         if self.name == "task_id":
-            found |= has_task_id(self.value)
-        return found | _has_value(self.name.split("."), self.value)
+            condition |= has_task_id(self.value)
+        return condition | _has_value(self.name.split("."), self.value)
 
     def __str__(self) -> str:
         return _("the argument %(name)s with the value “%(value)s”") % {
@@ -172,11 +175,13 @@ class Time:
     length: timedelta
 
     def condition(self, model: type[Model], *, shows_payloads: bool) -> Q:
-        found = _has_value((), self.text) if shows_payloads else Q()
+        condition = _has_value((), self.text) if shows_payloads else Q()
         finished = ["completed_at"] if model is CompletedJob else []
         for column in ("created_at", "scheduled_at", "locked_at", *finished):
-            found |= Q(**{f"{column}__gte": self.start, f"{column}__lt": self.start + self.length})
-        return found
+            condition |= Q(
+                **{f"{column}__gte": self.start, f"{column}__lt": self.start + self.length}
+            )
+        return condition
 
     def __str__(self) -> str:
         return _("enqueued, due, started or finished between %(start)s and %(end)s (%(zone)s)") % {
@@ -187,15 +192,19 @@ class Time:
 
 
 def _has_value(names: Sequence[str], text: str) -> Q:
-    """Return the condition that a value under ``names``, or anywhere, is what ``text`` means."""
-    values, starts = _values(text), list(_instants(text))
-    found = has_task_argument(names, values, starts)
+    """Return the condition that the argument at the path ``names`` has the value ``text``.
+
+    If ``names`` is empty, any argument may have the value.
+    """
+    values = _possible_values(text)
+    starts = list(_instant_prefixes(text))
+    condition = has_task_argument(names, values, starts)
     for path, jobs in [*((path, Q()) for path in _paths(names)), *_task_paths(names)]:
         tests = " || ".join(dict.fromkeys(_tests(values, starts, path)))
         if names:
             tests += "".join(f' || exists(@."{tag}" ? ({tests}))' for tag in ARRAY_TAGS)
-        found |= jobs & _matches(f"{path} ? ({tests})")
-    return found
+        condition |= jobs & _matches(f"{path} ? ({tests})")
+    return condition
 
 
 def _task_paths(names: Sequence[str]) -> Iterator[tuple[str, Q]]:
@@ -250,7 +259,7 @@ def _matches(query: str) -> Q:
     )
 
 
-def _values(text: str) -> list[Any]:
+def _possible_values(text: str) -> list[Any]:
     """Return the JSON values that ``text`` may mean."""
     values = [form for form in stored_forms(text) if not isinstance(form, dict)]
     if text.lower() in _CONSTANTS:
@@ -265,11 +274,11 @@ def _tests(values: list[Any], starts: list[str], path: str) -> Iterator[str]:
     """Yield the tests of an SQL/JSON filter. JSON's literals are valid there."""
     numbers = [value for value in values if type(value) in {int, float}]
     # The recursive path reaches the text inside {"$uuid": …} by itself.
-    items = ["@"] if path.endswith("**") else ["@", *(f'@."${tag}"' for tag in _TAGS)]
-    for item in items:
-        yield from (f"{item} == {json.dumps(value)}" for value in values)
-        yield from (f"{item} starts with {json.dumps(start)}" for start in starts)
-    if len(items) > 1:
+    operands = ["@"] if path.endswith("**") else ["@", *(f'@."${tag}"' for tag in _TAGS)]
+    for operand in operands:
+        yield from (f"{operand} == {json.dumps(value)}" for value in values)
+        yield from (f"{operand} starts with {json.dumps(start)}" for start in starts)
+    if len(operands) > 1:
         yield from (f'@."$decimal".double() == {json.dumps(number)}' for number in numbers)
 
 
@@ -284,8 +293,8 @@ def _dates(text: str) -> Iterator[str]:
         yield instant.replace(tzinfo=None).isoformat()
 
 
-def _instants(text: str) -> Iterator[str]:
-    """Yield how an aware datetime starts when it is stored in one of the likely time zones."""
+def _instant_prefixes(text: str) -> Iterator[str]:
+    """Yield the prefixes that an aware datetime has when stored in each likely time zone."""
     for instant in _read_instant(text):
         for zone in (instant.tzinfo, UTC, timezone.get_current_timezone()):
             yield instant.astimezone(zone).isoformat()
@@ -322,13 +331,13 @@ def has_task_argument(names: Sequence[str], values: Iterable[Any], starts: Itera
     if not names:
         return _has_body(rf"^(?=\[){_TOKENS}(?:[[,:] ?){value}")
     below = "".join(into_dict + key for key in keys[1:]) + in_list + _WRAPPER + value
-    found = _has_body(rf"^(?=\[){_TOKENS}{keys[0]}{below}")
+    condition = _has_body(rf"^(?=\[){_TOKENS}{keys[0]}{below}")
     for position, tasks in _find_positions(names[0], is_celery=True).items():
-        found |= tasks & _has_body(rf"^\[\[(?:{_one_argument()}, ?){{{position}}}{below}")
-    return found
+        condition |= tasks & _has_body(rf"^\[\[(?:{_argument_pattern()}, ?){{{position}}}{below}")
+    return condition
 
 
-def _one_argument() -> str:
+def _argument_pattern() -> str:
     """Return a pattern for one JSON value. A regular expression can't count brackets."""
     nested = ""
     for _level in range(_DEPTH):

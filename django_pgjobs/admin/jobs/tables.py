@@ -68,5 +68,5 @@ def visible_ids(site: AdminSite, request: HttpRequest, ids: Sequence[int]) -> tu
     """Return those of ``ids`` that the user may see, in either table."""
     tables = visible_jobs(site, request).values()
     with read_only(get_connection()):
-        found = {job.pk for jobs in tables for job in jobs.filter(pk__in=ids).only("pk")}
-    return tuple(sorted(found))
+        visible = {job.pk for jobs in tables for job in jobs.filter(pk__in=ids).only("pk")}
+    return tuple(sorted(visible))
