@@ -42,7 +42,8 @@ from ..jobs.lists import Suspension
 #: Jobs count as still dying for this long after the latest death.
 _DYING_FOR: Final = timedelta(minutes=5)
 
-#: To see a problem, a user must be allowed to view this model, or else that of its page, if any.
+#: The model that a user must be allowed to view to see a problem. For other subjects, it is the
+#: model of their page in ``_PAGES``, if they have one.
 _GUARDS: Final[Mapping[Subject, str]] = {
     Subject.PAUSED_QUEUE: "activejob",
     Subject.QUEUE: "activejob",
@@ -163,17 +164,19 @@ def is_visible(problem: Problem, request: HttpRequest) -> bool:
 
 def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
     """Return the button that fixes a problem or, failing that, shows its subject."""
-    link = None if problem.key.startswith(f"{MORE}:") else _link(problem, request)
+    link = None if problem.key.startswith(f"{MORE}:") else _subject_link(problem, request)
     if link is None:
         return None
     if problem.subject == Subject.AWAITED_MESSAGE and may(request.user, MESSAGE_JOB):
         url = admin_url(request, "activejob", "act-send", problem.job_id, step=problem.name)
         return Fix(_("Send message…"), url, about=link.url)
-    buttons = [_button_of(remedy, request) for remedy in problem.remedies]
-    main = _redrive(problem, request) or _action(problem.subject, problem.name, request)
+    buttons = [_remedy_button(remedy, request) for remedy in problem.remedies]
+    main = _redrive_button(problem, request) or _subject_button(
+        problem.subject, problem.name, request
+    )
     if main is None and buttons:
         main = buttons.pop(0)
-    buttons.append(_delete(problem, request))
+    buttons.append(_delete_button(problem, request))
     first, *others = [button for button in (main, *buttons) if button] or [link]
     return replace(
         first,
@@ -186,7 +189,9 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
 
 
 def _url_to_retry(problem: Problem, request: HttpRequest) -> str:
-    failing = next((one for one in problem.consequences if one.key == problem.key), None)
+    failing = next(
+        (symptom for symptom in problem.consequences if symptom.key == problem.key), None
+    )
     if not (problem.job_name and failing and may(request.user, RESCHEDULE_JOB)):
         return ""
     status = JobStatus.RETRYABLE if _is_in_steps(failing) else JobStatus.FAILED
@@ -195,7 +200,9 @@ def _url_to_retry(problem: Problem, request: HttpRequest) -> str:
 
 def _is_in_steps(problem: Problem) -> bool:
     """Return whether most of a problem's failing jobs are retried by their steps."""
-    return any(one.arguments.get("status") == JobStatus.RETRYABLE for one in problem.remedies)
+    return any(
+        remedy.arguments.get("status") == JobStatus.RETRYABLE for remedy in problem.remedies
+    )
 
 
 def name_to_pause(problem: Problem, request: HttpRequest) -> str:
@@ -209,14 +216,14 @@ def fix_for_job(job: ActiveJob | CompletedJob, request: HttpRequest) -> Fix | No
     if isinstance(job, ActiveJob) and job.status == JobStatus.BLOCKED:
         prefix, name = split_gate(job.held_by or "")
         if prefix == BREAKER and Breaker.objects.filter(pk=name, state="open").exists():
-            return _action(Subject.OPEN_BREAKER, name, request)
+            return _subject_button(Subject.OPEN_BREAKER, name, request)
     paused = QueueConfig.objects.filter(pk=job.queue_name, paused=True)
     if job.status == JobStatus.PENDING and paused.exists():
-        return _action(Subject.PAUSED_QUEUE, job.queue_name, request)
+        return _subject_button(Subject.PAUSED_QUEUE, job.queue_name, request)
     return None
 
 
-def _redrive(problem: Problem, request: HttpRequest) -> Fix | None:
+def _redrive_button(problem: Problem, request: HttpRequest) -> Fix | None:
     """Return the button that redrives the jobs that a problem counts, if it is about lost jobs."""
     is_loss = problem.subject in {Subject.DEAD_JOBS, Subject.EXPIRED_JOBS}
     if problem.is_final or not (is_loss and problem.name and may(request.user, REDRIVE_JOB)):
@@ -225,7 +232,7 @@ def _redrive(problem: Problem, request: HttpRequest) -> Fix | None:
     return Fix(_("Retry…"), admin_url(request, "completedjob", "redrive", **query))
 
 
-def _delete(problem: Problem, request: HttpRequest) -> Fix | None:
+def _delete_button(problem: Problem, request: HttpRequest) -> Fix | None:
     """Return the button that deletes a problem's dead jobs, for those that can never succeed."""
     is_dead = problem.subject == Subject.DEAD_JOBS
     if not (is_dead and problem.name and may(request.user, PURGE_JOB)):
@@ -249,7 +256,7 @@ def _filter_of_lost_jobs(problem: Problem, request: HttpRequest) -> dict[str, st
     return query
 
 
-def _action(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
+def _subject_button(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
     user = request.user
     match subject:
         case Subject.PAUSED_QUEUE if may(user, PAUSE_QUEUE):
@@ -262,7 +269,7 @@ def _action(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
     return None
 
 
-def _button_of(remedy: Remedy, request: HttpRequest) -> Fix | None:
+def _remedy_button(remedy: Remedy, request: HttpRequest) -> Fix | None:
     """Return the button that applies a remedy, if it has one that the user may press."""
     if remedy.action is None:
         return None
@@ -275,7 +282,7 @@ def _button_of(remedy: Remedy, request: HttpRequest) -> Fix | None:
     return Fix(str(label), url) if url else None
 
 
-def _link(problem: Problem, request: HttpRequest) -> Fix | None:
+def _subject_link(problem: Problem, request: HttpRequest) -> Fix | None:
     if problem.subject not in _PAGES:
         return None
     label, model, page = _PAGES[problem.subject]

@@ -1,4 +1,4 @@
-"""Whether the outside monitor is calling because alerts can't be delivered."""
+"""Whether the alert heartbeat has stopped, so that the outside monitor raises the alarm."""
 
 from __future__ import annotations
 

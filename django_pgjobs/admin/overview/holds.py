@@ -39,7 +39,10 @@ _COUNTED_AT_MOST: Final = 1_000
 
 @dataclass(frozen=True, kw_only=True)
 class HealthDataWithHolds(HealthData):
-    """Also has the holds on limits, keys and tenants. Workers may not read who has set them."""
+    """Health data, plus the holds on limits, keys and tenants.
+
+    It is a separate class because workers may not read who has set a hold.
+    """
 
     holds: list[StoredHold]
 
@@ -73,8 +76,8 @@ class HoldNotice:
             values = {"actor": shown(self.actor), "time": duration(self.age)}
             sentences.append(_("Set by %(actor)s %(time)s ago.") % values)
         if self.ends_in is not None:
-            left = duration(max(self.ends_in, timedelta(0)))
-            sentences.append(_("It ends in %(time)s.") % {"time": left})
+            time_left = duration(max(self.ends_in, timedelta(0)))
+            sentences.append(_("It ends in %(time)s.") % {"time": time_left})
         return " ".join(sentences)
 
 
@@ -82,15 +85,15 @@ def read_with_holds(
     connection: psycopg.Connection[Any], settings: PgJobsSettings, mode: ServerMode | None = None
 ) -> HealthDataWithHolds:
     """Return what ``read_health_data`` does, and the holds."""
-    symptoms = read_health_data(connection, settings, mode)
-    blocked = [jobs for jobs in symptoms.backlog.blocked if jobs.gate.startswith(LIMIT)]
-    waiting = [queue for queue in symptoms.queues if queue.pending]
-    late = [queue for queue in waiting if queue.queue_name in symptoms.occupancy]
+    health = read_health_data(connection, settings, mode)
+    blocked = [jobs for jobs in health.backlog.blocked if jobs.gate.startswith(LIMIT)]
+    waiting = [queue for queue in health.queues if queue.pending]
+    late = [queue for queue in waiting if queue.queue_name in health.occupancy]
     holds = list_holds(
         connection,
-        waiting_gates={gate for jobs in blocked for gate in _overrides_of(jobs.gate)},
+        waiting_gates={gate for jobs in blocked for gate in _applicable_overrides(jobs.gate)},
         late_gates={
-            gate for jobs in filter(is_late, blocked) for gate in _overrides_of(jobs.gate)
+            gate for jobs in filter(is_late, blocked) for gate in _applicable_overrides(jobs.gate)
         },
         # A queue's tenants don't include 0.
         waiting_tenants={0, *(tenant for queue in waiting for tenant in queue.tenants)},
@@ -100,10 +103,10 @@ def read_with_holds(
         counted=_COUNTED_AT_MOST,
         most=_READ_AT_MOST,
     )
-    return HealthDataWithHolds(**vars(symptoms), holds=holds)
+    return HealthDataWithHolds(**vars(health), holds=holds)
 
 
-def _overrides_of(gate: str) -> set[str]:
+def _applicable_overrides(gate: str) -> set[str]:
     """Return the gates whose overrides apply at a gate: its own, its tenant's and its limit's."""
     limit, _slash, key = gate.partition("/")
     tenant, _arguments = split_key(key)
@@ -123,21 +126,26 @@ def describe_holds(
     problems: Collection[Problem],
     names: dict[int, str],
 ) -> list[HoldNotice]:
-    """Return the holds that the user may see and no problem shows, the largest backlog first."""
+    """Return the holds that the user may see, the largest backlog first.
+
+    Pauses that one of ``problems`` already reports are left out.
+    """
     if health is None:
         return []
     notices: list[HoldNotice] = []
     if may(request.user, "django_pgjobs.view_activejob"):
-        notices += _of_pauses(request, health, {(one.kind, one.name) for one in problems})
+        notices += _pause_notices(
+            request, health, {(problem.kind, problem.name) for problem in problems}
+        )
     holds = visible_holds(request, health)
     paused = {LIMIT + hold.subject for hold in holds if hold.is_pause and "/" in hold.subject}
     for hold in holds:
         gate = LIMIT + hold.subject
         if hold.tenant_id is not None:
-            notices.append(_of_tenant(request, hold, label_of(hold.tenant_id, names)))
+            notices.append(_tenant_notice(request, hold, label_of(hold.tenant_id, names)))
         # A key inherits its tenant's pause, which only the tenant's button ends.
-        elif paused.isdisjoint(_overrides_of(gate) - {gate}):
-            notices.append(_of_limit(request, hold, health.backlog.blocked, names))
+        elif paused.isdisjoint(_applicable_overrides(gate) - {gate}):
+            notices.append(_limit_notice(request, hold, health.backlog.blocked, names))
     return sorted(notices, key=lambda notice: -notice.jobs)
 
 
@@ -152,14 +160,14 @@ def tenant_of(hold: StoredHold) -> int | None:
     return hold.tenant_id or tenant
 
 
-def _of_pauses(
+def _pause_notices(
     request: HttpRequest, health: HealthData, reported: Collection[tuple[Kind, str]]
 ) -> Iterator[HoldNotice]:
     for pause in health.pauses:
         name = pause.job_name
         if (Kind.PAUSED_JOB, name) not in reported:
             blocked = [jobs for jobs in health.backlog.blocked if jobs.gate == PAUSE + name]
-            yield _of_pause(
+            yield _pause_notice(
                 describe_paused_name(request, name, pause.pause_reason),
                 pause,
                 jobs=sum(jobs.jobs for jobs in blocked),
@@ -168,7 +176,7 @@ def _of_pauses(
     for queue in health.queues:
         name = queue.queue_name
         if queue.is_paused and (Kind.PAUSED_QUEUE, name) not in reported:
-            yield _of_pause(
+            yield _pause_notice(
                 describe_paused_queue(request, name, queue.pause_reason),
                 queue,
                 jobs=queue.pending,
@@ -176,7 +184,7 @@ def _of_pauses(
             )
 
 
-def _of_pause(
+def _pause_notice(
     notice: PauseNotice, pause: JobPauseState | QueueState, *, jobs: int, has_more: bool
 ) -> HoldNotice:
     return HoldNotice(
@@ -192,11 +200,16 @@ def _of_pause(
     )
 
 
-def _of_limit(
-    request: HttpRequest, hold: StoredHold, every: Sequence[BlockedJobs], names: dict[int, str]
+def _limit_notice(
+    request: HttpRequest,
+    hold: StoredHold,
+    all_blocked: Sequence[BlockedJobs],
+    names: dict[int, str],
 ) -> HoldNotice:
     name, _slash, key = hold.subject.partition("/")
-    blocked = [jobs for jobs in every if LIMIT + hold.subject in _overrides_of(jobs.gate)]
+    blocked = [
+        jobs for jobs in all_blocked if LIMIT + hold.subject in _applicable_overrides(jobs.gate)
+    ]
     if not key:
         text = _("Limit %(name)s is paused for all jobs.")
     elif hold.is_pause:
@@ -217,7 +230,7 @@ def _of_limit(
     )
 
 
-def _of_tenant(request: HttpRequest, hold: StoredHold, tenant: str) -> HoldNotice:
+def _tenant_notice(request: HttpRequest, hold: StoredHold, tenant: str) -> HoldNotice:
     url = optional_url(request, "tenantconfig", "uncap", tenant=hold.subject)
     return HoldNotice(
         text=describe_cap(tenant, hold.concurrency),

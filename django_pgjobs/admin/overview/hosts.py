@@ -1,4 +1,7 @@
-"""Workers' liveness, slots by queue, and hosts. Queues may not use all of a worker's pools."""
+"""The liveness of workers, their slots by queue, and their hosts.
+
+A queue may be able to use only some of a worker's slots.
+"""
 
 from __future__ import annotations
 
@@ -77,13 +80,14 @@ def read_hosts() -> Hosts:
     """Return the workers by host."""
     workers = workers_with_liveness().order_by("hostname")[:_WORKERS_AT_MOST]
     hosts = [
-        _host_of(name, list(group)) for name, group in groupby(workers, key=attrgetter("hostname"))
+        _summarize_host(name, list(group))
+        for name, group in groupby(workers, key=attrgetter("hostname"))
     ]
     unresponsive = sum(host.unresponsive for host in hosts)
     return Hosts(hosts, sum(host.workers for host in hosts) - unresponsive, unresponsive)
 
 
-def _host_of(name: str, workers: list[Any]) -> Host:
+def _summarize_host(name: str, workers: list[Any]) -> Host:
     alive = [worker for worker in workers if not worker.is_unresponsive]
     return Host(
         name,
@@ -102,10 +106,10 @@ def slots_of(worker: JobWorker) -> list[Slots]:
     for queue in worker.queues:
         total = int(worker.slots.get(queue, {}).get("all", worker.concurrency))
         queues.setdefault((total - worker.free_for(queue), total), []).append(queue)
-    found = [Slots(names, *numbers) for numbers, names in queues.items()]
-    return found or [Slots([], worker.running, worker.concurrency)]
+    slots = [Slots(names, *numbers) for numbers, names in queues.items()]
+    return slots or [Slots([], worker.running, worker.concurrency)]
 
 
 def count_slots(worker: JobWorker) -> int:
-    """Return about how many slots its queues can use in all. It errs toward ``concurrency``."""
+    """Estimate how many slots a worker's queues can use in all. It errs toward ``concurrency``."""
     return min(int(worker.concurrency), sum({slots.total for slots in slots_of(worker)}))

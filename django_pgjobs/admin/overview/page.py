@@ -62,9 +62,9 @@ from .totals import read_totals
 from .unreached import read_unreached_steps
 from .webhooks import read_dead_webhooks
 
-Shown = tuple[Problem, Fix | None]
+ProblemWithFix = tuple[Problem, Fix | None]
 
-_AT_MOST: Final = 5
+_SCHEDULES_AT_MOST: Final = 5
 
 _SPANS: Final = {"day": DAY, "week": WEEK}
 
@@ -135,31 +135,39 @@ def overview_title(request: HttpRequest) -> str:
     return str(page["title"])
 
 
-def _overview_of_shards(request: HttpRequest, shown: str | None) -> dict[str, Any]:
+def _overview_of_shards(request: HttpRequest, page_shard: str | None) -> dict[str, Any]:
     """Return the sections of one shard, if any, with the problems of all of them."""
     pages, down = ask_available_shards(
-        lambda: _overview(request) if get_settings().database == shown else _only_problems(request)
+        lambda: (
+            _overview(request)
+            if get_settings().database == page_shard
+            else _only_problems(request)
+        )
     )
     detail = _("Its jobs are not running, and no new jobs can be enqueued on it.")
-    problems: list[Shown] = [
-        (Problem(shard_down_message(one), detail, is_error=True), None) for one in down
+    problems: list[ProblemWithFix] = [
+        (Problem(shard_down_message(alias), detail, is_error=True), None) for alias in down
     ]
-    problems += [_of_shard(alias, *one) for alias in pages for one in pages[alias]["problems"]]
-    problems.sort(key=lambda one: rank(one[0]))
-    title = _title_of(
+    problems += [
+        _label_with_shard(alias, problem, fix)
+        for alias in pages
+        for problem, fix in pages[alias]["problems"]
+    ]
+    problems.sort(key=lambda problem_with_fix: rank(problem_with_fix[0]))
+    title = _title(
         len(problems),
         timed_out=any(page["timed_out"] for page in pages.values()),
         is_healthy=all(page["is_healthy"] for page in pages.values()),
     )
-    redrives = [one for page in pages.values() for one in page["redrives"]]
+    redrives = [redrive for page in pages.values() for redrive in page["redrives"]]
     webhooks = [notice for page in pages.values() for notice in page["webhooks"]]
     unreached = [notice for page in pages.values() for notice in page["unreached"]]
     notices = {"redrives": redrives, "webhooks": webhooks, "unreached": unreached}
-    of_all = {"problems": problems, "title": title, **notices}
-    return pages.get(shown or "", {"request": request}) | of_all
+    from_all_shards = {"problems": problems, "title": title, **notices}
+    return pages.get(page_shard or "", {"request": request}) | from_all_shards
 
 
-def _of_shard(alias: str, problem: Problem, fix: Fix | None) -> Shown:
+def _label_with_shard(alias: str, problem: Problem, fix: Fix | None) -> ProblemWithFix:
     return replace(problem, text=f"{alias}: {problem.text}"), fix and fix.on_shard(alias)
 
 
@@ -167,40 +175,43 @@ def _only_problems(request: HttpRequest) -> dict[str, Any]:
     tenants = tenants_of(request.user)
     refusal = find_write_problem(get_connection())
     is_standby = refusal is not None and refusal.kind is Kind.STANDBY
-    found: list[Problem] | None
+    problems: list[Problem] | None
     if refusal and (is_standby or tenants is not None):
-        health, found = None, [refusal]
+        health = None
+        problems = [refusal]
     elif tenants is None:
         health = cached(request, lambda: _read_health(refusal), "health")
-        found = health.problems if health else None
+        problems = health.problems if health else None
     else:
         health = None
         key = (sorted(tenants), get_language())
-        found = cached(request, lambda: _read_own_problems(tenants), "own", key)
-    can_run = refusal is None and found is not None
+        problems = cached(request, lambda: _read_own_problems(tenants), "own", key)
+    can_run = refusal is None and problems is not None
     redrives = (with_timeout(lambda: read_redrives(request)) if can_run else None) or []
-    shown = list(_with_fixes(list(_visible(found or (), request)), redrives, request))
-    if found is None and tenants is None:
+    with_fixes = list(_with_fixes(list(_visible(problems or (), request)), redrives, request))
+    if problems is None and tenants is None:
         # No button: the health page shows a lock only after the maintenance process has seen it.
-        shown = [(problem, None) for problem in _visible(with_timeout(_read_locks) or (), request)]
+        with_fixes = [
+            (problem, None) for problem in _visible(with_timeout(_read_locks) or (), request)
+        ]
     # An empty list of problems isn't enough, because some may be hidden from this user.
     is_healthy = health is not None and not health.problems
     return {
         "health": health,
         "is_standby": is_standby,
-        "problems": shown,
+        "problems": with_fixes,
         "redrives": redrives,
         "webhooks": read_dead_webhooks(request) if health else [],
         "unreached": read_unreached_steps(request) if can_run else [],
-        "timed_out": found is None,
+        "timed_out": problems is None,
         "is_healthy": is_healthy,
-        "title": _title_of(len(shown), timed_out=found is None, is_healthy=is_healthy),
+        "title": _title(len(with_fixes), timed_out=problems is None, is_healthy=is_healthy),
     }
 
 
 def _with_fixes(
     problems: list[Problem], redrives: list[Redrive], request: HttpRequest
-) -> Iterator[Shown]:
+) -> Iterator[ProblemWithFix]:
     """Yield each problem with its buttons, leaving out what has already been done."""
     names = [name_to_pause(problem, request) for problem in problems]
     pauses = with_timeout(lambda: read_job_pauses(get_connection())) if any(names) else None
@@ -218,7 +229,7 @@ def _with_fixes(
 
 
 def _visible(problems: Iterable[Problem], request: HttpRequest) -> Iterator[Problem]:
-    """Yield what the user may see of problems. A hidden cause gives way to its symptoms."""
+    """Yield the problems that the user may see. A hidden cause is replaced by its symptoms."""
     for problem in problems:
         symptoms = list(_visible(problem.consequences, request))
         if not is_visible(problem, request):
@@ -229,17 +240,18 @@ def _visible(problems: Iterable[Problem], request: HttpRequest) -> Iterator[Prob
 
 
 def _overview(request: HttpRequest) -> dict[str, Any]:
-    user, sees_all = request.user, tenants_of(request.user) is None
+    user = request.user
+    sees_all = tenants_of(request.user) is None
     sees = {
         "queues": sees_all and may(user, "django_pgjobs.view_activejob"),
         "errors": may(user, "django_pgjobs.view_jobattempt"),
         "workers": may(user, "django_pgjobs.view_jobworker"),
         "schedules": may(user, "django_pgjobs.view_cronschedule"),
     }
-    found = _only_problems(request)
-    if found["is_standby"]:
-        return found | {"request": request}
-    health = found["health"]
+    page = _only_problems(request)
+    if page["is_standby"]:
+        return page | {"request": request}
+    health = page["health"]
     if health and health.mode != "writable":
         # Workers can't record their heartbeats, so they would seem to be missing.
         sees["workers"] = False
@@ -247,14 +259,14 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
     span = _SPANS.get(request.GET.get("span", ""), HOUR)
     schedules = with_timeout(lambda: read_next_schedules(user)) if sees["schedules"] else []
     activity = _read_activity(request, span, health) if sees["queues"] else {}
-    return found | {
+    return page | {
         **activity,
         "is_day": span is DAY,
         "is_week": span is WEEK,
         "request": request,
-        "summary": _summary(figures) if found["is_healthy"] and sees["queues"] else "",
+        "summary": _summary(figures) if page["is_healthy"] and sees["queues"] else "",
         "retrying": _describe_retries(health) if health else "",
-        "retrying_state": _state_of_retries(health) if health else "",
+        "retrying_state": _retrying_state(health) if health else "",
         "is_heartbeat_withheld": health is not None and is_heartbeat_withheld(),
         "sees": sees,
         "queues": rows_of(health.queues, figures, request) if health else None,
@@ -284,8 +296,10 @@ def _read_activity(request: HttpRequest, span: Span, health: HealthData | None) 
 def _read_charts(request: HttpRequest, span: Span, since: datetime) -> list[Chart] | None:
     axis = since, span.period
     rows = cached(request, lambda: read_periods(get_connection(), *axis, span.periods), axis)
-    if rows is None or not any(map(any, rows)):
-        return None if rows is None else []
+    if rows is None:
+        return None
+    if not any(map(any, rows)):
+        return []
     completed, failed, waits = zip(*rows, strict=True)
     return [chart_of_counts(*axis, completed, failed), chart_of_times(*axis, waits)]
 
@@ -318,7 +332,7 @@ def _read_locks() -> list[Problem]:
     return list(problems_of_locks(ServerState.from_facts(facts)))
 
 
-def _title_of(problems: int, *, timed_out: bool, is_healthy: bool) -> str:
+def _title(problems: int, *, timed_out: bool, is_healthy: bool) -> str:
     if timed_out:
         return _("The database is responding slowly")
     if not problems:
@@ -350,8 +364,8 @@ def _describe_retries(health: HealthData) -> str:
     return text % {"count": counted(jobs, has_more=has_more)}
 
 
-def _state_of_retries(health: HealthData) -> str:
-    """Return the list that has most of the jobs that are being retried."""
+def _retrying_state(health: HealthData) -> str:
+    """Return the state whose list has most of the jobs that are being retried."""
     jobs = sum(failures.jobs for failures in health.backlog.failures)
     in_steps = sum(failures.in_steps for failures in health.backlog.failures)
     return (Suspension.STEP_RETRY if 2 * in_steps > jobs else JobStatus.FAILED).value
@@ -360,7 +374,9 @@ def _state_of_retries(health: HealthData) -> str:
 def read_next_schedules(user: Actor) -> list[NextSchedule]:
     """Return the next schedules of the tenants that the user may see, soonest first."""
     visible = within(in_state(CronSchedule.objects.all(), "active"), tenants_of(user))
-    schedules = list(visible.annotate(stored_key=_TENANT_KEY).order_by("next_run_at")[:_AT_MOST])
+    schedules = list(
+        visible.annotate(stored_key=_TENANT_KEY).order_by("next_run_at")[:_SCHEDULES_AT_MOST]
+    )
     fired = [schedule for schedule in schedules if schedule.last_job_id]
     keys = [schedule.last_job_id for schedule in fired]
     history = CompletedJob.objects.only("status", "locked_at", "completed_at", "error_class")
@@ -369,14 +385,17 @@ def read_next_schedules(user: Actor) -> list[NextSchedule]:
         history = history.filter(completed_at__gt=since - CLOCK_SKEW)
     tables = (ActiveJob.objects.only("status"), history)
     jobs = {job.pk: job for table in tables for job in table.filter(pk__in=keys)}
-    deleted = _read_deleted_runs([one for one in fired if one.last_job_id not in jobs])
+    deleted = _read_deleted_runs(
+        [schedule for schedule in fired if schedule.last_job_id not in jobs]
+    )
     return [
-        deleted.get(one.pk) or _with_last_run(one, jobs.get(one.last_job_id)) for one in schedules
+        deleted.get(schedule.pk) or _with_last_run(schedule, jobs.get(schedule.last_job_id))
+        for schedule in schedules
     ]
 
 
 def _read_deleted_runs(schedules: list[CronSchedule]) -> dict[int, NextSchedule]:
-    """Return, by id, those of the schedules whose latest job a retention has deleted early."""
+    """Return, by id, the schedules whose latest job was deleted early by a retention rule."""
     by_id = {schedule.pk: schedule for schedule in schedules}
     runs = list_runs(get_connection(), list(by_id), limit=_RUNS_READ) if by_id else []
     return {
@@ -399,9 +418,6 @@ def _with_last_run(schedule: CronSchedule, job: ActiveJob | CompletedJob | None)
     return NextSchedule(schedule, JobStatus(job.status), took, short_class(job.error_class))
 
 
-# The bulk redrives that are under way, and which problems they are already fixing.
-
-
 @dataclass(frozen=True, slots=True)
 class Redrive:
     """An unfinished bulk redrive, as of the server's time ``now``.
@@ -418,20 +434,21 @@ class Redrive:
 
     def covers(self, problem: Problem) -> bool:
         """Return whether it is certain to reach all the dead jobs of a problem."""
-        wanted = filter_of(self.action)
+        job_filter = filter_of(self.action)
         asked_at = aware(self.action.asked_at)
         if not problem.advice or problem.age is None or problem.last_age is None:
             return False
         return (
             self.has_all_tenants
-            and isinstance(wanted, UnsuccessfulFilter)
-            and (wanted.status, wanted.queue, wanted.batch) == (JobStatus.DEAD.value, None, None)
-            and wanted.job in {None, problem.job_name}
-            and wanted.fingerprint in {None, problem.name}
-            and wanted.error_classes in {None, problem.error_classes}
-            and (wanted.fault is None or self.action.tenants is None)
-            and (wanted.since is None or aware(wanted.since) <= self.now - problem.age)
-            and self.now - problem.last_age < min(asked_at, aware(wanted.until or asked_at))
+            and isinstance(job_filter, UnsuccessfulFilter)
+            and (job_filter.status, job_filter.queue, job_filter.batch)
+            == (JobStatus.DEAD.value, None, None)
+            and job_filter.job in {None, problem.job_name}
+            and job_filter.fingerprint in {None, problem.name}
+            and job_filter.error_classes in {None, problem.error_classes}
+            and (job_filter.fault is None or self.action.tenants is None)
+            and (job_filter.since is None or aware(job_filter.since) <= self.now - problem.age)
+            and self.now - problem.last_age < min(asked_at, aware(job_filter.until or asked_at))
         )
 
 
@@ -439,7 +456,8 @@ def read_redrives(request: HttpRequest) -> list[Redrive]:
     """Return the oldest unfinished redrives that the user may see."""
     if not may(request.user, "django_pgjobs.view_completedjob"):
         return []
-    rows, tenants = BulkAct.objects.filter(act="redrive", ended_at=None), tenants_of(request.user)
+    rows = BulkAct.objects.filter(act="redrive", ended_at=None)
+    tenants = tenants_of(request.user)
     if tenants is not None:
         rows = rows.filter(tenants__within=sorted(tenants)).exclude(tenants__within=[])
     if not (actions := list(rows.order_by("pk")[:_REDRIVES_AT_MOST])):
@@ -447,16 +465,16 @@ def read_redrives(request: HttpRequest) -> list[Redrive]:
     now = read_now(get_connection())
     return [
         Redrive(
-            one,
+            action,
             now,
-            _url_of(one, request),
-            one.tenants is None or frozenset(one.tenants) == tenants,
+            _progress_url(action, request),
+            action.tenants is None or frozenset(action.tenants) == tenants,
         )
-        for one in actions
+        for action in actions
     ]
 
 
-def _url_of(action: BulkAct, request: HttpRequest) -> str:
+def _progress_url(action: BulkAct, request: HttpRequest) -> str:
     if not may(request.user, "django_pgjobs.view_auditentry"):
         return ""
     url = admin_url(request, "auditentry", "change", action.pk)

@@ -59,9 +59,14 @@ def _notice(request: HttpRequest, text: str, reason: str, url: str) -> PauseNoti
 def read_redrive_pauses(request: HttpRequest, action: BulkAct) -> list[PauseNotice]:
     """Return the pauses that hold back the jobs that a bulk action has redriven most recently."""
     jobs = ActiveJob.objects.filter(pk__in=action.watched).values_list("job_name", "queue_name")
-    names, queues = {job[0] for job in jobs}, {job[1] for job in jobs}
+    names = {job_name for job_name, _queue in jobs}
+    queues = {queue for _job_name, queue in jobs}
     return describe_pauses(
         request,
-        [one for one in read_job_pauses(get_connection()) if names.intersection(one.job_names)],
+        [
+            pause
+            for pause in read_job_pauses(get_connection())
+            if names.intersection(pause.job_names)
+        ],
         QueueConfig.objects.filter(pk__in=queues, paused=True).order_by("pk"),
     )

@@ -50,16 +50,17 @@ def read_totals(
     pending = [queue.pending for queue in queues]
     counts[JobStatus.PENDING] = Count(sum(pending), is_cut=COUNT_AT_MOST in pending)
     counts[JobStatus.RUNNING] = Count(sum(queue.running for queue in queues))
-    return list(_totals_of(request, counts))
+    return list(_visible_totals(request, counts))
 
 
-def _totals_of(request: HttpRequest, counts: dict[str, Count]) -> Iterator[Total]:
+def _visible_totals(request: HttpRequest, counts: dict[str, Count]) -> Iterator[Total]:
     sees_finished = may(request.user, "django_pgjobs.view_completedjob")
     for state in filter(None, BY_STATUS):
         is_finished = state in FINAL
         if is_finished and not sees_finished:
             continue
         if counts[state].jobs or state in ALWAYS_SHOWN:
-            model, period = ("completedjob", "day") if is_finished else ("activejob", None)
+            model = "completedjob" if is_finished else "activejob"
+            period = "day" if is_finished else None
             url = admin_url(request, model, status=state.value, since=period)
             yield Total(state.label.capitalize(), counts[state], url, is_finished)

@@ -1,6 +1,6 @@
 """The overview's notice of workflows that completed without reaching an unfinished step.
 
-A correct handler may end early too, so this is no problem, and sends no alert.
+A correct handler may end early too, so this is not reported as a problem, and sends no alert.
 """
 
 from __future__ import annotations

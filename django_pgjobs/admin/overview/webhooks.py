@@ -20,7 +20,7 @@ from ..common.timeouts import cached
 
 @dataclass(frozen=True, slots=True)
 class DeadWebhooks:
-    """The number of a shard's dead webhooks, and their list. Without shards, it has no name."""
+    """The number of a shard's dead webhooks, and the URL of their list. ``shard`` may be empty."""
 
     shard: str
     count: str
