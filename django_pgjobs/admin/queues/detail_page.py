@@ -99,31 +99,31 @@ def show_queue(page: QueueConfigAdmin, request: HttpRequest, name: str) -> HttpR
         config=config,
         form=form if page.has_change_permission(request, config) else None,
         may_pause=may(request.user, PAUSE_QUEUE),
-        **_figures_of(name, request),
+        **_read_sections(name, request),
     )
 
 
-def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
+def _read_sections(name: str, request: HttpRequest) -> dict[str, Any]:
     row = with_timeout(lambda: _read_row(name, request))
     sections: dict[str, tuple[str, Callable[[], Any]]] = {
         "pending": ("activejob", lambda: _read_pending(name, request)),
         "workers": ("jobworker", lambda: _read_workers(name)),
         "actions": ("auditentry", lambda: _read_actions(name)),
     }
-    seen = {
+    permitted = {
         section: read
         for section, (model, read) in sections.items()
         if may(request.user, f"django_pgjobs.view_{model}")
     }
-    found = {section: with_timeout(read) for section, read in seen.items()}
-    tenants = [tenant for line in found.get("pending") or () for tenant, _jobs in line.tenants]
+    results = {section: with_timeout(read) for section, read in permitted.items()}
+    tenants = [tenant for line in results.get("pending") or () for tenant, _jobs in line.tenants]
     return {
         "row": row,
-        "chart": _chart_of(row.hour) if row and row.hour else None,
+        "chart": _hour_chart(row.hour) if row and row.hour else None,
         "empty_in": _time_to_empty(row) if row else None,
-        "sees": seen.keys(),
+        "sees": permitted.keys(),
         "tenant_names": names_or_keys(tenants, shows_payloads=may_see_payloads(request)),
-        **found,
+        **results,
     }
 
 
@@ -134,7 +134,7 @@ def _read_row(name: str, request: HttpRequest) -> QueueRow:
     return row_of(next(iter(states), QueueState(name)), read_figures(), request)
 
 
-def _chart_of(hour: QueueHistory) -> Chart | None:
+def _hour_chart(hour: QueueHistory) -> Chart | None:
     failed = [retried + dead for retried, dead in zip(hour.failed, hour.dead, strict=True)]
     if not any([*hour.completed, *failed]):
         return None
@@ -150,8 +150,8 @@ def _time_to_empty(row: QueueRow) -> timedelta | None:
 
 
 def _read_pending(name: str, request: HttpRequest) -> list[PendingRow]:
-    found = read_pending(get_connection(), name, most=_PENDING_AT_MOST)
-    usual = find_usual_times({jobs.job_name for jobs in found})
+    pending = read_pending(get_connection(), name, most=_PENDING_AT_MOST)
+    usual = find_usual_times({jobs.job_name for jobs in pending})
     return [
         PendingRow(
             jobs,
@@ -159,7 +159,7 @@ def _read_pending(name: str, request: HttpRequest) -> list[PendingRow]:
             list(zip(jobs.tenants, jobs.tenant_jobs, strict=True)),
             admin_url(request, "activejob", status="pending", queue=name, job=jobs.job_name),
         )
-        for jobs in found
+        for jobs in pending
     ]
 
 

@@ -45,7 +45,7 @@ def read_figures() -> QueueFigures:
     counts = count_unfinished(connection, waiting=0, blocked=_BLOCKED_AT_MOST)
     return QueueFigures(
         {hour.queue_name: hour for hour in read_history(connection)},
-        {one.queue_name: one.jobs for one in counts},
+        {count.queue_name: count.jobs for count in counts},
     )
 
 
@@ -102,10 +102,10 @@ def rows_of(
     states: Iterable[QueueState], figures: QueueFigures, request: HttpRequest
 ) -> list[QueueRow]:
     """Return a row for each queue, sorted by name."""
-    found = {state.queue_name: state for state in states}
+    states_by_name = {state.queue_name: state for state in states}
     return [
-        row_of(found.get(name, QueueState(name)), figures, request)
-        for name in sorted(found.keys() | figures.hours.keys() | figures.blocked.keys())
+        row_of(states_by_name.get(name, QueueState(name)), figures, request)
+        for name in sorted(states_by_name.keys() | figures.hours.keys() | figures.blocked.keys())
     ]
 
 
