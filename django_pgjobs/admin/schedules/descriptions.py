@@ -76,18 +76,19 @@ def _on_days(time: str, day: str, month: str, weekday: str) -> str:
         return _("at %(time)s every day") % {"time": time}
     if day == "*" and weekday in {"1-5", "mon-fri"}:
         return _("at %(time)s on weekdays") % {"time": time}
-    if day == "*" and (name := _name_of(weekday)):
+    if day == "*" and (name := _weekday_name(weekday)):
         return _("at %(time)s every %(day)s") % {"time": time, "day": name}
     if weekday == "*" and day.isdecimal():
         return _("at %(time)s on day %(day)s of the month") % {"time": time, "day": day}
     return ""
 
 
-def _name_of(weekday: str) -> str:
-    number = (
-        int(weekday)
-        if weekday.isdecimal()
-        else next((index for index, name in enumerate(_DAYS) if name == weekday), len(_DAYS))
-    )
+def _weekday_name(weekday: str) -> str:
+    if weekday.isdecimal():
+        number = int(weekday)
+    elif weekday in _DAYS:
+        number = _DAYS.index(weekday)
+    else:
+        return ""
     # Cron weeks start on Sunday, Python weeks on Monday.
     return str(WEEKDAYS[(number - 1) % 7]) if number < len(_DAYS) else ""

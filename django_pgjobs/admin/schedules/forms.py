@@ -162,7 +162,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             if self.instance.pk:
                 self.initial["payload"] = self._payload
         elif self._encrypted:
-            # They must not get the arguments decrypted for another job or tenant either.
+            # Such a user must not have the arguments decrypted for another job or tenant either.
             for name in self.fields.keys() & {"job_name", "tenant_id"}:
                 self.fields[name].disabled = True
 
@@ -181,10 +181,10 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         return Overlap.ALLOW.value if choice == _UNDECLARED else choice
 
     def clean_name(self) -> str:
-        return _name(self.cleaned_data["name"])
+        return _validate_name(self.cleaned_data["name"])
 
     def clean_job_name(self) -> str:
-        return _name(self.cleaned_data["job_name"])
+        return _validate_name(self.cleaned_data["job_name"])
 
     def clean_tenant_id(self) -> int:
         return with_entered_key(self.cleaned_data["tenant_id"], str(self["tenant_id"].data))
@@ -203,11 +203,11 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         except ParseError as error:
             raise ValidationError(error.translated) from None
         # A CRON_TZ= prefix replaces the zone that the form was shown with, but not a typed one.
-        shown = self.instance.timezone if self.instance.pk else settings.TIME_ZONE
-        if self._zone not in {None, zone} and zone != shown:
+        initial_zone = self.instance.timezone if self.instance.pk else settings.TIME_ZONE
+        if self._zone not in {None, zone} and zone != initial_zone:
             text = _("The cron expression names another time zone: %(zone)s.")
             raise ValidationError(text % {"zone": self._zone})
-        if self._zone not in {None, shown} and "timezone" not in self.changed_data:
+        if self._zone not in {None, initial_zone} and "timezone" not in self.changed_data:
             # Only changed fields are saved.
             self.changed_data.append("timezone")
         return self._zone or zone
@@ -234,14 +234,16 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         values: dict[str, Any] = super().clean() or {}
         texts = {name: values.pop(name, "") for name in _DATES}
         if not self.errors:
-            dates = {name: self._date_of(name, texts[name], values["timezone"]) for name in _DATES}
+            dates = {
+                name: self._read_date(name, texts[name], values["timezone"]) for name in _DATES
+            }
             _validate_options(**{_OPTIONS[name]: values[name] for name in _OPTIONS}, **dates)
-            self._keep_dates(dates, values)
+            self._set_dates(dates, values)
             self._check_arguments(values)
             _validate_shard(values)
         return values
 
-    def _date_of(self, name: str, text: str, timezone: str) -> datetime | None:
+    def _read_date(self, name: str, text: str, timezone: str) -> datetime | None:
         """Read a date. An untouched one stays as stored, unless its time zone has changed."""
         is_untouched = text == self.initial[name] and timezone == self.instance.timezone
         if is_untouched or self.add_prefix(name) not in self.data:
@@ -249,9 +251,10 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             return stored
         return read_typed_date(name, text, timezone)
 
-    def _keep_dates(self, dates: dict[str, datetime | None], values: dict[str, Any]) -> None:
+    def _set_dates(self, dates: dict[str, datetime | None], values: dict[str, Any]) -> None:
         stored = dict(zip(_DATES, self.instance.dates, strict=True))
-        interval, start = read_interval(values["cron_expression"]), dates["start_at"]
+        interval = read_interval(values["cron_expression"])
+        start = dates["start_at"]
         # Only changed fields are saved.
         changed = [name for name in self.changed_data if name not in _DATES]
         if interval and not interval.start_at and start and start != stored["start_at"]:
@@ -276,12 +279,12 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
                 owner = {name: values[name] for name in ("job_name", "tenant_id")}
                 payload = encrypt_arguments(payload, names, **owner)
             warn_of_arguments(values["job_name"], payload)
-            self._keep(payload, values)
+            self._set_payload(payload, values)
             return
         try:
             arguments = decode_payload(json.dumps(payload))
             if "payload" in self.changed_data:
-                # Not from the JSON above, which has lost the digits of decimals.
+                # Start from the payload, because the JSON above has lost the digits of decimals.
                 typed = {name: decode_stored(payload[name]) for name in arguments}
                 arguments = read_arguments(definition.receiver, typed)
             is_same_job = self.instance.job_name == definition.name and not self._problem
@@ -292,7 +295,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
                 definition.receiver, definition.bind_again(arguments, stored)
             )
             self._require_own_argument(definition, arguments, stored)
-            values["tenant_id"] = self._tenant_of(definition, arguments, stored)
+            values["tenant_id"] = self._choose_tenant(definition, arguments, stored)
             limit = get_settings().max_payload_bytes
             # bind() may have converted the arguments according to the job's schema.
             encoded = json.loads(encode_payload(arguments, max_bytes=limit))
@@ -302,7 +305,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             raise ValidationError({"payload": error.translated}) from None
         except (InvalidPayload, InvalidSchedule, UndecodablePayload) as error:
             raise ValidationError(str(error)) from None
-        self._keep(written, values)
+        self._set_payload(written, values)
         self.instance.payload_version = definition.payload_version
 
     def _require_own_argument(
@@ -315,7 +318,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         if find_foreign_tenant(self.actor, definition, arguments) is not None:
             raise PermissionDenied(_("You don't have access to this tenant."))
 
-    def _tenant_of(
+    def _choose_tenant(
         self, definition: JobDefinition, arguments: dict[str, Any], stored: dict[str, Any]
     ) -> int:
         """Return the tenant that was entered, or else that of the job's ``tenant_by``."""
@@ -331,7 +334,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             self.changed_data.append("tenant_id")
         return tenant
 
-    def _keep(self, payload: dict[str, Any], values: dict[str, Any]) -> None:
+    def _set_payload(self, payload: dict[str, Any], values: dict[str, Any]) -> None:
         if "payload" in values:
             values["payload"] = payload
         self.instance.payload = payload
@@ -348,7 +351,7 @@ def _current_payload(schedule: CronSchedule) -> tuple[Any, str | None]:
         return readable_payload(schedule), str(error)
 
 
-def _name(name: str) -> str:
+def _validate_name(name: str) -> str:
     if len(name.encode()) > MAX_NAME_BYTES:
         raise ValidationError(_("The name must be at most %d bytes long.") % MAX_NAME_BYTES)
     return name

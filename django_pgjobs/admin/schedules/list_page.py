@@ -108,8 +108,8 @@ def read_list(request: HttpRequest, rows: models.QuerySet[CronSchedule]) -> dict
 
 def _matching(rows: models.QuerySet[CronSchedule], text: str) -> Q:
     """Return a filter by the name of a schedule, or by the name or id of its tenant."""
-    known = rows.order_by("tenant_id").values_list("tenant_id", flat=True).distinct()
-    tenants = find_named(with_timeout(lambda: list(known[:SEARCHED_AT_MOST])) or (), text)
+    tenant_ids = rows.order_by("tenant_id").values_list("tenant_id", flat=True).distinct()
+    tenants = find_named(with_timeout(lambda: list(tenant_ids[:SEARCHED_AT_MOST])) or (), text)
     if (tenant := tenant_in(text)) is not None:
         tenants.append(tenant)
     return Q(name__icontains=text) | Q(tenant_id__in=tenants)
@@ -117,12 +117,16 @@ def _matching(rows: models.QuerySet[CronSchedule], text: str) -> Q:
 
 def read_schedules(rows: models.QuerySet[CronSchedule], pager: Pager) -> Paged[ScheduleLine]:
     """Return a page of schedules, each with its recent runs."""
-    found = pager.read(rows.order_by(_urgency(), "next_run_at", "name", "tenant_id"))
-    last_runs = list_runs(get_connection(), [schedule.pk for schedule in found], limit=_RUNS)
-    entries = _pauses_of([one.name for one in found if not one.enabled])
+    page = pager.read(rows.order_by(_urgency(), "next_run_at", "name", "tenant_id"))
+    last_runs = list_runs(get_connection(), [schedule.pk for schedule in page], limit=_RUNS)
+    entries = _read_pause_entries([schedule.name for schedule in page if not schedule.enabled])
     runs = {key: list(group) for key, group in groupby(last_runs, attrgetter("schedule_id"))}
-    pauses = {(one.subject, tenant): one for one in entries for tenant in one.tenants or ()}
-    return found.with_rows(_line_of(one, runs.get(one.pk, ()), pauses) for one in found)
+    pauses = {
+        (entry.subject, tenant): entry for entry in entries for tenant in entry.tenants or ()
+    }
+    return page.with_rows(
+        _schedule_line(schedule, runs.get(schedule.pk, ()), pauses) for schedule in page
+    )
 
 
 def _urgency() -> Case:
@@ -135,13 +139,13 @@ def _urgency() -> Case:
     )
 
 
-def _pauses_of(names: Sequence[str]) -> models.QuerySet[Any]:
+def _read_pause_entries(names: Sequence[str]) -> models.QuerySet[Any]:
     """Return the latest "pause schedule" audit entry for each schedule name and tenant."""
     entries = AuditEntry.objects.filter(act="pause schedule", subject__in=names)
     return entries.order_by("subject", "tenants", "-pk").distinct("subject", "tenants")
 
 
-def _line_of(
+def _schedule_line(
     schedule: CronSchedule, runs: Sequence[RunRow], pauses: Mapping[tuple[str, int], AuditEntry]
 ) -> ScheduleLine:
     is_live = is_active(schedule)
@@ -150,15 +154,15 @@ def _line_of(
         schedule,
         describe_cron(schedule.cron_expression),
         is_late=is_live and due_at is not None and due_at < timezone.now() - LATE_AFTER,
-        further=_further(schedule, due_at) if is_live and due_at is not None else "",
-        last=Run(runs[0], _label_of(runs[0])) if runs else None,
+        further=_format_further_times(schedule, due_at) if is_live and due_at is not None else "",
+        last=Run(runs[0], _run_label(runs[0])) if runs else None,
         chart=_chart(schedule.name, runs) if runs else None,
         pause=None if schedule.enabled else pauses.get((schedule.name, schedule.tenant_id)),
         warnings=warnings_of(schedule),
     )
 
 
-def _further(schedule: CronSchedule, due_at: datetime) -> str:
+def _format_further_times(schedule: CronSchedule, due_at: datetime) -> str:
     """Format the times after the next one: as times within 12 hours of it, otherwise as dates."""
     # Without USE_TZ, the datetime is naive.
     due_at = due_at.astimezone()
@@ -171,7 +175,7 @@ def _further(schedule: CronSchedule, due_at: datetime) -> str:
     return ", ".join(date_format(time, "H:i" if time < near else "D j M") for time in times)
 
 
-def _label_of(run: RunRow) -> str:
+def _run_label(run: RunRow) -> str:
     if run.job_id is None:
         return _("skipped")
     return str(JobStatus(run.status).label) if run.status else _("deleted")
@@ -217,7 +221,7 @@ def _pause(user: User, schedule: CronSchedule, reason: str) -> str:
 
 
 class _PauseConfirmation(RowConfirmation[CronSchedule]):
-    """Also tells of the runs that the pause doesn't stop, both before and after it."""
+    """Also lists the waiting runs that the pause doesn't stop, before and after confirming."""
 
     def describe(
         self, page: LinkedAdmin, request: HttpRequest, row: CronSchedule

@@ -81,17 +81,21 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     def get_fields(self, request: HttpRequest, obj: Any = None) -> Any:
         """Return the fields. The payload requires the permission to view payloads."""
         status = [
-            one for one in self.readonly_fields if obj and (one != "warnings" or warnings_of(obj))
+            name
+            for name in self.readonly_fields
+            if obj and (name != "warnings" or warnings_of(obj))
         ]
         fields = [*status, *ScheduleForm.Meta.fields]
         if obj and not self.has_change_permission(request, obj):
             fields = [_READ_ONLY.get(name, name) for name in fields]
-        return fields if may_see_payloads(request) else [f for f in fields if f != "payload"]
+        return (
+            fields if may_see_payloads(request) else [name for name in fields if name != "payload"]
+        )
 
     def get_form(
         self, request: HttpRequest, obj: Any = None, change: bool = False, **kwargs: Any
     ) -> Any:
-        """Tell the form its user. Each request gets a class of its own."""
+        """Set the user on the form class. That is safe, because each request gets a new class."""
         form = super().get_form(request, obj, change, **kwargs)
         form.actor = request.user
         return form
@@ -224,7 +228,8 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         is_pause = change and not obj.enabled and "enabled" in form.changed_data
         if is_pause:
             # A paused schedule has no next run. A trigger handles the other changes.
-            obj.active_since, obj.next_run_at = Now(), None
+            obj.active_since = Now()
+            obj.next_run_at = None
         super().save_model(request, obj, form, change)
         if mistake := find_capital_m(form.data.get("cron_expression", "")):
             self.message_user(request, mistake.translated, messages.WARNING)
@@ -252,22 +257,22 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     @admin.action(description=gettext_lazy("Pause selected schedules"), permissions=["pause"])
     def pause_schedules(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
-        done = self._apply(request, queryset, views.schedules.pause_schedule, _("Paused."))
-        text = ngettext("Paused %(count)d schedule.", "Paused %(count)d schedules.", done)
-        self._report(request, text, done)
+        count = self._apply(request, queryset, views.schedules.pause_schedule, _("Paused."))
+        text = ngettext("Paused %(count)d schedule.", "Paused %(count)d schedules.", count)
+        self._report(request, text, count)
         views.waiting_runs.warn_of_waiting_runs(self, request, list(queryset))
 
     @admin.action(description=gettext_lazy("Resume selected schedules"), permissions=["pause"])
     def resume_schedules(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
-        done = self._apply(request, queryset, views.schedules.resume_schedule, _("Resumed."))
-        text = ngettext("Resumed %(count)d schedule.", "Resumed %(count)d schedules.", done)
-        self._report(request, text, done)
+        count = self._apply(request, queryset, views.schedules.resume_schedule, _("Resumed."))
+        text = ngettext("Resumed %(count)d schedule.", "Resumed %(count)d schedules.", count)
+        self._report(request, text, count)
 
     @admin.action(description=gettext_lazy("Run selected schedules now"), permissions=["run"])
     def run_schedules(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
-        done = self._apply(request, queryset, views.schedules.run_schedule, _("Run manually."))
-        text = ngettext("Ran %(count)d schedule.", "Ran %(count)d schedules.", done)
-        self._report(request, text, done)
+        count = self._apply(request, queryset, views.schedules.run_schedule, _("Run manually."))
+        text = ngettext("Ran %(count)d schedule.", "Ran %(count)d schedules.", count)
+        self._report(request, text, count)
 
     def _apply(
         self,
@@ -277,7 +282,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         entry: str,
     ) -> int:
         """Apply an operation, log ``entry`` for each affected schedule, and return their count."""
-        done = 0
+        count = 0
         # Lock the rows in the same order as migrate does.
         for schedule in queryset.order_by("pk"):
             try:
@@ -289,12 +294,12 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
                 continue
             if is_done:
                 self.log_change(request, schedule, entry)
-                done += 1
-        return done
+                count += 1
+        return count
 
-    def _report(self, request: HttpRequest, text: str, done: int) -> None:
-        level = messages.SUCCESS if done else messages.INFO
-        self.message_user(request, text % {"count": done}, level)
+    def _report(self, request: HttpRequest, text: str, count: int) -> None:
+        level = messages.SUCCESS if count else messages.INFO
+        self.message_user(request, text % {"count": count}, level)
 
 
 def _with_zone(instant: datetime | None) -> str:
