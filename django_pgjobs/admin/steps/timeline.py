@@ -56,7 +56,7 @@ class Row:
         color: The state whose color to use.
         value: Empty if there is none, or the user may not see payloads.
         redrive_url: Empty if the user can't redrive the job from here.
-        note: What a replay has made of the step's error.
+        note: Says that a replay raised a base class in place of the step's error, if it did.
     """
 
     at: datetime
@@ -71,12 +71,12 @@ class Row:
     note: str = ""
 
     def waits_at(self, instant: datetime) -> bool:
-        """Return whether this step had begun by then, and had not finished."""
+        """Return whether this step had begun at ``instant``, and had not finished."""
         is_open = self.took is None or instant < self.at + self.took
         return self.is_step and self.at <= instant and is_open
 
     def has_advanced_since(self, instant: datetime) -> bool:
-        """Return whether this step has finished after then, or is a wait that began after then."""
+        """Return whether this step finished after ``instant``, or is a wait that began later."""
         if self.color == "completed" and self.took is not None:
             return self.at + self.took > instant
         return self.is_step and bool(self.kind) and self.at > instant
@@ -88,11 +88,11 @@ def read_timeline(request: HttpRequest, job: BaseJob) -> Paged[Row]:
     rows = []
     steps = steps_with_state(job).defer("result", "error").alias(value=Coalesce("error", "result"))
     limit = Case(When(error=None, then=_BYTES_READ), default=_ERROR_BYTES_READ)
-    stored = _stored("value", shows=shows, limit=limit)
+    stored = _select_value("value", shows=shows, limit=limit)
     for step in steps.annotate(stored=stored):
         state, color = STATES[step.state]
         kind = str(_KINDS[step.kind]) % {"id": step.awaited_id}
-        value = _text_of(
+        value = _format_value(
             job, step.name, step.stored, "error" if step.status == "failed" else step.kind
         )
         took = step.finished_at - step.started_at if step.finished_at else None
@@ -113,13 +113,13 @@ def read_timeline(request: HttpRequest, job: BaseJob) -> Paged[Row]:
         )
     unread = (
         unread_messages(job)
-        .annotate(stored=_stored("payload", shows=shows))
+        .annotate(stored=_select_value("payload", shows=shows))
         .order_by("sent_at", "name")
         .values_list("sent_at", "sent_as", "name", "stored")
     )
     messages = Pager(request, _MESSAGES_SHOWN, "messages").read(unread)
     rows += [
-        Row(at, sent_as, _("message"), _("unread"), "pending", _text_of(job, name, stored))
+        Row(at, sent_as, _("message"), _("unread"), "pending", _format_value(job, name, stored))
         for at, sent_as, name, stored in messages
     ]
     return messages.with_rows(rows)
@@ -151,7 +151,7 @@ def send_url(request: HttpRequest, job: BaseJob, wait: JobStep | None) -> str:
     )
 
 
-def _stored(column: str, *, shows: bool, limit: Any = _BYTES_READ) -> Any:
+def _select_value(column: str, *, shows: bool, limit: Any = _BYTES_READ) -> Any:
     """Select a value: null without the permission, and empty if it is too large."""
     if not shows:
         return Value(None, TextField())
@@ -160,7 +160,7 @@ def _stored(column: str, *, shows: bool, limit: Any = _BYTES_READ) -> Any:
     return Case(is_large, default=F(column), output_field=TextField())
 
 
-def _text_of(job: BaseJob, name: str, stored: str | None, kind: str = "message") -> str:
+def _format_value(job: BaseJob, name: str, stored: str | None, kind: str = "message") -> str:
     if stored is None:
         return ""
     if not stored:
@@ -169,7 +169,10 @@ def _text_of(job: BaseJob, name: str, stored: str | None, kind: str = "message")
     try:
         value = owner.decrypt(name, stored)
         if kind in {"job", "batch"} and value:
-            value = [[pk, *facts, RESULT.decrypt(pk, one), why] for pk, *facts, one, why in value]
+            value = [
+                [pk, *facts, RESULT.decrypt(pk, result), reason]
+                for pk, *facts, result, reason in value
+            ]
         value = value if kind == "error" else decode_stored(value)
     except (EncryptionKeyMissing, UndecodablePayload) as error:
         return str(error)

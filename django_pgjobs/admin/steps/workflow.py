@@ -46,7 +46,8 @@ class Workflow:
     @property
     def state(self) -> State:
         """The state whose list has the job."""
-        is_waiting, is_retrying = self.wait is not None, self.retried is not None
+        is_waiting = self.wait is not None
+        is_retrying = self.retried is not None
         return state_of(self.job.status, is_waiting=is_waiting, is_retrying_step=is_retrying)
 
     def headline(self) -> Headline | None:
@@ -62,19 +63,22 @@ class Workflow:
         if self.repeated and self.repeated.kind == "step":
             return self.repeated
         step = find_failed_step(self.job)
-        # A failure that the handler has caught and gone past is saved with a result.
+        # A failure that the handler caught before continuing is saved with a result.
         if step and step.result is None and step.claim == self.job.claims:
             return step
         return None
 
     def url_to_choose_step(self, request: HttpRequest) -> str:
-        """Return the URL of the steps to retry from, if that is the repair and the user may."""
+        """Return the URL of the page that chooses a step to retry from.
+
+        It is empty unless a plain retry would repeat the failure and the user may retry the job.
+        """
         if self.repeated is None or REDRIVE_FROM.refusal(self.job):
             return ""
         return action_url(request, self.job, REDRIVE_FROM)
 
     def find_unresolved(self, errors: Sequence[JobAttempt]) -> JobAttempt | None:
-        """Return an unsuccessful job's last error, unless it has got past that since."""
+        """Return an unsuccessful job's last error, unless the job has made progress since."""
         job = self.job
         if not errors or job.status in {JobStatus.COMPLETED, JobStatus.CANCELLED}:
             return None
