@@ -67,8 +67,8 @@ class JobAttemptAdmin(ReadOnlyAdmin):
     ) -> tuple[models.QuerySet[Any], bool]:
         try:
             # Django also calls this when the search box is empty.
-            wanted = {"job_id": views.search.read_id(search_term)} if search_term else {}
-            return queryset.filter(**wanted), False
+            lookup = {"job_id": views.search.read_id(search_term)} if search_term else {}
+            return queryset.filter(**lookup), False
         except views.search.SearchError as error:
             self.message_user(request, str(error), messages.WARNING)
             return queryset.none(), False

@@ -110,9 +110,9 @@ def _read_page(request: HttpRequest, period: timedelta, job: str | None) -> Page
     rows = read_errors(request, within=period, job=job, limit=pager.limit, skipped=pager.skipped)
     if rows is None:
         return None
-    shown = pager.cut(sorted(rows, key=lambda row: (-row.group.count, row.group.fingerprint)))
-    shown.sort(key=lambda row: not row.group.dead)
-    return shown
+    page = pager.cut(sorted(rows, key=lambda row: (-row.group.count, row.group.fingerprint)))
+    page.sort(key=lambda row: not row.group.dead)
+    return page
 
 
 def read_errors(request: HttpRequest, **options: Any) -> list[ErrorRow] | None:
@@ -125,20 +125,25 @@ def read_errors(request: HttpRequest, **options: Any) -> list[ErrorRow] | None:
         groups = read_error_groups(connection, **options)
         return groups, list_muted_errors(connection, release=settings.current_release)
 
-    found = cached(request, read, "errors", options)
-    return None if found is None else list(_rows_of(*found, request, options.get("first_within")))
+    result = cached(request, read, "errors", options)
+    return (
+        None
+        if result is None
+        else list(_error_rows(*result, request, options.get("first_within")))
+    )
 
 
 def read_recent_errors(request: HttpRequest, job: str | None = None) -> list[ErrorRow] | None:
     """Return the main error groups of the last hour, for a section of another page."""
     # Look back only a week for whether an error is new. Planning all partitions would be slow.
-    hour, week = timedelta(hours=1), timedelta(days=7)
+    hour = timedelta(hours=1)
+    week = timedelta(days=7)
     return read_errors(
         request, within=hour, dead_for=DEAD_WITHIN, first_within=week, job=job, bars=60, limit=5
     )
 
 
-def _rows_of(
+def _error_rows(
     groups: Iterable[ErrorGroup],
     muted: dict[str, int],
     request: HttpRequest,
@@ -151,7 +156,7 @@ def _rows_of(
         is_first = first_within is None or age_of(group.first_seen) < first_within / 2
         yield ErrorRow(
             group=group,
-            text=_text_of(group, shows_messages=shows_messages),
+            text=_error_text(group, shows_messages=shows_messages),
             location=error_location(group.traceback),
             new_in=release if is_first and group.first_release == release else "",
             is_muted=is_muted(group.fingerprint, group.dead, muted),
@@ -165,7 +170,7 @@ def _rows_of(
         )
 
 
-def _text_of(group: ErrorGroup, *, shows_messages: bool) -> str:
+def _error_text(group: ErrorGroup, *, shows_messages: bool) -> str:
     name = short_class(group.error_class) or _("Unknown error")
     message = (group.error_message or "").partition("\n")[0] if shows_messages else ""
     return Truncator(f"{name}: {message}" if message else name).chars(_LONGEST_MESSAGE)

@@ -38,7 +38,7 @@ class DatabaseStateAdmin(ReadOnlyAdmin):
         return self.render(
             request,
             "pgjobs/health.html",
-            title=_title_of(len(findings)) if checks else _("Health"),
+            title=_title(len(findings)) if checks else _("Health"),
             crumb=_("Health"),
             parents=(),
             checks=checks,
@@ -48,7 +48,7 @@ class DatabaseStateAdmin(ReadOnlyAdmin):
         )
 
 
-def _title_of(findings: int) -> str:
+def _title(findings: int) -> str:
     if not findings:
         return _("The database is healthy")
     text = ngettext("%(count)d database finding", "%(count)d database findings", findings)

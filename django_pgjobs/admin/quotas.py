@@ -19,7 +19,7 @@ from .lazy import views
 
 _NUMBERS: Final = ("max_enqueue_per_minute", "max_backlog", "max_pending_jobs")
 
-#: The attribute in which a listed quota has its text.
+#: The attribute in which each quota on the list page keeps its label.
 _LABEL: Final = "_pgjobs_label"
 
 
@@ -33,8 +33,8 @@ class QuotaForm(forms.ModelForm):  # type: ignore[type-arg]
 
     def clean_queue_name(self) -> str:
         name: str = self.cleaned_data["queue_name"]
-        for problem in queue_problems(name) if name else []:
-            raise forms.ValidationError(problem)
+        if name and (problems := queue_problems(name)):
+            raise forms.ValidationError(problems[0])
         return name
 
     def clean(self) -> Any:

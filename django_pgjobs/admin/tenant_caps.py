@@ -48,7 +48,10 @@ class CapForm(forms.Form):
 
 
 class _CapConfirmation(Confirmation[Tenant]):
-    """Changes the cap of the tenant in ``?tenant=``. Like its form, only on the page's shard."""
+    """Changes the cap of the tenant in ``?tenant=``.
+
+    Like the tenant's settings form, it applies only to the page's shard.
+    """
 
     def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         tenant_id = tenant_in(request.GET.get("tenant", ""))
@@ -72,13 +75,13 @@ class _CapConfirmation(Confirmation[Tenant]):
     def perform(
         self, page: LinkedAdmin, request: HttpRequest, subject: Tenant, form: forms.Form
     ) -> HttpResponse | None:
-        most = form.cleaned_data.get("max_concurrent_jobs")
+        cap = form.cleaned_data.get("max_concurrent_jobs")
         try:
-            set_cap(request.user, subject.id, most, form.cleaned_data["reason"])
+            set_cap(request.user, subject.id, cap, form.cleaned_data["reason"])
         except OperationError as error:
             form.add_error(None, str(error))
             return None
-        page.message_user(request, describe_cap(subject.label, most), messages.SUCCESS)
+        page.message_user(request, describe_cap(subject.label, cap), messages.SUCCESS)
         return HttpResponseRedirect(url_of_overview(request))
 
 
@@ -89,8 +92,8 @@ def _may_edit_cap(page: LinkedAdmin, request: HttpRequest, config: TenantConfig 
     else:
         # set_cap() refuses a tenant that is being moved, and says why.
         may_save = page.has_change_permission(request, None if is_held(config) else config)
-    shown = set(flatten_fieldsets(page.get_fieldsets(request, config)))
-    editable = shown.difference(page.get_readonly_fields(request, config))
+    form_fields = set(flatten_fieldsets(page.get_fieldsets(request, config)))
+    editable = form_fields.difference(page.get_readonly_fields(request, config))
     return may_save and "max_concurrent_jobs" in editable
 
 
@@ -128,12 +131,12 @@ CAP: Final[_Cap] = _Cap(permission=CHANGE_TENANT)
 UNCAP: Final[_Uncap] = _Uncap(permission=CHANGE_TENANT)
 
 
-def describe_cap(tenant: str, most: int | None) -> str:
+def describe_cap(tenant: str, cap: int | None) -> str:
     """Say how many jobs a tenant may run at once."""
-    if most is None:
+    if cap is None:
         text = _("Tenant %(tenant)s has no cap.")
-    elif most == 0:
+    elif cap == 0:
         text = _("Tenant %(tenant)s is paused.")
     else:
         text = _("Tenant %(tenant)s is capped at a concurrency of %(most)d.")
-    return text % {"tenant": tenant, "most": most}
+    return text % {"tenant": tenant, "most": cap}

@@ -78,7 +78,7 @@ def show_tenant(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     )
 
 
-def title_of(request: HttpRequest, tenant: int) -> str:
+def tenant_title(request: HttpRequest, tenant: int) -> str:
     """Return the title of a page about one tenant."""
     return _title(tenant, names_or_keys([tenant], shows_payloads=may_see_payloads(request)))
 
@@ -95,41 +95,46 @@ def _read_jobs(
         return
     shows = may_see_payloads(request)
     url = partial(admin_url, request, next(iter(jobs))._meta.model_name, tenant=tenant)
-    own = JobFilter({"tenant_id": tenant}, shows_payloads=shows)
-    section_of = partial(_section_of, request, names=names)
+    tenant_filter = JobFilter({"tenant_id": tenant}, shows_payloads=shows)
+    build_section = partial(_build_section, request, names=names)
     if CompletedJob in jobs:
         dead = JobStatus.DEAD
-        found = read_page_in_time(jobs, dead, own, None, _SHOWN)
-        yield section_of(TITLES[dead], url(status=dead), found, dead)
+        job_page = read_page_in_time(jobs, dead, tenant_filter, None, _SHOWN)
+        yield build_section(TITLES[dead], url(status=dead), job_page, dead)
     if ActiveJob in jobs:
-        found = read_page_in_time(jobs, FAILED_BEFORE, own, request.GET.get("after"), _SHOWN)
-        section = section_of(TITLES[JobStatus.FAILED], "", found, JobStatus.FAILED)
-        if found and found.next:
-            query = urlencode(request.GET.dict() | {"after": found.next})
+        job_page = read_page_in_time(
+            jobs, FAILED_BEFORE, tenant_filter, request.GET.get("after"), _SHOWN
+        )
+        section = build_section(TITLES[JobStatus.FAILED], "", job_page, JobStatus.FAILED)
+        if job_page and job_page.next:
+            query = urlencode(request.GET.dict() | {"after": job_page.next})
             section = replace(section, next_url=f"?{query}")
         yield section
-    found = read_page_in_time(jobs, None, own, None, _SHOWN)
-    yield section_of(_("Recent jobs"), url(), found, None)
+    job_page = read_page_in_time(jobs, None, tenant_filter, None, _SHOWN)
+    yield build_section(_("Recent jobs"), url(), job_page, None)
     # Most tenants have no events, so a full scan would usually be in vain.
-    events = JobFilter(own.columns | {"job_name__in": EVENT_JOBS}, shows_payloads=shows)
-    found = with_timeout(
+    events = JobFilter(tenant_filter.columns | {"job_name__in": EVENT_JOBS}, shows_payloads=shows)
+    job_page = with_timeout(
         lambda: read_page(jobs, None, events, position=None, size=_SHOWN, is_short=True)
     )
-    if get_settings().outbox or (found and found.jobs):
-        yield section_of(_("Events and webhooks"), url(q="django_pgjobs.outbox"), found, None)
+    if get_settings().outbox or (job_page and job_page.jobs):
+        yield build_section(
+            _("Events and webhooks"), url(q="django_pgjobs.outbox"), job_page, None
+        )
 
 
-def _section_of(
+def _build_section(
     request: HttpRequest,
     title: str,
     url: str,
-    found: Page | None,
+    job_page: Page | None,
     status: JobStatus | None,
     *,
     names: dict[int, str],
 ) -> Section:
-    jobs = found.jobs if found else []
-    shows, is_limited = may_see_payloads(request), tenants_of(request.user) is not None
+    jobs = job_page.jobs if job_page else []
+    shows = may_see_payloads(request)
+    is_limited = tenants_of(request.user) is not None
     have_failed = status == JobStatus.FAILED
     columns = RETRY_COLUMNS if have_failed else COLUMNS[status]
     read = partial(
@@ -137,7 +142,7 @@ def _section_of(
     )
     facts = with_timeout(read) if jobs else None
     rows = rows_of(request, jobs, columns, facts and replace(facts, tenant_names=names))
-    return Section(title, url, found, columns, rows, offers_retry(request, jobs))
+    return Section(title, url, job_page, columns, rows, offers_retry(request, jobs))
 
 
 def _read_schedules(page: LinkedAdmin, request: HttpRequest, tenant: int) -> dict[str, Any]:

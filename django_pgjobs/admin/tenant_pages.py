@@ -46,15 +46,15 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     others = Pager(request, TENANTS_AT_MOST, "settings").read(
         page.get_queryset(request).exclude(pk__in=busy).order_by("pk")
     )
-    lines = [_line_of(request, row) for row in rows or ()]
-    shown = [*busy, *(row.pk for row in others)]
+    lines = [_tenant_line(request, row) for row in rows or ()]
+    tenant_ids = [*busy, *(row.pk for row in others)]
     has_next = bool(rows and rows[0].tenants > pager.skipped + len(rows))
     return {
         "heading": _("Tenants with jobs"),
         "tenants": None if rows is None else Paged(lines, pager, has_next=has_next),
         "count": rows[0].tenants if rows else 0,
         "others": others,
-        "tenant_names": names_or_keys(shown, shows_payloads=may_see_payloads(request)),
+        "tenant_names": names_or_keys(tenant_ids, shows_payloads=may_see_payloads(request)),
         "may_change": page.has_change_permission(request),
         "may_add": page.has_add_permission(request),
         "counted": PENDING_AT_MOST,
@@ -62,21 +62,27 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
 
 
 def _read_tenants(tenants: frozenset[int] | None, pager: Pager) -> list[TenantRow]:
-    site = get_connection(), get_settings()
-    return list_tenants(*site, tenants, skipped=pager.skipped, with_blocked=True, waiting=1_000)
+    return list_tenants(
+        get_connection(),
+        get_settings(),
+        tenants,
+        skipped=pager.skipped,
+        with_blocked=True,
+        waiting=1_000,
+    )
 
 
-def _line_of(request: HttpRequest, row: TenantRow) -> TenantLine:
+def _tenant_line(request: HttpRequest, row: TenantRow) -> TenantLine:
     is_late = age_of(row.oldest_at) > row.target
     return TenantLine(
         row,
-        _reason_of(row),
+        _explain_wait(row),
         is_late,
         settings_url(request, row.tenant_id, row.has_settings),
     )
 
 
-def _reason_of(row: TenantRow) -> str:
+def _explain_wait(row: TenantRow) -> str:
     """Return why a tenant's jobs are waiting, if known."""
     if row.waiting_since is None:
         return ""

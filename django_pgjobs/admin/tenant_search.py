@@ -28,47 +28,53 @@ from .common.tabs import tenant_url
 from .common.timeouts import with_timeout
 
 #: Tenants per page.
-_PAGE: Final = 100
+_PAGE_SIZE: Final = 100
 
 
 def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     """List the tenants that match ``?q=``, or open the only one. An empty search matches all."""
     if not page.has_view_permission(request):
         raise PermissionDenied
-    text, after = search_text(request), tenant_in(request.GET.get("after", ""))
+    text = search_text(request)
+    after = tenant_in(request.GET.get("after", ""))
     lacks_names = bool(text) and get_settings().tenant_names is None
-    found: list[int] = []
+    matches: list[int] = []
     end = None
     if not (lacks_names or text.isdecimal()):
-        found, end = _search(request, text, BIGINT.start if after is None else after)
+        matches, end = _search(request, text, BIGINT.start if after is None else after)
     if after is None and (by_id := tenant_in(text)) is not None and is_own(request.user, by_id):
-        found = list(dict.fromkeys([by_id, *found]))
+        matches = list(dict.fromkeys([by_id, *matches]))
     if after is None and (by_key := find_string_tenant(text, tenants_of(request.user))):
-        found = list(dict.fromkeys([*found, by_key]))
-    urls = {one: with_shard(tenant_url(request, one), shard_of_tenant(one)) for one in found}
-    if text and len(found) == 1 and after is None and end is None:
-        return HttpResponseRedirect(urls[found[0]])
+        matches = list(dict.fromkeys([*matches, by_key]))
+    urls = {
+        tenant: with_shard(tenant_url(request, tenant), shard_of_tenant(tenant))
+        for tenant in matches
+    }
+    if text and len(matches) == 1 and after is None and end is None:
+        return HttpResponseRedirect(urls[matches[0]])
     return page.render(
         request,
         "pgjobs/tenant_search.html",
         title=_("Search tenants") if text else _("All tenants"),
         text=text,
         rows=list(urls.items()),
-        tenant_names=names_or_keys(found, shows_payloads=may_see_payloads(request)),
+        tenant_names=names_or_keys(matches, shows_payloads=may_see_payloads(request)),
         end=end,
-        is_full=len(found) >= _PAGE,
+        is_full=len(matches) >= _PAGE_SIZE,
         lacks_names=lacks_names,
     )
 
 
 def _search(request: HttpRequest, text: str, after: int) -> tuple[list[int], int | None]:
     """Return a page of matches, and the id after which the search continues, if it does."""
-    most = SEARCHED_AT_MOST if text else _PAGE
-    known = sorted(one for one in _known_tenants(request, after, most + 1) if one and one > after)
-    found = find_named(known[:most], text) if text else known[:most]
-    if len(found) > _PAGE:
-        return found[:_PAGE], found[_PAGE - 1]
-    return found, known[most - 1] if len(known) > most else None
+    limit = SEARCHED_AT_MOST if text else _PAGE_SIZE
+    candidates = sorted(
+        tenant for tenant in _known_tenants(request, after, limit + 1) if tenant and tenant > after
+    )
+    matches = find_named(candidates[:limit], text) if text else candidates[:limit]
+    if len(matches) > _PAGE_SIZE:
+        return matches[:_PAGE_SIZE], matches[_PAGE_SIZE - 1]
+    return matches, candidates[limit - 1] if len(candidates) > limit else None
 
 
 def _known_tenants(request: HttpRequest, after: int, limit: int) -> set[int]:

@@ -79,7 +79,7 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
     ) -> HttpResponse:
         """Show the tenant's name or key as the title."""
         if row := context.get("original"):
-            context["subtitle"] = views.tenant_detail.title_of(request, row.pk)
+            context["subtitle"] = views.tenant_detail.tenant_title(request, row.pk)
         return super().render_change_form(request, context, *args, **kwargs)
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
@@ -106,7 +106,10 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
 
 
 def is_held(row: TenantConfig | None) -> bool:
-    """Return whether the tenant is being moved, when only its cap keeps its jobs from running."""
+    """Return whether the tenant is being moved to another shard.
+
+    During a move, only the tenant's cap keeps its jobs from running.
+    """
     if row is None or not get_settings().shards:
         return False
     return row.pk in list_held_tenants(get_connection())

@@ -44,13 +44,13 @@ def _drain_prompt(worker: JobWorker) -> Prompt:
     if unserved:
         warning = _("No other worker serves these queues, so their jobs will wait: %(queues)s.")
         paragraphs.append(warning % {"queues": ", ".join(sorted(unserved))})
-    title = _("Drain %(worker)s?") % {"worker": name_of(worker)}
+    title = _("Drain %(worker)s?") % {"worker": worker_name(worker)}
     return Prompt(title, paragraphs, _("Drain worker"))
 
 
 def _drain(user: User, worker: JobWorker, reason: str) -> str:
     workers.drain_worker(user, worker.pk, reason=reason)
-    return _("Worker %(worker)s is draining.") % {"worker": name_of(worker)}
+    return _("Worker %(worker)s is draining.") % {"worker": worker_name(worker)}
 
 
 def _recover_prompt(worker: JobWorker) -> Prompt:
@@ -63,7 +63,7 @@ def _recover_prompt(worker: JobWorker) -> Prompt:
         "keeps running the jobs until it notices, so they run twice at the same time."
     )
     return Prompt(
-        title=_("Recover the jobs of %(worker)s now?") % {"worker": name_of(worker)},
+        title=_("Recover the jobs of %(worker)s now?") % {"worker": worker_name(worker)},
         paragraphs=[effect % {"time": duration(get_settings().reaper_interval)}, warning],
         button=_("Recover jobs"),
     )
@@ -73,7 +73,7 @@ def _recover(user: User, worker: JobWorker, reason: str) -> str:
     jobs = len(workers.run_jobs_of(user, worker.pk, reason=reason))
     if not jobs:
         text = _("The jobs of %(worker)s were already recovered, or it is responding again.")
-        return text % {"worker": name_of(worker)}
+        return text % {"worker": worker_name(worker)}
     text = ngettext(
         "%(count)d job will run again shortly.", "%(count)d jobs will run again shortly.", jobs
     )
@@ -91,19 +91,19 @@ RECOVER: Final[RowConfirmation[JobWorker]] = RowConfirmation(
 )
 
 
-def name_of(worker: JobWorker) -> str:
+def worker_name(worker: JobWorker) -> str:
     """Return a worker's display name: its hostname and process id."""
     return f"{worker.hostname}:{worker.pid}"
 
 
 def read_list(page: JobWorkerAdmin, request: HttpRequest) -> dict[str, Any]:
     """Return the workers with their jobs, and the maintenance leader."""
-    found = with_timeout(lambda: _read_workers(Pager(request, _WORKERS_AT_MOST)))
-    listed: list[WorkerRow] = found or []
+    worker_page = with_timeout(lambda: _read_workers(Pager(request, _WORKERS_AT_MOST)))
+    listed: list[WorkerRow] = worker_page or []
     return {
         "heading": with_timeout(_read_heading) or _("Workers"),
         "release": get_settings().current_release,
-        "workers": found,
+        "workers": worker_page,
         "rows": with_timeout(lambda: _with_slots(listed)),
         "unresponsive": [worker for worker in listed if worker.is_unresponsive and worker.running],
         "leader": with_timeout(_read_leader),
@@ -115,7 +115,7 @@ def read_worker(page: JobWorkerAdmin, request: HttpRequest, worker: JobWorker) -
     """Return a worker, its slots and its running jobs."""
     jobs = visible_jobs(page.admin_site, request).get(ActiveJob)
     context: dict[str, Any] = {
-        "title": _("Worker %(worker)s") % {"worker": name_of(worker)},
+        "title": _("Worker %(worker)s") % {"worker": worker_name(worker)},
         "worker": workers_with_liveness().filter(pk=worker.pk).first() or worker,
         "slots": slots_of(worker),
         "may_see_jobs": jobs is not None,
@@ -136,19 +136,21 @@ def _read_running(
 
 
 def _read_workers(pager: Pager) -> Paged[WorkerRow]:
-    found = list_workers(
+    rows = list_workers(
         get_connection(),
         unresponsive_after=get_settings().unresponsive_after,
         limit=pager.limit,
         skipped=pager.skipped,
     )
-    return pager.cut(found)
+    return pager.cut(rows)
 
 
-def _with_slots(found: list[WorkerRow]) -> list[tuple[WorkerRow, list[Slots]]]:
-    rows = JobWorker.objects.in_bulk([worker.worker_id for worker in found])
+def _with_slots(worker_rows: list[WorkerRow]) -> list[tuple[WorkerRow, list[Slots]]]:
+    rows = JobWorker.objects.in_bulk([worker.worker_id for worker in worker_rows])
     return [
-        (worker, slots_of(rows[worker.worker_id])) for worker in found if worker.worker_id in rows
+        (worker, slots_of(rows[worker.worker_id]))
+        for worker in worker_rows
+        if worker.worker_id in rows
     ]
 
 

@@ -45,6 +45,6 @@ class JobWorkerAdmin(ReadOnlyListPage):
         for worker in queryset:
             with on_shard(None):
                 views.workers.resume_worker(request.user, worker.pk)
-            name = views.worker_pages.name_of(worker)
+            name = views.worker_pages.worker_name(worker)
             text = _("Worker %(worker)s is claiming jobs again.") % {"worker": name}
             self.message_user(request, text, messages.SUCCESS)
