@@ -39,19 +39,20 @@ def job_progress(
     """
     if job is None:
         return {}
-    found: EnqueuedJob | Batch | TaskResult | int | str
+    handle: EnqueuedJob | Batch | TaskResult | int | str
     try:
         # A task result has the same id as its job, but different statuses.
-        found = job if isinstance(job, EnqueuedJob | Batch) else get_job(id_in(job))
-        shown = progress_shown(found)
+        handle = job if isinstance(job, EnqueuedJob | Batch) else get_job(id_in(job))
+        progress = progress_shown(handle)
     except JobNotFound:
         return {}
     except ShardUnavailable:
         # The script polls through the outage.
-        found, shown = job, ShownProgress("waiting")
-    values = _for_scripts(context, found, is_live=not shown.has_ended)
+        handle = job
+        progress = ShownProgress("waiting")
+    values = _for_scripts(context, handle, is_live=not progress.has_ended)
     query = values["reload_query"] if reload else "?reload=0"
-    return {"progress": shown, "url": progress_url(found) + query, **values}
+    return {"progress": progress, "url": progress_url(handle) + query, **values}
 
 
 @register.inclusion_tag("pgjobs/output.html", takes_context=True)
@@ -82,7 +83,8 @@ def _for_scripts(context: template.Context, job: object, *, is_live: bool) -> di
     if is_live and not query and hasattr(request, "_cache_update_cache"):
         # Django's page cache would answer every reload with the unfinished job.
         vars(request)["_cache_update_cache"] = False
-    # A later tag may show what the request has enqueued, and can't take back a <meta> refresh.
+    # A later tag may show a job that this request has enqueued, which must stop reloads. By then a
+    # <meta> refresh couldn't be taken back, so render none if the request has enqueued anything.
     may_refresh = not query and not record_of(request).job_ids
     return {
         "reload_query": query,
@@ -96,7 +98,10 @@ def _for_scripts(context: template.Context, job: object, *, is_live: bool) -> di
 
 
 def _note_shown(request: object, job: object) -> bool:
-    """Note a job or batch on the page. Return whether the request has enqueued any of those."""
+    """Record that the page shows a job or batch.
+
+    Return whether this request has enqueued any of the jobs or batches that the page shows so far.
+    """
     record = record_of(request)
     shown_id = parse_id(id_in(job))
     if record.has_enqueued(shown_id, is_batch=isinstance(job, Batch)):
@@ -108,12 +113,15 @@ def _reload_query(request: object, *, shows_own_job: bool) -> str:
     """Return the parameter of a bar's URL that keeps a reload from repeating a side effect."""
     if getattr(request, "method", None) in {"GET", "HEAD", None}:
         return "?reload=0" if shows_own_job else ""
-    # A script's POST isn't repeated with its page, unless the page sends it without the user.
+    # Reloading doesn't repeat a script's POST, unless the page sends it without a user's action.
     return "?reload=0" if _is_page_load(request) else "?reload=user"
 
 
 def _is_page_load(request: object) -> bool:
-    """Tell a page from an inserted fragment, where a refresh in <noscript> takes effect."""
+    """Return whether the request loads a whole page, as opposed to a fragment for a script.
+
+    In an inserted fragment, a refresh in <noscript> would take effect although scripts are on.
+    """
     headers = getattr(request, "headers", None)
     return (
         headers is not None
