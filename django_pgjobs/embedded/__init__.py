@@ -66,8 +66,8 @@ def run_worker_here(
     worker_check.acquire(blocking=False)
     settings = get_settings()
     # A chosen number of processes is a maximum, and the process pool takes one of them.
-    chosen = settings.process_concurrency
-    commands = chosen - 1 if chosen else COMMAND_CONCURRENCY
+    max_processes = settings.process_concurrency
+    commands = max_processes - 1 if max_processes else COMMAND_CONCURRENCY
     options = WorkerOptions(
         queues=queues,
         excluded_queues=excluded,

@@ -62,8 +62,10 @@ _RESTART_AFTER: Final = timedelta(seconds=5)
 #: Seconds between checks of tables that can't be used yet, as before ``migrate``.
 _RECHECK_TABLES_EVERY: Final = 3.0
 
-#: Seconds for which long jobs may postpone the web server's ``max_requests``, and between checks.
+#: Seconds for which long jobs may postpone the web server's ``max_requests``.
 _RECYCLE_WITHIN: Final = 3600.0
+
+#: Seconds between checks of whether those jobs have finished.
 _RECHECK_JOBS_EVERY: Final = 0.2
 
 #: Extra seconds after the shutdown timeout for recording the last outcomes.
@@ -146,8 +148,11 @@ class EmbeddedWorker:
         work = partial(self._work, sends_alerts=bool(watchers))
         threads = [self._thread("pgjobs-embedded", work)]
         relayed = relayed_logging()
-        threads += [self._thread("pgjobs-maintenance", relayed(one.run)) for one in maintainers]
-        threads += [self._thread("pgjobs-alerts", one.run) for one in watchers]
+        threads += [
+            self._thread("pgjobs-maintenance", relayed(maintainer.run))
+            for maintainer in maintainers
+        ]
+        threads += [self._thread("pgjobs-alerts", watcher.run) for watcher in watchers]
         with empty_scope():
             for thread in threads:
                 thread.start()
@@ -179,7 +184,7 @@ class EmbeddedWorker:
         module = str(getattr(handle_in_server, "__module__", ""))
         if module.startswith("gunicorn.workers.") and _is_main_thread():
             signal.signal(signal.SIGTERM, handle)
-            # As gunicorn has it, so that the signal doesn't disturb a request.
+            # gunicorn sets this too, so that the signal doesn't interrupt a request.
             signal.siginterrupt(signal.SIGTERM, False)
 
     async def _wrap_server_sigterm(self) -> None:
@@ -249,7 +254,7 @@ class EmbeddedWorker:
             self._stopping.wait(_RESTART_AFTER.total_seconds())
 
     def _take_reached_limit(self) -> RequestLimit | None:
-        """Return the server's request limit to the one request that reaches it."""
+        """Return the server's request limit if this request is the first to reach it, or None."""
         with self._starting:
             if not self._has_served:
                 self._has_served = True
@@ -264,8 +269,8 @@ class EmbeddedWorker:
         """Let the jobs finish while the process still serves requests, and then end it.
 
         The server starts a replacement only after the exit, so visitors would wait for a drain
-        there. The worker pauses its claims, or overlapping jobs would keep it busy forever. But it
-        claims while a long job runs, or mail would wait for that.
+        at that point. The worker pauses its claims, or overlapping jobs would keep it busy
+        forever. But it keeps claiming while a long job runs, or mail would wait for that job.
         """
         deadline = monotonic() + _RECYCLE_WITHIN
         if self._worker is not None and not self._worker.is_idle:
@@ -295,18 +300,18 @@ class EmbeddedWorker:
         # A forked child inherits the exit hooks, but not the worker.
         if self._pid != os.getpid():
             return
-        longest = self.options.settings.shutdown_timeout.total_seconds()
+        shutdown_timeout = self.options.settings.shutdown_timeout.total_seconds()
         if timeout is None:
-            timeout = longest
+            timeout = shutdown_timeout
         with _sigterm_ignored():
             self._request_stop(timeout, spares_once_only=spares_once_only)
             if spares_once_only and self._worker is not None and self._worker.has_once_only_jobs:
-                timeout = longest
+                timeout = shutdown_timeout
             # One deadline for all threads: the server kills a process that takes much longer.
-            end = monotonic() + timeout + _SLACK
+            deadline = monotonic() + timeout + _SLACK
             try:
                 for thread in self._threads:
-                    thread.join(max(end - monotonic(), 0))
+                    thread.join(max(deadline - monotonic(), 0))
             finally:
                 # Even after a second Ctrl-C, the next exit hook must not wait again.
                 self._threads = []
@@ -367,13 +372,16 @@ def _before_exit(function: Callable[[], None]) -> None:
     # If multiprocessing started this process, as uvicorn --workers does, its cleanup comes even
     # earlier, and would terminate the handlers' children.
     Finalize(None, function, exitpriority=sys.maxsize)
-    # For a server that embeds Python and runs only these.
+    # For a server that embeds Python and runs only the atexit hooks.
     atexit.register(function)
 
 
 @contextmanager
 def _sigterm_ignored() -> Iterator[None]:
-    """Survive a repeated SIGTERM: a server's parent process sends one after Ctrl-C or its own."""
+    """Ignore SIGTERM during a block.
+
+    A server's parent process sends another SIGTERM after Ctrl-C, or when it gets one itself.
+    """
     previous = signal.getsignal(signal.SIGTERM)
     if previous is None or not _is_main_thread():
         yield
@@ -389,7 +397,10 @@ def _sigterm_ignored() -> Iterator[None]:
 
 @contextmanager
 def _on_ctrl_c(function: Callable[[], None]) -> Iterator[None]:
-    """Call a function on the first SIGINT. An exception would exit before jobs are requeued."""
+    """During a block, call ``function`` on the first SIGINT instead of raising KeyboardInterrupt.
+
+    The exception would end the process before its jobs are requeued.
+    """
     previous = signal.getsignal(signal.SIGINT)
     if not (callable(previous) and _is_main_thread()):
         yield

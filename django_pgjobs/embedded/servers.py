@@ -1,7 +1,7 @@
 """What an embedded worker needs to know about gunicorn and uvicorn.
 
-Neither passes its server object to the application, but both handle SIGTERM with a method of it.
-Only gunicorn's own ASGI worker leaves that signal to its event loop.
+Neither passes its server object to the application, but both install one of that object's methods
+as the SIGTERM handler. Only gunicorn's own ASGI worker leaves that signal to its event loop.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def take_over_request_limit() -> RequestLimit | None:
     if server := _find_server("uvicorn."):
         return _take_from_uvicorn(server)
     if server := _find_gunicorn_asgi():
-        # It counts a request only when that ends.
+        # This server counts a request only when the request ends.
         return _take_from_gunicorn(server, uncounted=1)
     return None
 
@@ -57,21 +57,24 @@ def _take_from_gunicorn(server: Any, *, uncounted: int = 0) -> RequestLimit | No
 
 
 def _take_from_uvicorn(server: Any) -> RequestLimit | None:
-    # Newer versions keep a copy, with jitter.
+    # Newer versions of uvicorn keep a copy of the limit on the server, with jitter added.
     owner = server if "limit_max_requests" in vars(server) else server.config
     limit = getattr(owner, "limit_max_requests", None)
     if limit is None or limit >= sys.maxsize:
         return None
     owner.limit_max_requests = None
     return RequestLimit(
-        # It counts a request only when that ends.
+        # uvicorn counts a request only when the request ends.
         is_reached=lambda: server.server_state.total_requests + 1 >= limit,
         end_process=lambda: setattr(server, "should_exit", True),
     )
 
 
 def may_become_uvicorn() -> bool:
-    """Return whether uvicorn may be about to serve. gunicorn may fork first, and has a hook."""
+    """Return whether uvicorn may be about to serve in this process.
+
+    Not under gunicorn, which may fork first, and has a hook that can start the worker.
+    """
     return "uvicorn" in sys.modules and "gunicorn.arbiter" not in sys.modules
 
 
@@ -91,7 +94,10 @@ def wait_for_uvicorn() -> AbstractEventLoop | None:
 
 
 def _find_server(package: str) -> Any:
-    """Return the object that handles SIGTERM, behind our wrappers, if it is from that package."""
+    """Return the server object that handles SIGTERM, if it comes from ``package``, or None.
+
+    The handler may be wrapped in one of ours.
+    """
     handler: Any = signal.getsignal(signal.SIGTERM)
     method = inspect.unwrap(handler)
     if inspect.ismethod(method) and method.__module__.startswith(package):
