@@ -28,21 +28,21 @@ REPORTING: Final = Assumption(
 
 
 def find_reporter() -> Reporter | None:
-    """Return what reports to Sentry, or None if the project doesn't use it."""
+    """Return the Sentry reporter, or None if the project doesn't use Sentry."""
     if "sentry_sdk" not in sys.modules:
         return None
-    return _load_reporter() if _is_wanted() and REPORTING.holds else None
+    return _load_reporter() if _is_enabled() and REPORTING.holds else None
 
 
 def require_scrubbing() -> None:
     """Raise ImproperlyConfigured if encrypted arguments could reach Sentry."""
-    if get_settings().encryption_keys and _is_wanted():
+    if get_settings().encryption_keys and _is_enabled():
         REPORTING.require()
         _load_reporter().require_scrubbing()
 
 
-def _is_wanted() -> bool:
-    # Version 1 has neither this function nor isolation scopes.
+def _is_enabled() -> bool:
+    # Version 1 of the SDK has neither this function nor isolation scopes.
     is_initialized = getattr(sys.modules.get("sentry_sdk"), "is_initialized", None)
     return bool(is_initialized and is_initialized() and get_settings().sentry)
 

@@ -41,7 +41,9 @@ _SHORTCUTS: Final = {
 
 def check_in(context: JobContext, status: str) -> None:
     """Report the status of a scheduled run. All attempts of its job share one check-in."""
-    slot = context.slot if get_settings().sentry_check_ins and not context.tenant_id else None
+    if not get_settings().sentry_check_ins or context.tenant_id:
+        return
+    slot = context.slot
     if slot is None or slot.at is None:
         return
     for schedule in registry.schedules:
@@ -85,12 +87,17 @@ def config_of(options: ScheduleOptions) -> Any:
 
 
 def runtime_of(job: JobDefinition, attempts: int) -> int:
-    """Return the minutes that a run may take with its retries. Without a timeout, it has a day."""
+    """Return the minutes that a run may take, including retries.
+
+    A job without a timeout gets one day for all of its attempts, plus the delays between them.
+    """
     backoff = job.backoff.cap if isinstance(job.backoff, Backoff) else job.backoff
     delay = backoff if isinstance(backoff, timedelta) else get_settings().backoff_cap
     timeout = None if job.progress_extends_timeout else job.effective_timeout
-    work = attempts * ((timeout + _MARGIN) / _MINUTE) if timeout else timedelta(days=1) / _MINUTE
-    return ceil(min(work + (attempts - 1) * (delay / _MINUTE), _LONGEST_RUN / _MINUTE))
+    work_minutes = (
+        attempts * ((timeout + _MARGIN) / _MINUTE) if timeout else timedelta(days=1) / _MINUTE
+    )
+    return ceil(min(work_minutes + (attempts - 1) * (delay / _MINUTE), _LONGEST_RUN / _MINUTE))
 
 
 def _digest(text: str) -> str:

@@ -81,7 +81,8 @@ class Reporter:
         Args:
             is_private: whether the jobs have encrypted arguments.
         """
-        first, running = contexts[0], _Running(is_private)
+        first = contexts[0]
+        running = _Running(is_private)
         # The jobs of a chunk come from different traces.
         headers = claimed_meta(first).get(SENTRY_TRACE) if len(contexts) == 1 else None
         with ExitStack() as stack:
@@ -105,7 +106,10 @@ class Reporter:
                 span.status = "error"
 
     def copy_scope(self, *, has_failed: bool) -> Context:
-        """Note how the handler has ended. Return variables whose scope outlasts the attempt's."""
+        """Record whether the handler has failed, and return a copy of the context variables.
+
+        The copy has its own Sentry scope, which remains usable after the attempt's has closed.
+        """
         if has_failed and (running := _running.get()):
             running.has_failed = True
         with _sdk.isolation_scope():
@@ -147,8 +151,8 @@ def _trace_headers() -> dict[str, str] | None:
     is_tracing = options["traces_sample_rate"] is not None or options["traces_sampler"]
     if not (is_tracing and _current_span()):
         return None
-    found = {"sentry-trace": _sdk.get_traceparent(), "baggage": _sdk.get_baggage()}
-    return {key: text for key, text in found.items() if text and len(text) <= _LONGEST_HEADER}
+    headers = {"sentry-trace": _sdk.get_traceparent(), "baggage": _sdk.get_baggage()}
+    return {key: text for key, text in headers.items() if text and len(text) <= _LONGEST_HEADER}
 
 
 def _describe(scope: Scope, context: JobContext, *, is_new: bool = True) -> None:
@@ -166,7 +170,10 @@ def _describe(scope: Scope, context: JobContext, *, is_new: bool = True) -> None
 
 
 def _streaming_api() -> Any:
-    """Return the module for streamed spans: always in version 3, and on request in version 2."""
+    """Return the SDK's module for streamed spans, or None if spans aren't streamed.
+
+    Version 3 always streams them, and version 2 does if the project has turned that on.
+    """
     is_streaming = _sdk.get_client().options.get("trace_lifecycle") == "stream"
     if is_streaming or not hasattr(_sdk, "start_transaction"):
         return import_module("sentry_sdk.traces")
@@ -185,18 +192,23 @@ def _transaction(context: JobContext, headers: dict[str, str]) -> Iterator[Any]:
         "messaging.destination.name": context.queue,
         "messaging.message.retry.count": context.attempt - 1,
     }
-    started: AbstractContextManager[Any]
+    span_manager: AbstractContextManager[Any]
     if traces := _streaming_api():
-        traces.continue_trace(headers) if headers else traces.new_trace()
+        if headers:
+            traces.continue_trace(headers)
+        else:
+            traces.new_trace()
         attributes = {"sentry.op": _OPERATION, "sentry.segment.name.source": "task", **data}
-        started = traces.start_span(name=context.name, attributes=attributes, parent_span=None)
+        span_manager = traces.start_span(
+            name=context.name, attributes=attributes, parent_span=None
+        )
     else:
         Scope.get_isolation_scope().set_new_propagation_context()
         continued = _sdk.continue_trace(headers, op=_OPERATION, name=context.name, source="task")
         for key, value in data.items():
             continued.set_data(key, value)
-        started = _sdk.start_transaction(continued)
-    with started as span:
+        span_manager = _sdk.start_transaction(continued)
+    with span_manager as span:
         yield span
 
 

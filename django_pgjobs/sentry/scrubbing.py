@@ -23,7 +23,7 @@ _FILTERED: Final = "[Filtered]"
 
 _OWN_CONTEXTS: Final = ("trace", "runtime", "job")
 _OWN_TAGS: Final = ("job.name", "job.queue", "job.tenant", "celery_task_id")
-_OF_BREADCRUMB: Final = ("type", "category", "level", "timestamp")
+_BREADCRUMB_KEYS: Final = ("type", "category", "level", "timestamp")
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,21 +34,21 @@ class _Scrubber:
     original: Callable[[Any, Any], Any]
     is_private: Callable[[], bool]
 
-    def __call__(self, item: Any, hint: Any) -> Any:
+    def __call__(self, event: Any, hint: Any) -> Any:
         if _ON_PROBE in hint:
-            return hint[_ON_PROBE](item)
+            return hint[_ON_PROBE](event)
         if not hint.get(IS_PRIVATE, self.is_private()):
-            return self.original(item, hint)
+            return self.original(event, hint)
         if self.option == "before_send_log":
             return None
         if self.option == "before_send_span":
             # After an error or None, the SDK drops an event, but sends a span as it was.
             with suppress(Exception):
-                item = self.original(item, hint) or item
-            _scrub_streamed_span(item)
-        elif (item := self.original(item, hint)) is not None:
-            scrub(item)
-        return item
+                event = self.original(event, hint) or event
+            _scrub_streamed_span(event)
+        elif (event := self.original(event, hint)) is not None:
+            scrub(event)
+        return event
 
 
 def install_scrubbers(is_private: Callable[[], bool]) -> None:
@@ -61,14 +61,17 @@ def install_scrubbers(is_private: Callable[[], bool]) -> None:
     for name in ("before_send", "before_send_transaction", "before_send_span", "before_send_log"):
         original = options.get(name) or (options.get("_experiments") or {}).get(name)
         if not isinstance(original, _Scrubber):
-            options[name] = _Scrubber(name, original or (lambda item, _: item), is_private)
+            options[name] = _Scrubber(name, original or (lambda event, _: event), is_private)
     if not SCRUBBING.holds:
         # Its own integrations would keep sending, so it isn't enough that we stop.
         sentry_sdk.get_client().close()
 
 
 def _probe_scrubbers() -> bool:
-    """A running client obeys changed options. If it does, this event is never sent."""
+    """Return whether a running client uses the scrubbers that were put in its options.
+
+    If it does, a scrubber drops the probe event, so Sentry never receives it.
+    """
     seen: list[object] = []
     event: Any = {"message": "django-pgjobs cannot scrub this SDK's events", "threads": {}}
     sentry_sdk.get_client().capture_event(event, hint={_ON_PROBE: seen.append})
@@ -81,7 +84,10 @@ SCRUBBING: Final = Assumption(
 
 
 def mark_private(event: Any, hint: Any) -> Any:
-    """Mark the events of a scope. Unlike a context variable, it reaches a job's own threads."""
+    """Mark an event for scrubbing. This is an event processor of the attempt's scope.
+
+    Unlike a context variable, the scope also reaches the threads that a job starts.
+    """
     hint[IS_PRIVATE] = True
     return event
 
@@ -100,10 +106,10 @@ def scrub(event: Any) -> None:
         event["message"] = f"{_FILTERED} ({source})"
     for part in ("logentry", "extra", "user", "request", "fingerprint", "_meta"):
         event.pop(part, None)
-    event["tags"] = _only(event.get("tags", {}), _OWN_TAGS)
-    event["contexts"] = _only(event.get("contexts", {}), _OWN_CONTEXTS)
+    event["tags"] = _keep_keys(event.get("tags", {}), _OWN_TAGS)
+    event["contexts"] = _keep_keys(event.get("contexts", {}), _OWN_CONTEXTS)
     if crumbs := event.get("breadcrumbs"):
-        crumbs["values"] = [_only(one, _OF_BREADCRUMB) for one in crumbs["values"]]
+        crumbs["values"] = [_keep_keys(crumb, _BREADCRUMB_KEYS) for crumb in crumbs["values"]]
     for span in (event["contexts"].get("trace", {}), *event.get("spans", [])):
         _scrub_span(span)
 
@@ -119,11 +125,11 @@ def _scrub_span(span: dict[str, Any]) -> None:
 def _scrub_streamed_span(span: dict[str, Any]) -> None:
     data = span.get("attributes") or {}
     is_job = data.get("sentry.op") == "queue.process"
-    kept = ("sentry.", "messaging.") if is_job else "sentry."
-    span["attributes"] = {key: data[key] for key in data if key.startswith(kept)}
+    kept_prefixes = ("sentry.", "messaging.") if is_job else "sentry."
+    span["attributes"] = {key: data[key] for key in data if key.startswith(kept_prefixes)}
     if not is_job:
         span["name"] = _FILTERED
 
 
-def _only(values: dict[str, Any], keys: tuple[str, ...]) -> dict[str, Any]:
+def _keep_keys(values: dict[str, Any], keys: tuple[str, ...]) -> dict[str, Any]:
     return {key: values[key] for key in keys if key in values}
