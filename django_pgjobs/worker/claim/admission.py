@@ -37,7 +37,7 @@ class Admission:
         room_in: Returns how many jobs the worker may claim from a queue, including prefetch.
         release: Requeues jobs that can neither start nor be blocked, because their row is locked
             or their cancellation was requested.
-        find_slow: Returns the last of some jobs, if they would wait too long for a slot.
+        find_slow: Returns the jobs at the end of a list that would wait too long for a slot.
         prefetches: If False, no claim exceeds the room: admitted jobs would wait for a slot.
         has_one_thread: The worker's thread pool runs one job at a time.
     """
@@ -50,6 +50,7 @@ class Admission:
     find_slow: Callable[[list[ClaimedJob]], list[ClaimedJob]] = lambda jobs: []
     prefetches: bool = True
     has_one_thread: bool = False
+    #: The minimum size of the next claim. It grows while no claimed job can start. See ``room``.
     _reach: int = 0
 
     def __post_init__(self) -> None:
@@ -77,8 +78,8 @@ class Admission:
     ) -> list[ClaimedJob]:
         """Return the jobs that may start, and undo the others' claims.
 
-        ``jobs`` is ordered by urgency. A bypass (see ``by_name.py``) claims only jobs that have
-        room, even if their queue has none.
+        ``jobs`` is ordered by urgency. A claim by name (see ``by_name.py``) takes only jobs whose
+        pool has room, even if their queue has none.
         """
         claim = self._new_claim(connection, jobs)
         check_claim(claim)
@@ -91,8 +92,10 @@ class Admission:
         if slow := self.find_slow(admitted):
             admitted = admitted[: -len(slow)]
         if len(admitted) < len(jobs):
-            kept = {job.id for job in admitted}
-            self._unclaim(connection, [job for job in jobs if job.id not in kept], claim.refusals)
+            admitted_ids = {job.id for job in admitted}
+            self._unclaim(
+                connection, [job for job in jobs if job.id not in admitted_ids], claim.refusals
+            )
             self.unblocker.wake_others(connection, jobs[0].queue_name, len(slow))
         if self.prefetches and not is_by_name:
             self._reach = 0 if admitted else min(2 * len(jobs), _MAX_REACH)
@@ -101,7 +104,7 @@ class Admission:
         return admitted
 
     def requeue(self, connection: Connection, jobs: list[ClaimedJob]) -> None:
-        """Undo the claims of jobs of one queue before any gate counts them, for other workers."""
+        """Return jobs of one queue to pending for other workers, before any gate counts them."""
         self._unclaim(connection, jobs, {})
         settle_claim(self._new_claim(connection, jobs))
         self.unblocker.wake_others(connection, jobs[0].queue_name, len(jobs))
@@ -127,8 +130,8 @@ class Admission:
         reasons = [refusals.get(job.id) or Refusal(job.id, None) for job in jobs]
         tokens = [job.fence_token for job in jobs]
         blocked = set(block_jobs(connection, reasons, tokens, worker_id=self.worker_id))
-        if left := [job for job in jobs if job.id not in blocked]:
-            self.release(left)
+        if not_blocked := [job for job in jobs if job.id not in blocked]:
+            self.release(not_blocked)
         # A gate may have opened just before these jobs were blocked, and another job may be able
         # to use a permit that they could not.
         self.unblocker.unblock_after(connection, jobs)

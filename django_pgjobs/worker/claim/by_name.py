@@ -1,8 +1,11 @@
-"""Bypass: a saturated worker claims by job name, so that one kind of job can't hold up the rest.
+"""Claims by name: keep one kind of job from holding up the rest in a saturated worker.
 
 The ordinary claim takes the front of a queue, and only if all of the queue's pools have room.
-While that leaves jobs waiting, ``ByNameClaimer`` lists the next job of each name. Its ``_plan``
-then chooses a kind of claim, and shares.py its jobs. See docs/internals/claiming.md.
+While that leaves jobs waiting, ``ByNameClaimer`` *searches*: it lists the next job of each name.
+Its ``_plan`` then chooses a kind of claim, and shares.py chooses the jobs.
+
+An *express* claim takes one job for a full pool, which runs in a spare thread or ahead of the
+prefetched jobs. A *crowd* is more than ``CROWD`` waiting tenants. See docs/internals/claiming.md.
 """
 
 from __future__ import annotations
@@ -42,12 +45,16 @@ SLOW: Final = 5.0
 #: it, and turn out to be long.
 _SPARES_FOR_NAMES: Final = 2
 
-#: The most claims after one list. One comes back empty if others have locked or taken its jobs.
+#: The most claims to try from one list. A claim is empty if other workers have locked or taken
+#: its jobs.
 _MAX_TRIES: Final = 4
 
 
 class _Line(NamedTuple):
-    """The next jobs of one pool in one queue, and those of them that priorities let go first."""
+    """The next jobs of one pool in one queue.
+
+    The ``candidates`` are those of them that don't have to wait for a higher priority.
+    """
 
     pool: str
     queue: str
@@ -62,6 +69,7 @@ class _Line(NamedTuple):
 
 class _Plan(NamedTuple):
     line: _Line
+    #: Whether to share the slots among the job names, instead of claiming in order of urgency.
     shares_slots: bool
     express_pool: str | None = None
 
@@ -74,11 +82,14 @@ class ByNameClaimer:
     poller: Poller
     queue_shares: QueueShares
     _search_at: float = inf
+    #: When the slots may next be shared by name in a line that has a crowd.
     _share_crowd_at: float = 0.0
+    #: For each queue, the tenant after which its next list starts.
     _after_tenants: dict[str, int] = field(default_factory=dict)
     #: The last list, by pool and queue. Once used, it only tells whether a new one is worthwhile.
     _listed: dict[str, dict[str, list[NextJob]]] = field(default_factory=dict)
-    _is_unused: bool = False
+    #: Whether the last search has led to a plan that ``claim`` hasn't acted on yet.
+    _has_fresh_list: bool = False
     #: The names that were claimed in vain since a job last started: locked, or blocked at a gate.
     failed_picks: set[tuple[str, int, str]] = field(default_factory=set)
     #: Returns whether the last list may lead to a claim. Cheap, and safe in any thread.
@@ -120,12 +131,12 @@ class ByNameClaimer:
         context = self.context
         order = self.context.order
         self._search_if_due()
-        is_search = self._is_unused
-        self._is_unused = False
+        is_search = self._has_fresh_list
+        self._has_fresh_list = False
         if not is_search:
             if not (self._listed and self._plan(is_search=False, ignores_caps=refills_cap)):
                 return [], None
-            # Otherwise a job could overtake a higher priority that has arrived since.
+            # List again, or a job could overtake one of a higher priority that has arrived since.
             self._list(self.poller.list_pending() if order.has_many else order.names)
         for _ in range(_MAX_TRIES):
             if not (plan := self._plan(is_search=is_search)):
@@ -192,7 +203,7 @@ class ByNameClaimer:
         pause = min(_PAUSE_FACTOR * (monotonic() - started_at), longest)
         pause = max(pause, context.stretch(SEARCH_EVERY))
         self._search_at = monotonic() + pause if queues or self._is_full() else inf
-        self._is_unused = self._plan(is_search=True) is not None
+        self._has_fresh_list = self._plan(is_search=True) is not None
 
     def _list(self, queues: list[str]) -> None:
         context = self.context
@@ -206,8 +217,11 @@ class ByNameClaimer:
         for job in list_next_jobs(connection, after, walked=MAX_TENANTS, default_weight=weight):
             pages[job.queue].append(job)
         for queue, page in pages.items():
-            favors_site = context.settings.protect_shares and _is_crowd(page)
-            for job in add_site_jobs(context, page) if favors_site else page:
+            if context.settings.protect_shares and _is_crowd(page):
+                jobs = add_site_jobs(context, page)
+            else:
+                jobs = page
+            for job in jobs:
                 by_queue = self._listed.setdefault(context.pool_of(job.job_name), {})
                 by_queue.setdefault(queue, []).append(job)
 
@@ -221,6 +235,7 @@ class ByNameClaimer:
         for queue in set[str]().union(*pools):
             after = self._after_tenants.get(queue, -1)
             tenants = {job.tenant_id for queues in pools for job in queues.get(queue, ())}
+            # Sort in the order of the walk, which wraps around after the highest tenant.
             walked = sorted((tenant <= after, tenant) for tenant in tenants)[:MAX_TENANTS]
             _, self._after_tenants[queue] = walked[-1]
 
@@ -229,24 +244,24 @@ class ByNameClaimer:
         capacity = self.context.capacity
         in_flight = self.context.in_flight
         pools = self._random.sample(list(self._listed), len(self._listed))
-        lines = {pool: self._lines_of(pool, ignores_caps=ignores_caps) for pool in pools}
-        full = [pool for pool in pools if not capacity.room_in(pool)]
+        lines = {pool: self._build_lines(pool, ignores_caps=ignores_caps) for pool in pools}
+        full_pools = [pool for pool in pools if not capacity.room_in(pool)]
         express = (self._plan_express(lines[pool], is_search=is_search) for pool in pools)
         plan = next(filter(None, express), None)
         if plan is None:
-            with_room = [line for pool in pools if pool not in full for line in lines[pool]]
+            with_room = [line for pool in pools if pool not in full_pools for line in lines[pool]]
             plan = self._plan_room(with_room)
         spare = capacity.loads.get(SPARE)
         spare_jobs = spare.in_flight if spare else 0
         self.is_ready = lambda: bool(
             plan
-            or any(map(capacity.room_in, full))
+            or any(map(capacity.room_in, full_pools))
             or (spare and spare.in_flight < spare_jobs)
             or (pools and in_flight.below_caps)
         )
         return plan
 
-    def _lines_of(self, pool: str, *, ignores_caps: bool) -> list[_Line]:
+    def _build_lines(self, pool: str, *, ignores_caps: bool) -> list[_Line]:
         """Return what a pool could run next, in the order of the queues' turns."""
 
         def usable(jobs: list[NextJob]) -> list[NextJob]:
@@ -269,8 +284,9 @@ class ByNameClaimer:
     def _plan_express(self, lines: list[_Line], *, is_search: bool) -> _Plan | None:
         """Plan one job for a full pool, of a name that holds no slot and isn't known to be slow.
 
-        A pool that is moving will soon have room. So it gets only one such job for each search,
-        and none that has never run. If there is no such name, a tenant may get a spare thread.
+        A pool that isn't stalled will soon have room. So it gets only one such job for each
+        search, and none whose name has never run. If no name qualifies, a tenant that holds no
+        thread may get a spare one.
         """
         capacity = self.context.capacity
         eligible = lines[:1] if self.context.order.is_strict else lines
@@ -315,26 +331,37 @@ class ByNameClaimer:
         return [job for job in line.candidates if job.tenant_id not in served]
 
     def _find_priority_to_go_first(self, line: _Line) -> float:
-        """Return what it takes to go ahead of the prefetched jobs. Only one job at a time does."""
-        own = [attempt for attempt in self.context.all_attempts() if attempt.pool == line.pool]
+        """Return the lowest priority with which a job may go ahead of the prefetched jobs.
+
+        It is infinite if another job already has that position, or if the order is strict and the
+        pool has jobs of another queue.
+        """
+        pool_attempts = [
+            attempt for attempt in self.context.all_attempts() if attempt.pool == line.pool
+        ]
         is_strict = self.context.order.is_strict
         if any(
             attempt.is_express or (is_strict and attempt.job.queue_name != line.queue)
-            for attempt in own
+            for attempt in pool_attempts
         ):
             return inf
-        prefetched = [attempt.job for attempt in own if not attempt.has_begun]
+        prefetched = [attempt.job for attempt in pool_attempts if not attempt.has_begun]
         return max((job.priority for job in prefetched), default=-inf)
 
     def _plan_room(self, lines: list[_Line]) -> _Plan | None:
-        """Serve the line whose turn it is, unless the ordinary claim would do as well for all."""
+        """Plan a claim from the first of these lines, unless the ordinary claim would do as well.
+
+        All of the lines belong to pools that have room.
+        """
+        # A line is contested if some tenant has candidates with several names.
         contested = [
             line
             for line in lines
             if len(line.candidates) > len({job.tenant_id for job in line.candidates})
             and (monotonic() >= self._share_crowd_at or not line.is_crowded)
         ]
-        # The other lines are served too, or they would lose their turns.
+        # If one queue is closed to the ordinary claim, all lines are served by name. Otherwise
+        # the other lines would lose their turns.
         is_closed = not all(self.context.capacity.room(line.queue) for line in lines)
         if is_closed or (contested and (lines[0] in contested or not lines[0].is_crowded)):
             return _Plan(lines[0], shares_slots=lines[0] in contested)
@@ -344,9 +371,9 @@ class ByNameClaimer:
         context = self.context
         line = plan.line
         load = context.capacity.loads[line.pool]
-        most = 1 if plan.express_pool else context.settings.claim_batch_size
-        room = self.queue_shares.limit(line.queue, max(1, min(load.room, most)))
-        held = Counter(
+        max_jobs = 1 if plan.express_pool else context.settings.claim_batch_size
+        room = self.queue_shares.limit(line.queue, max(1, min(load.room, max_jobs)))
+        jobs_in_flight = Counter(
             (attempt.job.tenant_id, attempt.job.job_name)
             for attempt in context.all_attempts()
             if attempt.pool == line.pool
@@ -355,11 +382,11 @@ class ByNameClaimer:
         )
         if not plan.shares_slots:
             self._share_crowd_at = min(self._share_crowd_at, self._search_at)
-            return share_in_order(line.jobs, held, room, self._random)
+            return share_in_order(line.jobs, jobs_in_flight, room, self._random)
         if line.is_crowded and not plan.express_pool:
-            # Not again before a claim in order, and the search after that.
+            # Don't share a crowd's slots again until after a claim in order and the next search.
             self._share_crowd_at = inf
-        return share_slots(line.candidates, load, held, room, self._random)
+        return share_slots(line.candidates, load, jobs_in_flight, room, self._random)
 
 
 def _is_crowd(jobs: list[NextJob]) -> bool:

@@ -90,30 +90,30 @@ class OrphanedClaims:
     def note_error(self) -> None:
         """Note that a statement failed, and may have claimed jobs anyway."""
         now = monotonic()
-        longest = self.settings.statement_timeout.total_seconds()
-        self._search_at = [now, now + _ARRIVED_AFTER + longest]
+        statement_timeout = self.settings.statement_timeout.total_seconds()
+        self._search_at = [now, now + _ARRIVED_AFTER + statement_timeout]
 
     def requeue_if_due(self, session: Session, in_flight: AttemptsInFlight) -> None:
-        """Call ``release`` if it is time to search. After a database error, it stays due."""
+        """Requeue the orphans if it is time to search. After a database error, it stays due."""
         if not self._search_at or monotonic() < self._search_at[0]:
             return
-        released = self.release(session.connection, in_flight.tokens())
-        if len(released) < _MAX_ORPHANS:
+        requeued_ids = self.release(session.connection, in_flight.tokens())
+        if len(requeued_ids) < _MAX_ORPHANS:
             del self._search_at[0]
 
     def release(self, connection: Executor, in_flight: Sequence[FenceToken]) -> list[int]:
         """Requeue the worker's other jobs without counting the attempts, and return their IDs."""
-        lost = find_orphaned_claims(
+        orphans = find_orphaned_claims(
             connection, worker_id=self.worker_id, fence_tokens=in_flight, limit=_MAX_ORPHANS
         )
-        if lost:
+        if orphans:
             ended = end_attempts(
                 connection,
-                [_requeue(id=attempt.id, fence_token=attempt.fence_token) for attempt in lost],
+                [_requeue(id=attempt.id, fence_token=attempt.fence_token) for attempt in orphans],
                 worker_id=self.worker_id,
                 backoff_base=self.settings.backoff_base,
                 backoff_cap=self.settings.backoff_cap,
             )
             message = "orphaned claims released, their response was lost: count=%s worker=%s"
             logger.warning(message, len(ended), self.worker_id)
-        return [attempt.id for attempt in lost]
+        return [attempt.id for attempt in orphans]

@@ -58,23 +58,23 @@ class Chunks:
         if not any(sizes.values()):
             return []
         counts = Counter(
-            _kind_of(job)
+            _build_chunk_key(job)
             for job in jobs
             if sizes[job.job_name] and job.losses < SUSPECT_AFTER and job.refused_by is None
         )
-        more: list[ClaimedJob] = []
-        for kind, count in counts.items():
-            if missing := -count % (sizes[kind.job_name] or 1):
-                more += claim_chunk(
+        extra_jobs: list[ClaimedJob] = []
+        for chunk_key, count in counts.items():
+            if missing := -count % (sizes[chunk_key.job_name] or 1):
+                extra_jobs += claim_chunk(
                     connection,
-                    **kind._asdict(),
+                    **chunk_key._asdict(),
                     worker_id=self.worker_id,
                     limit=missing,
                     reach=missing * _REACH,
                     lease=self.lease,
                 )
-        _note_verdicts(connection, [*jobs, *more])
-        return note_caps(more, {job.tenant_id for job in jobs if job.is_capped})
+        _note_verdicts(connection, [*jobs, *extra_jobs])
+        return note_caps(extra_jobs, {job.tenant_id for job in jobs if job.is_capped})
 
     def form(self, attempts: Sequence[Attempt]) -> None:
         """Group attempts that are about to start into chunks."""
@@ -83,9 +83,9 @@ class Chunks:
         groups: defaultdict[ChunkKey, list[Attempt]] = defaultdict(list)
         for attempt in attempts:
             if self.size_of(attempt.job.job_name) and not attempt.is_suspect:
-                groups[_kind_of(attempt.job)].append(attempt)
-        for kind, group in groups.items():
-            size = self.size_of(kind.job_name) or 1
+                groups[_build_chunk_key(attempt.job)].append(attempt)
+        for chunk_key, group in groups.items():
+            size = self.size_of(chunk_key.job_name) or 1
             for start in range(0, len(group), size):
                 chunk = group[start : start + size]
                 for attempt in chunk:
@@ -97,13 +97,13 @@ def _note_verdicts(connection: Executor, jobs: Sequence[ClaimedJob]) -> None:
     for job in jobs:
         if (split := split_of(job.meta)) and split.samples:
             by_samples[tuple(split.samples)].append(job)
-    for samples, rest in by_samples.items():
+    for samples, split_jobs in by_samples.items():
         verdict = best_of(check_samples(connection, samples))
-        for job in rest:
+        for job in split_jobs:
             job.verdict = verdict
 
 
-def _kind_of(job: ClaimedJob) -> ChunkKey:
+def _build_chunk_key(job: ClaimedJob) -> ChunkKey:
     shared = encode({key: read_entry(job.meta, key) for key in (DATA, LANGUAGE)})
     split = split_of(job.meta)
     return ChunkKey(

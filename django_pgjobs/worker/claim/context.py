@@ -35,7 +35,7 @@ class ClaimContext:
     random: Random
 
     def stretch(self, seconds: float, *, trips: int = 25) -> float:
-        """Lengthen an interval to some round trips, but not beyond the poll interval.
+        """Lengthen an interval to ``trips`` round trips, but not beyond the poll interval.
 
         Otherwise the claimer of a distant server would spend its time on periodic checks.
         """

@@ -33,15 +33,15 @@ class IdlePools:
             capacity.idle_pools = self._ignored
 
     def after_claim(self, jobs: list[ClaimedJob]) -> list[ClaimedJob]:
-        """Return the claimed jobs that an idle pool has no room for, which are never all."""
+        """Return the claimed jobs that an idle pool has no room for. Each pool keeps one job."""
         pools = {name: self.context.pool_of(name) for name in {job.job_name for job in jobs}}
         surplus = []
         for pool in set(pools.values()):
             load = self.context.capacity.loads[pool]
             load.note_claim()
             if pool in self._ignored:
-                own = [job for job in jobs if pools[job.job_name] == pool]
-                surplus += _alternate_tenants(own)[max(1, load.room) :]
+                pool_jobs = [job for job in jobs if pools[job.job_name] == pool]
+                surplus += _alternate_tenants(pool_jobs)[max(1, load.room) :]
         return surplus
 
 

@@ -154,23 +154,23 @@ class Sleeper(IdleBackoff):
         self._follow_pooler()
         capacity = self._context.capacity
         order = self._context.order
-        free = capacity.with_free_slots(order.served)
-        full = order.served - free
-        # A slot may have become free since the claim, and nobody announces its jobs again.
-        unread = full | self._skipped
+        free_queues = capacity.with_free_slots(order.served)
+        full_queues = order.served - free_queues
+        # A slot may have become free since the claim, and no NOTIFY repeats for the waiting jobs.
+        unread_queues = full_queues | self._skipped
         self._skipped = frozenset()
 
         def has_new_slot() -> bool:
-            return bool(capacity.with_free_slots(unread)) or self._by_name.is_ready()
+            return bool(capacity.with_free_slots(unread_queues)) or self._by_name.is_ready()
 
-        if self.is_marked_for(full):
+        if self.is_marked_for(full_queues):
             # Most jobs finish soon, so wait a moment before withdrawing the mark for full queues.
             if not self._context.in_flight.wait_for(has_new_slot, timeout=FULL_AFTER):
-                self.withdraw(keep=free)
+                self.withdraw(keep=free_queues)
             return
-        if self.should_mark(free):
-            self._mark(free)
-        timeout = min(self.next_wait(free), longest)
+        if self.should_mark(free_queues):
+            self._mark(free_queues)
+        timeout = min(self.next_wait(free_queues), longest)
         on_sleep()
         self._by_name.wait_for(has_new_slot, timeout=timeout)
 
@@ -186,7 +186,7 @@ class Sleeper(IdleBackoff):
                 wake_idle_workers(connection, queues, count=1)
 
     def _follow_pooler(self) -> None:
-        """Only poll while a pooler drops the notifications, and leave those to other workers."""
+        """Switch to polling while a pooler drops notifications, so that producers wake others."""
         settings = self._context.settings
         alias = settings.listen_database or settings.database
         self._listens = settings.listen and not must_poll(alias)

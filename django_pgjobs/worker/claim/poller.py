@@ -43,7 +43,7 @@ class Poller:
     _next_job_at: float = inf
 
     def stage(self, now: datetime | None) -> bool:
-        """Make the jobs pending that are due by ``now``. Return whether there were any."""
+        """Make the jobs that are due by ``now`` pending. Return whether there were any."""
         result = stage_jobs(self.context.session.connection, limit=_MAX_STAGED, now=now)
         self.note_next_job(result.next_due)
         longest = self.context.stretch(STAGE_EVERY)
@@ -92,8 +92,10 @@ class Poller:
     def _discover(self, queues: list[str]) -> bool:
         order = self.context.order
         if self.left:
-            new = self.left.exclude(self.context.session.connection, set(queues) - order.served)
-            queues = [*order.served.intersection(queues), *new]
+            new_queues = self.left.exclude(
+                self.context.session.connection, set(queues) - order.served
+            )
+            queues = [*order.served.intersection(queues), *new_queues]
         has_new = not order.served.issuperset(queues)
         order.add(queues)
         order.forget_unused(

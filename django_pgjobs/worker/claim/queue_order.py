@@ -56,8 +56,8 @@ class QueueOrder:
         self.refilled: set[str] = set()
         #: The queues whose last claim found jobs, and may have left some.
         self.backlogged: set[str] = set()
-        #: The queues that hold their share, and so come last, with the slots per weight that one
-        #: more job would give them. See queue_shares.py.
+        #: The queues that already hold their share of the slots, and so come last. Each maps to
+        #: the slots per unit of weight that it would hold with one more job. See queue_shares.py.
         self.at_fair_share: dict[str, float] = {}
 
     def weight_of(self, queue: str) -> int:
@@ -112,7 +112,7 @@ class QueueOrder:
         return sorted(queues, key=lambda queue: (queue != preferred, queue not in expected))
 
     def rank(self, queues: Iterable[str]) -> list[str]:
-        """Return the served ones of ``queues``, in the order of their turns."""
+        """Return those of ``queues`` that are served, in the order of their turns."""
         return sorted(
             self.served.intersection(queues),
             key=lambda queue: (

@@ -1,7 +1,7 @@
 """Queue weights in slots: a queue that holds its share of a pool goes after the others.
 
-Counting jobs alone, a queue of long jobs would end up with nearly all slots, however light it is.
-The queues that are below their shares take turns as usual. See queue_order.py.
+If weights counted only jobs, a queue of long jobs would end up with nearly all slots, however low
+its weight. The queues that are below their shares take turns as usual. See queue_order.py.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ class QueueShares:
     context: ClaimContext
     #: The name of each queue's latest job, which predicts the pool and the run time of its next.
     _names: dict[str, str] = field(default_factory=dict)
-    #: How many jobs would fill the share of each queue that has rivals.
+    #: How many jobs would fill the share of each queue that competes with others for its pool.
     _room: dict[str, int] = field(default_factory=dict)
     #: The queues that have a backlog, by pool.
-    _rivals: dict[str, list[str]] = field(default_factory=dict)
+    _queues_by_pool: dict[str, list[str]] = field(default_factory=dict)
 
     def before_claim(self) -> None:
         """Work out which queues hold their shares, and how much the others lack."""
@@ -37,10 +37,10 @@ class QueueShares:
         # A claim that finds a queue empty ends its backlog.
         backlogged = order.backlogged & order.served
         self._names = {queue: name for queue, name in self._names.items() if queue in backlogged}
-        self._rivals = defaultdict(list)
+        self._queues_by_pool = defaultdict(list)
         for queue, name in self._names.items():
-            self._rivals[self.context.pool_of(name)].append(queue)
-        for pool, queues in self._rivals.items():
+            self._queues_by_pool[self.context.pool_of(name)].append(queue)
+        for pool, queues in self._queues_by_pool.items():
             if len(queues) > 1:
                 self._divide(pool, queues)
 
@@ -55,29 +55,29 @@ class QueueShares:
             return min(room, self._room.get(queue, room))
         # Nothing is known of a new backlog, whose jobs may be long and may need any pool.
         shares = [
-            self._share_of(queue, pool, self._weight_of([queue, *queues]))
-            for pool, queues in self._rivals.items()
+            self._count_share(queue, pool, self._sum_weights([queue, *queues]))
+            for pool, queues in self._queues_by_pool.items()
         ]
         return min([room, *shares])
 
-    def _share_of(self, queue: str, pool: str, total_weight: int) -> int:
+    def _count_share(self, queue: str, pool: str, total_weight: int) -> int:
         size = self.context.capacity.loads[pool].size
         return max(1, round(size * self.context.order.weight_of(queue) / total_weight))
 
-    def _weight_of(self, queues: list[str]) -> int:
+    def _sum_weights(self, queues: list[str]) -> int:
         return sum(map(self.context.order.weight_of, queues))
 
     def _divide(self, pool: str, queues: list[str]) -> None:
         order = self.context.order
         load = self.context.capacity.loads[pool]
-        held = defaultdict[str, list[Attempt]](list)
+        attempts_by_queue = defaultdict[str, list[Attempt]](list)
         for attempt in self.context.all_attempts():
             if attempt.pool == pool:
-                held[attempt.job.queue_name].append(attempt)
-        total_weight = self._weight_of(queues)
+                attempts_by_queue[attempt.job.queue_name].append(attempt)
+        total_weight = self._sum_weights(queues)
         for queue in queues:
-            slots = count_slots(held[queue], load)
-            lacking = self._share_of(queue, pool, total_weight) - slots
+            slots = count_slots(attempts_by_queue[queue], load)
+            lacking = self._count_share(queue, pool, total_weight) - slots
             if lacking <= 0:
                 order.at_fair_share[queue] = (slots + 1) / order.weight_of(queue)
             jobs_per_slot = load.jobs_per_slot(self._names[queue])

@@ -1,4 +1,4 @@
-"""Takeover: an idle worker ends the backoff of jobs that others have refused and it may run.
+"""Staging refused jobs: an idle worker ends the backoff of those that it may be able to run.
 
 A worker refuses a job if it lacks the code or a key, as during a deploy. At the end of the backoff
 all workers would race for the job, and one that can't run it could win every time. So a worker
@@ -30,8 +30,9 @@ SEARCH_EVERY: Final = 5.0
 #: The most waiting jobs that a search reads.
 _MAX_WALKED: Final = 1_000
 
-#: The causes for which a try by every worker would harm the job. It would use up the free retries
-#: of the first two, and lengthen the backoff far beyond a short outage of the storage.
+#: The causes of a refusal for which a try by every worker would harm the job. For the first two,
+#: that would use up its free retries. For the third, it would lengthen the backoff far beyond a
+#: short outage of the storage.
 _LIMITED: Final = (UNBUILT, "unmigrated", STORAGE_OUTAGE)
 
 

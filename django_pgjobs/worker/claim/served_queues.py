@@ -33,15 +33,15 @@ class _ExcludedQueues:
 
 def find_excluded_queues(options: WorkerOptions, registry: Registry) -> ExcludedQueues | None:
     """Return the queues that a worker without ``--queues`` leaves to other workers, if any."""
-    left = Integrations(registry).find_excluded_queues(options)
+    excluded = Integrations(registry).find_excluded_queues(options)
     if not options.excluded_queues:
-        return left
-    names = frozenset(options.excluded_queues).union(left.declared if left else ())
-    return _ExcludedQueues(names, left)
+        return excluded
+    names = frozenset(options.excluded_queues).union(excluded.declared if excluded else ())
+    return _ExcludedQueues(names, excluded)
 
 
 def choose_queues(
-    options: WorkerOptions, registry: Registry, left: ExcludedQueues | None
+    options: WorkerOptions, registry: Registry, excluded: ExcludedQueues | None
 ) -> dict[str, int]:
     """Return the weight of each queue to serve at startup, and warn of likely mistakes."""
     default = options.settings.default_queue
@@ -50,8 +50,8 @@ def choose_queues(
         message = "no job declares this queue: queue=%s declared=%s"
         logger.warning(message, queue, ",".join(sorted(declared)))
     if options.queues is None:
-        own = declared - left.declared if left else declared
-        return dict.fromkeys(sorted(own), DEFAULT_WEIGHT)
+        served = declared - excluded.declared if excluded else declared
+        return dict.fromkeys(sorted(served), DEFAULT_WEIGHT)
     _warn_of_foreign_weights(options.queues, declared)
     return dict(options.queues)
 
@@ -61,8 +61,8 @@ def _warn_of_foreign_weights(queues: Iterable[str], declared: Collection[str]) -
     for name in queues:
         match = _FOREIGN_WEIGHT.fullmatch(name)
         if match and name not in declared and int(match["weight"]) <= MAX_WEIGHT:
-            meant = match["queue"] or previous
-            if meant in declared:
+            intended_queue = match["queue"] or previous
+            if intended_queue in declared:
                 message = "%r is read as the name of a queue. To set a weight, write %s=%s."
-                logger.warning(message, name, meant, match["weight"])
+                logger.warning(message, name, intended_queue, match["weight"])
         previous = name

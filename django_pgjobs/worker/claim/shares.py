@@ -18,7 +18,7 @@ from ...store.by_name import NextJob, Pick
 from ..capacity import PoolLoad
 
 #: The jobs in flight, by tenant and name.
-Held = Mapping[tuple[int, str], int]
+JobsInFlight = Mapping[tuple[int, str], int]
 
 
 def find_candidates(next_jobs: Sequence[NextJob]) -> list[NextJob]:
@@ -33,40 +33,48 @@ def find_candidates(next_jobs: Sequence[NextJob]) -> list[NextJob]:
 
 
 def share_slots(
-    candidates: Sequence[NextJob], load: PoolLoad, held: Held, room: int, random: Random
+    candidates: Sequence[NextJob],
+    load: PoolLoad,
+    in_flight: JobsInFlight,
+    room: int,
+    random: Random,
 ) -> list[Pick]:
-    """Deal the free slots, as up to ``room`` jobs."""
+    """Hand out the free slots one by one, and return picks for up to ``room`` jobs in all."""
     slots = min(room, max(1, ceil(load.size - load.taken)))
-    needs = _find_needs(candidates, held, slots, load.jobs_per_slot)
-    slots_of = {job.job_name: load.slots_of(job.job_name) for job in candidates}
+    needs = _find_needs(candidates, in_flight, slots, load.jobs_per_slot)
+    slots_by_name = {job.job_name: load.slots_of(job.job_name) for job in candidates}
     dealt: Counter[NextJob] = Counter()
     tenant_slots: Counter[int] = Counter()
     for _ in range(slots):
         (tenant,) = random.choices(list(needs), [max(need, 1e-9) for need in needs.values()])
-        own = (job for job in candidates if job.tenant_id == tenant)
+        tenant_jobs = (job for job in candidates if job.tenant_id == tenant)
         job = min(
-            own, key=lambda rival: (slots_of[rival.job_name], load.times.turn_of(rival.job_name))
+            tenant_jobs,
+            key=lambda candidate: (
+                slots_by_name[candidate.job_name],
+                load.times.turn_of(candidate.job_name),
+            ),
         )
         if job.room is None or tenant_slots[tenant] < job.room:
-            most = max(1, min(room, job.room or room) // slots)
-            dealt[job] += min(round(load.jobs_per_slot(job.job_name)), most)
-            slots_of[job.job_name] += 1
+            max_jobs = max(1, min(room, job.room or room) // slots)
+            dealt[job] += min(round(load.jobs_per_slot(job.job_name)), max_jobs)
+            slots_by_name[job.job_name] += 1
         tenant_slots[tenant] += 1
         needs[tenant] -= 1
     # The claim checks a cap for each pick by itself, so a capped tenant gets only its first.
-    first = {job.tenant_id: job for job in reversed(dealt)}
+    first_picks = {job.tenant_id: job for job in reversed(dealt)}
     return [
         Pick(job.tenant_id, [job.job_name], jobs, job.priority)
         for job, jobs in dealt.items()
-        if job.room is None or job is first[job.tenant_id]
+        if job.room is None or job is first_picks[job.tenant_id]
     ]
 
 
 def share_in_order(
-    next_jobs: Sequence[NextJob], held: Held, room: int, random: Random
+    next_jobs: Sequence[NextJob], in_flight: JobsInFlight, room: int, random: Random
 ) -> list[Pick]:
-    """Give ``room`` to each tenant's most urgent jobs."""
-    needs = _find_needs(next_jobs, held, room, lambda name: 1)
+    """Divide ``room`` among the tenants. Each gets its most urgent jobs, whatever their names."""
+    needs = _find_needs(next_jobs, in_flight, room, lambda name: 1)
     quotas = Counter(random.choices(list(needs), list(needs.values()), k=room))
     picks = {tenant: Pick(tenant, [], jobs) for tenant, jobs in quotas.items()}
     for job in next_jobs:
@@ -76,12 +84,20 @@ def share_in_order(
 
 
 def _find_needs(
-    next_jobs: Sequence[NextJob], held: Held, more: int, per_unit: Callable[[str], float]
+    next_jobs: Sequence[NextJob],
+    in_flight: JobsInFlight,
+    more: int,
+    per_unit: Callable[[str], float],
 ) -> dict[int, float]:
-    """Return what each tenant lacks of its share once there is ``more``, as claim_jobs does."""
+    """Return how far each tenant is below its fair share, computed as claim_jobs.sql does.
+
+    Args:
+        more: How many slots or jobs are about to be handed out.
+        per_unit: Returns how many jobs of a name count as one of those.
+    """
     weights = {job.tenant_id: job.weight for job in next_jobs}
     used: defaultdict[int, float] = defaultdict(float)
-    for (tenant, name), jobs in held.items():
+    for (tenant, name), jobs in in_flight.items():
         used[tenant] += jobs / per_unit(name)
     per_weight = (sum(used[tenant] for tenant in weights) + more) / sum(weights.values())
     return {tenant: max(0.0, per_weight * weights[tenant] - used[tenant]) for tenant in weights}

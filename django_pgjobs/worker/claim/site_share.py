@@ -1,4 +1,8 @@
-"""The site's share: jobs without a tenant don't wait for a whole round of a crowd of tenants."""
+"""The site's share: keep jobs without a tenant from waiting while many tenants take turns.
+
+Those jobs are the *site's*, and have tenant ID 0. A *crowd* is more waiting tenants than a small
+claim sees at once. Without a share, the site would get one turn in each round through the crowd.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from .context import ClaimContext
 from .queue_order import EMPTY_FOR
 from .tenant_walk import TenantWalk
 
-#: The most of a pool that the share may fill. Long jobs would otherwise come to fill all of it.
+#: The largest fraction of a pool that the share may fill. Long jobs would otherwise fill it all.
 _MOST_SLOTS: Final = 0.25
 
 
@@ -25,10 +29,13 @@ class SiteShare:
     context: ClaimContext
 
     def claim(self, queue: str, walk: TenantWalk, limit: int) -> list[ClaimedJob]:
-        """Claim what the site is due for the jobs that a crowd has got since its last turn."""
+        """Claim the site's jobs in proportion to what the crowd has got since the site's turn."""
         context = self.context
-        due = int(walk.crowd_jobs * SITE_SHARE)
-        if not (due and context.settings.protect_shares) or monotonic() < walk.site_empty_until:
+        jobs_due = int(walk.crowd_jobs * SITE_SHARE)
+        if (
+            not (jobs_due and context.settings.protect_shares)
+            or monotonic() < walk.site_empty_until
+        ):
             return []
         walk.crowd_jobs = 0
         if self._holds_enough(queue, context.pool_of(walk.crowd_name)):
@@ -38,7 +45,7 @@ class SiteShare:
             queue=queue,
             tenant_id=0,
             worker_id=context.worker_id,
-            limit=min(due, limit),
+            limit=min(jobs_due, limit),
             lease=context.settings.lease_duration,
         ).jobs
         if not jobs:
@@ -47,26 +54,28 @@ class SiteShare:
 
     def _holds_enough(self, queue: str, pool: str) -> bool:
         capacity = self.context.capacity
-        own = [
+        site_attempts = [
             attempt
             for attempt in self.context.all_attempts()
             if attempt.job.tenant_id == 0 and attempt.job.queue_name == queue
         ]
         # Only the crowd's pool: the site's nightly command must not use up its share of threads.
         load = capacity.loads[pool]
-        held = count_slots((attempt for attempt in own if attempt.pool == pool), load)
-        return held >= ceil(load.size * _MOST_SLOTS)
+        slots = count_slots((attempt for attempt in site_attempts if attempt.pool == pool), load)
+        return slots >= ceil(load.size * _MOST_SLOTS)
 
 
 def add_site_jobs(context: ClaimContext, crowd: list[NextJob]) -> list[NextJob]:
-    """Add the site's next jobs to a page of a queue's, with the weight of its share."""
+    """Add the site's next jobs to a queue's list of next jobs, weighted with the site's share."""
     others = [job for job in crowd if job.tenant_id != 0]
     weight = SITE_SHARE * sum({job.tenant_id: job.weight for job in others}.values())
-    found = list_next_jobs(
+    next_jobs = list_next_jobs(
         context.session.connection,
         {crowd[0].queue: -1},
         walked=1,
         default_weight=context.settings.default_quota_weight,
     )
-    own = [replace(job, weight=max(job.weight, weight)) for job in found if job.tenant_id == 0]
-    return others + own
+    site_jobs = [
+        replace(job, weight=max(job.weight, weight)) for job in next_jobs if job.tenant_id == 0
+    ]
+    return others + site_jobs

@@ -23,11 +23,11 @@ class SlotUse:
         """Return JSON for the names that don't take one thread each, or None if all do."""
         if self._version != self.registry.version:
             self._version = self.registry.version
-            special = {
+            slot_use = {
                 name: {"pool": None if pool == THREADS else pool, "chunk": definition.chunk}
                 for definition in self.registry
                 for name in definition.names
                 if (pool := self.pool_of(name)) != THREADS or definition.chunk
             }
-            self._text = json.dumps(special) if special else None
+            self._text = json.dumps(slot_use) if slot_use else None
         return self._text

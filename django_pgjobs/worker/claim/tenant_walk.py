@@ -36,7 +36,8 @@ _GOLDEN: Final = (5**0.5 - 1) / 2
 #: The most walks in a round that finds no job, so that the other queues get their turn.
 _MAX_WALKS: Final = 50
 
-#: A claim of at most this size may start long jobs, so it doesn't pass over a tenant that is new.
+#: A claim of at most this size may start long jobs, so it must not skip a tenant that has just
+#: got work.
 _SMALL_CLAIM: Final = 16
 
 
@@ -173,7 +174,7 @@ class TenantWalker:
             priorities = read_next_priorities(connection, tried)
             tried = sorted(order.rank(tried), key=lambda queue: -priorities.get(queue, -inf))
         yield from tried
-        # The worker may go to sleep next, which it must not do on the word of an old list.
+        # The worker may go to sleep next, which it must not do based on an old list.
         if order.has_many and not (lists_first or needs_refill()):
             order.note_listed(list_queues(connection))
             yield from order.rank(order.active.difference(tried))
@@ -184,7 +185,7 @@ class TenantWalker:
         Locked and expired jobs count as work, so the tenants with the largest shares may have
         nothing that can be claimed while a lighter tenant does.
         """
-        walk = self._walk_of(queue)
+        walk = self._get_or_start_walk(queue)
         if jobs := self.claim_for_site(queue, walk, limit):
             walk.is_drained = False
             return jobs
@@ -204,7 +205,7 @@ class TenantWalker:
                 break
         return []
 
-    def _walk_of(self, queue: str) -> TenantWalk:
+    def _get_or_start_walk(self, queue: str) -> TenantWalk:
         walk = self.walks.get(queue)
         if walk is None:
             if len(self.walks) >= len(self.order.served):
@@ -223,12 +224,12 @@ class TenantWalker:
         self, connection: Executor, queue: str, limit: int, *, first_takes_all: bool
     ) -> Claim:
         walk = self.walks[queue]
-        asked: dict[str, Any] = {"queue": queue, "limit": limit, "lease": self.lease}
+        arguments: dict[str, Any] = {"queue": queue, "limit": limit, "lease": self.lease}
         # Fast path: with a single tenant there are no shares to compute.
         if walk.sole_tenant is not None:
             claim = claim_jobs_of_tenant(
                 connection,
-                **asked,
+                **arguments,
                 tenant_id=walk.sole_tenant,
                 worker_id=self.worker_id,
                 only_alone=limit <= _SMALL_CLAIM,
@@ -240,7 +241,7 @@ class TenantWalker:
             # Other tenants have work now.
         claim = claim_jobs(
             connection,
-            **asked,
+            **arguments,
             worker_id=self.worker_id,
             after_tenant=walk.after_tenant,
             carry=walk.carry,
