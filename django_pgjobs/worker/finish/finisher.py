@@ -82,7 +82,7 @@ class Finisher(ServiceThread):
     ``resolve_rejected`` tells a lost response from a lost lease.
 
     A statement that hits a locked row fails after the session's ``lock_timeout``. The outcomes of
-    the locked jobs are then set aside, so that a long transaction delays only the jobs it locks.
+    the locked jobs are then deferred, so that a long transaction delays only the jobs it locks.
 
     Between writes, it lends its connection to the process's other threads.
 
@@ -118,7 +118,7 @@ class Finisher(ServiceThread):
         self._backoff_cap = backoff_cap
         self._unblocker = unblocker
         self._poison_rows = PoisonRowDetector(
-            session, lambda on: complete_jobs(on, [], worker_id=worker_id)
+            session, lambda connection: complete_jobs(connection, [], worker_id=worker_id)
         )
         self.reports = ReportThread()
         self._finish_context = FinishContext(
@@ -176,12 +176,12 @@ class Finisher(ServiceThread):
             super()._run()
 
     def _step(self) -> None:
-        """Write the gathered outcomes. After a transient error, the next step retries."""
+        """Write the queued outcomes. After a transient error, the next step retries."""
         if not self._batches:
             if self._stop_requested and not self._locked:
                 self._stopping.set()
                 return
-            self._batches.extend(split_batch(self._gather()))
+            self._batches.extend(split_batch(self._collect_batch()))
             self._batches.extend(split_batch(self._take_unlocked()))
         self._save_output()
         while self._batches:
@@ -218,18 +218,18 @@ class Finisher(ServiceThread):
             unlocked = self._defer_locked(batch)
             if len(unlocked) == len(batch):
                 raise  # The whole table is locked, or the row lock is gone by now: retry.
-            instead = [unlocked] if unlocked else []
+            replacements = [unlocked] if unlocked else []
         except psycopg.Error as error:
             if is_transient(error):
                 raise
             self._session.note_error(error)
-            instead = self._reduce(batch, error)
+            replacements = self._reduce(batch, error)
         else:
             self._batches.popleft()
             self._hand_off([attempt for attempt, _ in batch])
             return
         self._batches.popleft()
-        self._batches.extendleft(reversed(instead))
+        self._batches.extendleft(reversed(replacements))
 
     def _hand_off(self, ended: Sequence[Attempt]) -> None:
         """Unblock the next jobs, then free the slots: an earlier claim would find nothing."""
@@ -243,7 +243,7 @@ class Finisher(ServiceThread):
             self._batcher.note_handoff()
         self._unblocker.announce(self._session.connection, queues)
 
-    def _gather(self) -> list[Submission]:
+    def _collect_batch(self) -> list[Submission]:
         """Wait for an outcome or until output is due, and return the queued outcomes."""
         self._note_waiting()
         batch: list[Submission] = []
@@ -251,43 +251,43 @@ class Finisher(ServiceThread):
         if timeout is None and self._locked:
             timeout = RETRY_LOCKED_EVERY
         with suppress(Empty):
-            item = self._submitted.get(timeout=timeout)
-            if isinstance(item, tuple):
-                # Again, because the last write has used up some of its pool's reserve.
-                self._batcher.note_outcome(*item, queued=self._submitted.qsize() + 1)
+            entry = self._submitted.get(timeout=timeout)
+            if isinstance(entry, tuple):
+                # Note it again, because the last write has used up some of its pool's reserve.
+                self._batcher.note_outcome(*entry, queued=self._submitted.qsize() + 1)
                 self._batcher.wait()
-            while item is not None:
-                if item is not _Wake.FOR_OUTPUT:
-                    batch.append(item)
+            while entry is not None:
+                if entry is not _Wake.FOR_OUTPUT:
+                    batch.append(entry)
                 if len(batch) >= BATCH:
                     self._batcher.hurry()
                     return batch
-                item = self._submitted.get_nowait()
+                entry = self._submitted.get_nowait()
             self._stop_requested = True
         return batch
 
     def _defer_locked(self, batch: Sequence[Submission]) -> Sequence[Submission]:
         """Keep the outcomes of locked jobs for later, and return the rest."""
         locked = self._find_locked(batch)
-        aside, free = _split_by_lock(batch, locked)
-        if aside:
-            self._in_flight.free_slots([attempt for attempt, _ in aside])
-            for attempt, _ in aside:
+        deferred, unlocked = _split_by_lock(batch, locked)
+        if deferred:
+            self._in_flight.free_slots([attempt for attempt, _ in deferred])
+            for attempt, _ in deferred:
                 self.reports.release(attempt)
-            self._locked += aside
+            self._locked += deferred
             self._retry_locked_at = monotonic() + RETRY_LOCKED_EVERY
             logger.info("outcomes are waiting for locked rows: jobs=%s", sorted(locked))
-        return free
+        return unlocked
 
     def _take_unlocked(self) -> list[Submission]:
-        """Return the outcomes that were set aside and are no longer locked."""
+        """Return the deferred outcomes whose jobs are no longer locked."""
         if not self._locked or monotonic() < self._retry_locked_at:
             return []
         with self._session.lock:
             locked = self._find_locked(self._locked)
-        self._locked, free = _split_by_lock(self._locked, locked)
+        self._locked, unlocked = _split_by_lock(self._locked, locked)
         self._retry_locked_at = monotonic() + RETRY_LOCKED_EVERY
-        return free
+        return unlocked
 
     def _find_locked(self, batch: Sequence[Submission]) -> set[JobId]:
         ids = [attempt.job.id for attempt, _ in batch]
@@ -309,7 +309,7 @@ class Finisher(ServiceThread):
                 self.reports.submit(attempt, None)
             else:
                 recorded.append(RecordedAttempt(attempt, outcome, job))
-        self.deaths += sum(item.reported_status == JobStatus.DEAD for item in recorded)
+        self.deaths += sum(attempt.reported_status == JobStatus.DEAD for attempt in recorded)
         after_write(self._finish_context, recorded)
 
     def _complete(self, batch: Sequence[Submission]) -> list[EndedJob]:
@@ -353,7 +353,7 @@ class Finisher(ServiceThread):
         One outcome that cannot be written must not hold back the others.
         """
         if len(batch) > 1:
-            return [[item] for item in batch]
+            return [[submission] for submission in batch]
         ((attempt, outcome),) = batch
         if isinstance(error, errors.UntranslatableCharacter) and _escaped(outcome) != outcome:
             return [[(attempt, _escaped(outcome))]]
@@ -380,9 +380,9 @@ def _split_by_lock(
     batch: Sequence[Submission], locked: set[JobId]
 ) -> tuple[list[Submission], list[Submission]]:
     """Return the outcomes of the ``locked`` jobs, and the others."""
-    held = [(attempt, outcome) for attempt, outcome in batch if attempt.job.id in locked]
-    free = [(attempt, outcome) for attempt, outcome in batch if attempt.job.id not in locked]
-    return held, free
+    deferred = [(attempt, outcome) for attempt, outcome in batch if attempt.job.id in locked]
+    others = [(attempt, outcome) for attempt, outcome in batch if attempt.job.id not in locked]
+    return deferred, others
 
 
 def _escaped(outcome: AttemptOutcome) -> AttemptOutcome:

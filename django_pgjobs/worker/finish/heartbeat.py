@@ -40,7 +40,7 @@ from ..watchdog import resident_bytes
 from .measurements import Measurements
 
 #: Seconds that a stopping worker waits for the current beat.
-_LAST_BEAT: Final = 5.0
+_STOP_TIMEOUT: Final = 5.0
 
 #: Seconds between progress writes. One small statement covers all of a worker's handlers.
 _REPORT_EVERY: Final = 1.0
@@ -142,7 +142,7 @@ class Heartbeat(ServiceThread):
         """Whether its last try to reach the database has failed."""
         return self._outage.failures > 0
 
-    def stop(self, *, timeout: float = _LAST_BEAT) -> None:
+    def stop(self, *, timeout: float = _STOP_TIMEOUT) -> None:
         """Stop the thread and delete the worker's row."""
         super().stop(timeout=timeout)
 
@@ -214,10 +214,12 @@ class Heartbeat(ServiceThread):
         Most attempts finish between two checks, so fast jobs cost nothing here.
         """
         attempts = [attempt for attempt in self._in_flight.all() if not attempt.has_ended]
-        long = [attempt for attempt in attempts if attempt.job.fence_token in self._checked]
+        long_running = [
+            attempt for attempt in attempts if attempt.job.fence_token in self._checked
+        ]
         self._checked = frozenset(attempt.job.fence_token for attempt in attempts)
-        if long:
-            self.check_now(long)
+        if long_running:
+            self.check_now(long_running)
 
     def check_now(self, attempts: Sequence[Attempt]) -> None:
         """Look for lost leases and cancellations among some attempts."""
@@ -311,8 +313,10 @@ class Heartbeat(ServiceThread):
         elif tolerated and self._warned_at < self._renewed_at:
             self._warned_at = now
             message = "leases could not be renewed, but jobs go on for up to %.0f s: jobs=%s %s"
-            left = self._renewed_at + self._patience - now
-            log_in_thread(logging.WARNING, message, left, len(tolerated), list_jobs(tolerated))
+            seconds_left = self._renewed_at + self._patience - now
+            log_in_thread(
+                logging.WARNING, message, seconds_left, len(tolerated), list_jobs(tolerated)
+            )
 
     def _may_have_expired(self, attempt: Attempt, now: float) -> bool:
         lease = self._lease.total_seconds()

@@ -112,7 +112,7 @@ class Measurements:
             self._times = defaultdict(_Times)
             counts = self._counts
             self._counts = Counter()
-        self._unwritten += _statistics_of(times, counts)
+        self._unwritten += _build_statistics(times, counts)
         if self._unwritten:
             add_statistics(connection, self._unwritten, release=self._release)
             self._unwritten = []
@@ -140,7 +140,7 @@ class Measurements:
             raise
 
 
-def _statistics_of(
+def _build_statistics(
     times: Mapping[_Key, _Times], counts: Mapping[_Key, int]
 ) -> Iterable[Statistic]:
     for key, histogram in times.items():

@@ -1,4 +1,4 @@
-"""Gathering: under a backlog, successes wait briefly so that more of them share a statement.
+"""Outcome batching: under a backlog, successes wait briefly so that more share a statement.
 
 An outcome waits only while nothing waits for it: neither the next claim nor another job.
 """
@@ -13,12 +13,12 @@ from ...store.finish import AttemptOutcome, Success
 from ..attempts import Attempt, AttemptsInFlight
 
 #: The most seconds that an outcome waits. A crash meanwhile runs its finished job again.
-GATHER_FOR: Final = 0.02
+MAX_WAIT: Final = 0.02
 
 #: This many outcomes don't wait for more, because they already share most of a statement's cost.
 ENOUGH: Final = 25
 
-#: Seconds without gathering after a job has unblocked another. Only the write of a job's outcome
+#: Seconds without batching after a job has unblocked another. Only the write of a job's outcome
 #: shows that it has dependents, so one handoff predicts the next.
 PAUSE_AFTER_HANDOFF: Final = 1.0
 
@@ -32,7 +32,10 @@ class OutcomeBatcher:
         self._paused_until = 0.0
 
     def note_outcome(self, attempt: Attempt, outcome: AttemptOutcome, *, queued: int) -> None:
-        """End the wait, unless this outcome can wait as one of ``queued``. Thread-safe."""
+        """End the wait, unless this outcome can wait. Thread-safe.
+
+        ``queued`` is the number of waiting outcomes, including this one.
+        """
         if not self._due.is_set() and not self._can_wait(attempt, outcome, queued):
             self.hurry()
 
@@ -47,7 +50,7 @@ class OutcomeBatcher:
     def wait(self) -> None:
         """Wait until the queued outcomes are due. The caller must then take them."""
         if monotonic() >= self._paused_until:
-            self._due.wait(GATHER_FOR)
+            self._due.wait(MAX_WAIT)
         self._due.clear()
 
     def _can_wait(self, attempt: Attempt, outcome: AttemptOutcome, queued: int) -> bool:

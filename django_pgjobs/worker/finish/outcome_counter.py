@@ -78,7 +78,7 @@ class OutcomeCounter:
     second's counts, which is acceptable for statistics.
 
     Attributes:
-        exchanges: How often it has taken its counts to the database.
+        exchanges: How many times it has exchanged its counts with the database.
     """
 
     def __init__(self, registry: Registry, worker_id: WorkerId) -> None:
@@ -121,10 +121,10 @@ class OutcomeCounter:
         budget = definition.retry_budget
         subject = f"job {definition.name}"
         with self._lock:
-            here = self._counts[subject]
-            known = self._totals.get(subject, Outcomes(subject, 0, 0))
-            successes = known.successes + here.successes + ending.successful_calls
-            retries = known.failures + here.failures + 1
+            local = self._counts[subject]
+            shared = self._totals.get(subject, Outcomes(subject, 0, 0))
+            successes = shared.successes + local.successes + ending.successful_calls
+            retries = shared.failures + local.failures + 1
         return replace(ending, spread=budget.spread(successes=successes, retries=retries))
 
     def note(self, recorded: Iterable[tuple[ClaimedJob, AttemptOutcome]]) -> None:
@@ -171,7 +171,8 @@ class OutcomeCounter:
         self, job: ClaimedJob, breaker: Breaker, name: str, *, has_failed: bool
     ) -> None:
         count = self._count(f"{BREAKER}{name}", has_failed=has_failed)
-        # Not retries: those of a day's few bad jobs would form a streak in any quiet night.
+        # Retries don't count, or a few bad jobs that keep retrying would form a streak whenever
+        # traffic is low.
         if has_failed and job.attempt == 1:
             count.failed_jobs.add(job.id)
         if breaker.has_keys:
@@ -207,23 +208,35 @@ class OutcomeCounter:
             counts = self._counts
             self._counts = defaultdict(_Count)
             self.exchanges += 1
-        keys = {subject: count.declared for subject, count in counts.items() if count.declared}
-        every = self._periods | {subject: breaker.period for subject, breaker in keys.items()}
-        given = [
+        key_breakers = {
+            subject: count.declared for subject, count in counts.items() if count.declared
+        }
+        all_periods = self._periods | {
+            subject: breaker.period for subject, breaker in key_breakers.items()
+        }
+        local_outcomes = [
             Outcomes(subject, counts[subject].successes, counts[subject].failures)
-            for subject in every
+            for subject in all_periods
             if subject in counts or subject in self._totals
         ]
-        if given:
-            periods = [every[count.subject] for count in given]
+        if local_outcomes:
+            periods = [all_periods[count.subject] for count in local_outcomes]
             try:
-                _watch(connection, {key: keys[key] for key in keys if counts[key].failures})
+                _watch(
+                    connection,
+                    {key: key_breakers[key] for key in key_breakers if counts[key].failures},
+                )
                 now = monotonic()
                 ages = [
-                    timedelta(seconds=now - counts[count.subject].failed_at) for count in given
+                    timedelta(seconds=now - counts[count.subject].failed_at)
+                    for count in local_outcomes
                 ]
-                found = count_outcomes(
-                    connection, given, periods=periods, ages=ages, worker_id=self._worker_id
+                totals = count_outcomes(
+                    connection,
+                    local_outcomes,
+                    periods=periods,
+                    ages=ages,
+                    worker_id=self._worker_id,
                 )
             except psycopg.Error:
                 self._restore(counts)
@@ -231,10 +244,10 @@ class OutcomeCounter:
             with self._lock:
                 # A subject with no outcome in its period is not read again.
                 self._totals = {
-                    total.subject: total for total in found if total.successes or total.failures
+                    total.subject: total for total in totals if total.successes or total.failures
                 }
             _update_streaks(connection, counts)
-        if any(count.failures for count in given):
+        if any(count.failures for count in local_outcomes):
             _open_breakers(connection)
             # A separate step, because another process may have opened the breaker first.
             _start_pacing(connection, counts)
@@ -246,21 +259,20 @@ class OutcomeCounter:
             return
         # Even with no breakers: older code may have declared one for this worker's jobs.
         breakers = self._registry.breakers()
-        known = self._registry.names
-        if not declare_breakers(connection, breakers, known=known):
+        if not declare_breakers(connection, breakers, known=self._registry.names):
             self._declared_version = version
             self._declare_at = now + _DECLARE_EVERY
 
     def _restore(self, counts: Mapping[str, _Count]) -> None:
         with self._lock:
             for subject, count in counts.items():
-                here = self._counts[subject]
-                here.successes += count.successes
-                here.failures += count.failures
-                here.failed_at = count.failed_at or here.failed_at
-                here.declared = count.declared
-                here.failed_jobs |= count.failed_jobs
-                here.is_throttled |= count.is_throttled
+                current = self._counts[subject]
+                current.successes += count.successes
+                current.failures += count.failures
+                current.failed_at = count.failed_at or current.failed_at
+                current.declared = count.declared
+                current.failed_jobs |= count.failed_jobs
+                current.is_throttled |= count.is_throttled
 
 
 def _watch(connection: psycopg.Connection[Any], failed: Mapping[str, Breaker]) -> None:
@@ -301,7 +313,10 @@ def _start_pacing(connection: psycopg.Connection[Any], counts: Mapping[str, _Cou
 
 
 def calls_of(outcome: AttemptOutcome) -> list[bool]:
-    """Return whether each call that an attempt stands for has failed. A wait is not a call."""
+    """Return one boolean for each call that an attempt made, which is True if the call failed.
+
+    A wait doesn't count as a call.
+    """
     if not isinstance(outcome, UnsuccessfulEnding) or outcome.is_refusal:
         return [False]
     if outcome.fault in OWN_FAULTS:
@@ -329,5 +344,5 @@ def _subjects(definition: JobDefinition) -> list[str]:
 def _periods(definitions: Iterable[JobDefinition]) -> Iterable[tuple[str, timedelta]]:
     for definition in definitions:
         guards: list[Breaker | RetryBudget | None] = [definition.breaker, definition.retry_budget]
-        present = [guard.period for guard in guards if guard is not None]
-        yield from zip(_subjects(definition), present, strict=True)
+        periods = [guard.period for guard in guards if guard is not None]
+        yield from zip(_subjects(definition), periods, strict=True)

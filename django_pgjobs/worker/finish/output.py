@@ -35,17 +35,25 @@ Writes = list[tuple[Section, str]]
 
 @dataclass(slots=True)
 class _Stream:
-    """How far an attempt's output has got. ``size`` and ``closed`` start as in ``KeptOutput``."""
+    """The state of one attempt's stored output.
+
+    Attributes:
+        size: How many characters are stored. It and ``closed`` start as in ``KeptOutput``.
+        closed: The positions of the steps after which the handler's own text is already stored.
+        number: The number of the last piece.
+        is_rejected: The database has rejected some of the text, so the rest is dropped.
+        sizes: The characters in each section, because discarding a section frees its room.
+        cut: The sections that were truncated. Discarding one must not hide another's truncation.
+    """
 
     size: int = 0
     closed: set[int] = field(default_factory=set)
     number: int = 0
     is_rejected: bool = False
-    # By section, because a discard gives back its room, and must not hide another one's loss.
     sizes: Counter[tuple[int, bool]] = field(default_factory=Counter)
     cut: set[tuple[int, bool]] = field(default_factory=set)
 
-    def pieces_of(self, output: Output, writes: Writes) -> Iterator[NewPiece]:
+    def build_pieces(self, output: Output, writes: Writes) -> Iterator[NewPiece]:
         """Merge writes into rows, without the text that is replayed or over the limit."""
         for section, run in groupby(writes, itemgetter(0)):
             key = section.step, section.in_step
@@ -56,9 +64,9 @@ class _Stream:
                 self.cut.discard(key)
             elif (self.is_rejected or key in self.cut) and not section.is_closed:
                 continue
-            whole = escaped("".join(text for _, text in run))
-            text = whole[: max(MAX_OUTPUT - self.size, 0)]
-            is_cut = len(text) < len(whole)
+            full_text = escaped("".join(text for _, text in run))
+            text = full_text[: max(MAX_OUTPUT - self.size, 0)]
+            is_cut = len(text) < len(full_text)
             if is_cut:
                 self.cut.add(key)
             self.size += len(text)
@@ -80,7 +88,7 @@ class OutputWriter:
         self._worker_id = worker_id
         self._wake = wake
         self._poison_rows = PoisonRowDetector(
-            session, lambda on: append_output(on, [], worker_id=worker_id)
+            session, lambda connection: append_output(connection, [], worker_id=worker_id)
         )
         # Handlers take no lock here: a timeout could interrupt one that holds it.
         self._queued: deque[tuple[Output, Section, str]] = deque()
@@ -88,7 +96,8 @@ class OutputWriter:
         self._is_awake = False
         self._due_at = 0.0
         self._streams: WeakKeyDictionary[Output, _Stream] = WeakKeyDictionary()
-        # These two are left over after an error. Rows keep their numbers, so none is stored twice.
+        # After an error, these two keep their contents for the next try. Pieces keep their
+        # numbers, so none is stored twice.
         self._taken: defaultdict[Output, Writes] = defaultdict(list)
         self._pieces: list[NewPiece] = []
 
@@ -139,16 +148,20 @@ class OutputWriter:
             self._waiting.popleft().release()
 
     def _open_streams(self) -> None:
-        new = {output.key[1]: output for output in self._taken if output not in self._streams}
-        if later := [output.key for output in new.values() if output.claims > 1]:
-            for kept in resume_output(self._session.connection, later, worker_id=self._worker_id):
-                self._streams[new[kept.fence_token]] = _Stream(kept.size, set(kept.closed))
-        for output in new.values():
+        new_outputs = {
+            output.key[1]: output for output in self._taken if output not in self._streams
+        }
+        if retried_keys := [output.key for output in new_outputs.values() if output.claims > 1]:
+            for kept in resume_output(
+                self._session.connection, retried_keys, worker_id=self._worker_id
+            ):
+                self._streams[new_outputs[kept.fence_token]] = _Stream(kept.size, set(kept.closed))
+        for output in new_outputs.values():
             self._streams.setdefault(output, _Stream())
 
     def _append(self) -> None:
         for output, writes in self._taken.items():
-            self._pieces += self._streams[output].pieces_of(output, writes)
+            self._pieces += self._streams[output].build_pieces(output, writes)
             writes.clear()
         self._discard()
         while self._pieces:
@@ -159,18 +172,22 @@ class OutputWriter:
             del self._pieces[:count]
 
     def _discard(self) -> None:
-        """Delete discarded text. This precedes its mark, which makes readers count their rows."""
-        section_of = attrgetter("fence_token", "step", "in_step")
-        marks = {section_of(piece): piece for piece in self._pieces if piece.is_discard}
+        """Delete discarded text.
+
+        This comes before the piece that marks the discard is stored, because that mark makes
+        readers count their rows.
+        """
+        section_key = attrgetter("fence_token", "step", "in_step")
+        marks = {section_key(piece): piece for piece in self._pieces if piece.is_discard}
         if not marks:
             return
         discard_output(self._session.connection, [*marks.values()], worker_id=self._worker_id)
-        kept = []
+        remaining = []
         for piece in self._pieces:
-            mark = marks.get(section_of(piece))
+            mark = marks.get(section_key(piece))
             if mark is None or piece.number >= mark.number:
-                kept.append(piece)
-        self._pieces = kept
+                remaining.append(piece)
+        self._pieces = remaining
 
     def _insert(self, pieces: list[NewPiece]) -> None:
         try:

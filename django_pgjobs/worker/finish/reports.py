@@ -36,10 +36,11 @@ _SMALL: Final = 2**14
 #: The pools pause when the waiting attempts count for this many bytes.
 _MAX_BYTES: Final = 16 * _LARGE
 
-#: They are woken at this many. If each report woke them, jobs would be written one by one.
+#: They resume at this many bytes. If each report woke them, jobs would be written one by one.
 _RESUME_AT: Final = _MAX_BYTES // 2
 
-#: Seconds until they take whatever room there is, before prefetched jobs would count as stuck.
+#: Seconds until paused pools take whatever room there is. It is short, so that their prefetched
+#: jobs don't count as stuck.
 _RECHECK_EVERY: Final = 0.1
 
 #: Seconds without progress after which the pools go on.
@@ -65,12 +66,13 @@ class ReportThread(VitalThread):
 
     def __init__(self) -> None:
         super().__init__(self._serve, name="pgjobs-reports")
-        # Each report, and the attempt to release after it. None marks the end.
+        # Each report, and the attempt to stop counting after it. None marks the end.
         self._queued: SimpleQueue[tuple[Callable[[], None], Attempt | None] | None] = SimpleQueue()
         self._resumed = threading.Event()
         self._lock = threading.Lock()
         self._calls: dict[Attempt, _Call] = {}
-        # Most attempts. These are counted without the lock, at which all slots would line up.
+        # The attempts that hold little memory, which is most of them. They are counted without
+        # the lock, for which all slots would otherwise contend.
         self._small: set[Attempt] = set()
         self._calls_size = 0
         self._made = 0
@@ -80,8 +82,8 @@ class ReportThread(VitalThread):
         self._collect_at = 0.0
 
     def expect(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
-        """Count a finished attempt until it is reported or released."""
-        size = _size_of(attempt, outcome)
+        """Count a finished attempt's memory until it is reported, or the count is dropped."""
+        size = _estimate_size(attempt, outcome)
         if (attempt.report is None and size < _SMALL) or not self.is_alive():
             return
         self._collect_garbage(size)
@@ -120,14 +122,15 @@ class ReportThread(VitalThread):
         if not (self._small or self._calls) or self._has_room():
             return True
         self._resumed.clear()
-        # The last release may have come just before that.
+        # The last attempt may have been reported just before the event was cleared.
         if not self._has_room():
             self._resumed.wait(min(timeout, _RECHECK_EVERY))
         return self._has_room()
 
     def submit(self, attempt: Attempt, stored: EndedJob | None) -> None:
-        """Report what was recorded of an attempt, if anything, and release it. Never waits."""
-        # Its exception refers to the attempt, and would wait for the garbage collector.
+        """Report an attempt if its outcome was recorded, and stop counting it. Never waits."""
+        # Drop the attempt's reference. The report's exception refers back to the attempt, and
+        # that cycle would wait for the garbage collector.
         make_report, attempt.report = attempt.report, None
         is_unreported = make_report is None and isinstance(attempt.outcome, UnsuccessfulEnding)
         if is_unreported and stored and was_interrupted(attempt, stored):
@@ -148,9 +151,9 @@ class ReportThread(VitalThread):
     def stop(self, *, timeout: float) -> None:
         """Make the remaining reports and stop. Give up if one takes ``timeout`` seconds."""
         self._queued.put(None)
-        seen = None
-        while self.is_alive() and seen != self._made:
-            seen = self._made
+        made_before = None
+        while self.is_alive() and made_before != self._made:
+            made_before = self._made
             # Another shard may have used up the time.
             self.join(max(timeout, 1.0))
 
@@ -176,7 +179,10 @@ class ReportThread(VitalThread):
             return not call.attempts
 
     def _collect_garbage(self, size: int) -> None:
-        """Free errors and chunks in reference cycles. Python counts objects, and not bytes."""
+        """Collect garbage once finished jobs may have left much memory in reference cycles.
+
+        Errors and chunks form such cycles. Python's own trigger counts objects, not bytes.
+        """
         self._garbage += size
         if self._garbage >= 2 * _MAX_BYTES and monotonic() >= self._collect_at and gc.isenabled():
             began = thread_time()
@@ -186,13 +192,13 @@ class ReportThread(VitalThread):
 
     def _serve(self) -> None:
         announced = 0
-        while (item := self._queued.get()) is not None:
-            make_report, attempt = item
+        while (entry := self._queued.get()) is not None:
+            make_report, attempt = entry
             make_report()
             if attempt is not None:
                 self.release(attempt)
-            # Or they would keep the job's data in memory until the next report.
-            del item, make_report, attempt
+            # Otherwise these variables would keep the job's data in memory until the next report.
+            del entry, make_report, attempt
             self._made += 1
             if dropped := self._dropped - announced:
                 announced += dropped
@@ -202,7 +208,7 @@ class ReportThread(VitalThread):
                 close_connections()
 
 
-def _size_of(attempt: Attempt, outcome: AttemptOutcome) -> int:
+def _estimate_size(attempt: Attempt, outcome: AttemptOutcome) -> int:
     """Estimate the bytes that running an attempt has left in memory."""
     if attempt.started_at is None:
         return 0
@@ -215,7 +221,7 @@ def _size_of(attempt: Attempt, outcome: AttemptOutcome) -> int:
 
 
 def _abridged_report(attempt: Attempt) -> Callable[[EndedJob], None]:
-    """Return what reports an attempt without its error, arguments and context variables."""
+    """Return a function that reports an attempt without its error, arguments or context."""
     job = replace(attempt.job, payload="")
     context = build_context(job, WorkerId(attempt.context.worker_id), threading.Event())
     context.max_attempts = attempt.context.max_attempts
