@@ -85,7 +85,7 @@ _RELAY_EVERY: Final = 0.05
 _dying: Final = threading.Event()
 
 
-#: Shared by all attempts, because a late confirmation can arrive during the next one.
+#: Numbers the flushes of all attempts, because a late confirmation can arrive during the next one.
 _flushes: Final = count()
 
 
@@ -112,7 +112,9 @@ def main(  # noqa: PLR0917 - start_process() passes arguments by position
     os.register_at_fork(after_in_child=faulthandler.disable)
     faulthandler.register(DUMP_SIGNAL, file=dump, all_threads=False)
     os.set_inheritable(dump, False)
-    child = Child(_own(jobs), _own(commands), WorkerId(worker_id), crash_stack)
+    child = Child(
+        _wrap_descriptor(jobs), _wrap_descriptor(commands), WorkerId(worker_id), crash_stack
+    )
     child.start_commands()
 
     def serve() -> None:
@@ -186,12 +188,14 @@ class Child:
             # A timer that the handler left running would go off during the next job.
             signal.setitimer(signal.ITIMER_REAL, 0)
             with self._sending:
-                self._attempt, self._extension_sent = None, 0.0
+                self._attempt = None
+                self._extension_sent = 0.0
             faulthandler.cancel_dump_traceback_later()
             self._relay.send_queued(is_last=True)
             repair_slot(attempt)
             has_leftovers = attempt.is_cut_short and needs_new_process(attempt.context, threads)
-            outcome, memory = attempt.outcome or requeued(attempt), resident_bytes()
+            outcome = attempt.outcome or requeued(attempt)
+            memory = resident_bytes()
             self._send(Done(outcome, attempt.seconds, memory, exhausted.is_set(), has_leftovers))
             job = self._report_and_receive(attempt)
         stop_reusing()
@@ -211,23 +215,28 @@ class Child:
             sleep(_RELAY_EVERY if is_writing else _REPORT_EVERY)
             self._relay.send_queued()
             attempt = self._attempt
-            message = _progress_of(attempt) if attempt is not None else None
+            message = _build_progress_message(attempt) if attempt is not None else None
             with self._sending:
-                if (now := self._attempt) and now.context._stop_reason and now.is_shielded:
+                if (
+                    (current := self._attempt)
+                    and current.context._stop_reason
+                    and current.is_shielded
+                ):
                     self._jobs.send_bytes(encode(Shielded()))
                 # Never send progress after the job's Done message.
                 if message is not None and (attempt, message) != sent and self._attempt is attempt:
                     self._jobs.send_bytes(encode(message))
                     sent = attempt, message
-                if now is not None:
-                    self._report_extension(now.context)
+                if current is not None:
+                    self._report_extension(current.context)
 
     def _report_extension(self, job: JobContext) -> None:
         """Put off the kill, and the stack dump before it, if progress has extended the timeout."""
-        timeout_extension, left = job._timeout_extension.seconds, job.time_left
-        if timeout_extension > self._extension_sent and left is not None:
+        timeout_extension = job._timeout_extension.seconds
+        time_left = job.time_left
+        if timeout_extension > self._extension_sent and time_left is not None:
             self._extension_sent = timeout_extension
-            if (seconds := (left + get_settings().timeout_grace).total_seconds()) > 0:
+            if (seconds := (time_left + get_settings().timeout_grace).total_seconds()) > 0:
                 faulthandler.dump_traceback_later(seconds, file=self._crash_stack)
                 self._jobs.send_bytes(encode(Extended(seconds)))
 
@@ -239,7 +248,8 @@ class Child:
 
     def _report_and_receive(self, last: Attempt) -> Any:
         """Return the next job. First, the worker may ask for a report of the last one."""
-        message, report, last.report = self._receive(), last.report, None
+        message = self._receive()
+        report, last.report = last.report, None
         if not (report and isinstance(message, EndedJob)):
             return message
         report(message)
@@ -311,9 +321,11 @@ class Child:
             os.killpg(os.getpid(), signal.SIGKILL)
 
 
-def _progress_of(attempt: Attempt) -> ProgressMessage | None:
+def _build_progress_message(attempt: Attempt) -> ProgressMessage | None:
     progress = reported_progress(attempt.context)
-    current, total, message = (None, None, "") if progress is None else progress.latest
+    if progress is None:
+        return None
+    current, total, message = progress.latest
     return None if current is None else ProgressMessage(current, total, message)
 
 
@@ -348,19 +360,19 @@ def _die_with(parent: int) -> None:
         os._exit(1)
 
 
-def _own(descriptor: int) -> Connection:
-    """Wrap a descriptor and close it in our children, whose copy would hide our death."""
+def _wrap_descriptor(descriptor: int) -> Connection:
+    """Wrap a descriptor, and keep it from this process's children.
+
+    A child's open copy would hide this process's death from the worker.
+    """
     os.set_inheritable(descriptor, False)
     connection = Connection(descriptor)
     close_in_forks(connection)
     return connection
 
 
-# Output relay: pass a handler's text from a child process to its worker, which stores it.
-
-
 class OutputRelay:
-    """The ``OutputSink`` of one attempt in a child process."""
+    """The ``OutputSink`` of one attempt in a child process. Sends its text to the worker."""
 
     def __init__(self, send: Callable[[OutputMessage], None]) -> None:
         self._send = send
@@ -387,7 +399,10 @@ class OutputRelay:
             is_stored.set()
 
     def send_queued(self, *, flush: int | None = None, is_last: bool = False) -> None:
-        """Send the queued text. Nothing follows the last, or the next job would get it."""
+        """Send the queued text to the worker.
+
+        After a call with ``is_last``, nothing more is sent, or the next job would get the text.
+        """
         with self._lock:
             writes = [self._queued.popleft() for _ in range(len(self._queued))]
             if (writes or flush is not None) and not self._is_closed:

@@ -55,113 +55,114 @@ class PoolDependencies:
     may_start: Callable[[float], bool]
 
 
-def build_pools(loads: Mapping[str, PoolLoad], needs: PoolDependencies) -> PoolGroup:
+def build_pools(loads: Mapping[str, PoolLoad], dependencies: PoolDependencies) -> PoolGroup:
     """Build a pool for each of ``loads``, by name. Only threads and processes are required."""
     watch = DeadlineWatch()
     unkillable: dict[str, Unkillable] = {}
-    stuck = StuckHandlers(unkillable, needs.on_stuck_threads, needs.on_stuck_loop)
+    stuck = StuckHandlers(unkillable, dependencies.on_stuck_threads, dependencies.on_stuck_loop)
     pools: dict[str, Pool] = {}
     for name in loads.keys() & {THREADS, SPARE}:
-        threads = thread_pool(loads[name], needs, watch, stuck.abandon_overdue)
+        threads = thread_pool(loads[name], dependencies, watch, stuck.abandon_overdue)
         pools[name] = unkillable[name] = threads
     # Pools stop in this order, and commands must not keep running while idle processes exit.
     if COMMANDS in loads:
-        pools[COMMANDS] = _processes(loads[COMMANDS], needs, watch)
-    pools[PROCESSES] = _processes(loads[PROCESSES], needs, watch)
+        pools[COMMANDS] = _build_process_pool(loads[COMMANDS], dependencies, watch)
+    pools[PROCESSES] = _build_process_pool(loads[PROCESSES], dependencies, watch)
     if ASYNC in loads:
-        pools[ASYNC] = unkillable[ASYNC] = _loop(loads[ASYNC], needs, stuck)
+        pools[ASYNC] = unkillable[ASYNC] = _build_loop_pool(loads[ASYNC], dependencies, stuck)
 
     def halt_after_grace(attempt: Attempt) -> None:
-        at = monotonic() + needs.settings.timeout_grace.total_seconds()
-        watch.add(at, Alarm(lambda: run_in_thread(stuck.halt_stopped, attempt)))
+        halt_at = monotonic() + dependencies.settings.timeout_grace.total_seconds()
+        watch.add(halt_at, Alarm(lambda: run_in_thread(stuck.halt_stopped, attempt)))
 
     stops = ForceStops(pools, halt_after_grace)
-    return PoolGroup(pools, watch, stops.stop, needs.settings.timeout_grace)
+    return PoolGroup(pools, watch, stops.stop, dependencies.settings.timeout_grace)
 
 
 def new_execution(
     load: PoolLoad,
-    needs: PoolDependencies,
+    dependencies: PoolDependencies,
     watch: DeadlineWatch,
     on_overdue: Callable[[Attempt], None],
 ) -> Execution:
     """Create the execution for a thread pool."""
     return Execution(
-        registry=needs.registry,
+        registry=dependencies.registry,
         run_time=load.run_time,
-        chain=sync_chain(needs.settings.whole_middleware, needs.registry),
-        on_exhaustion=needs.on_exhaustion,
+        chain=sync_chain(dependencies.settings.whole_middleware, dependencies.registry),
+        on_exhaustion=dependencies.on_exhaustion,
         watch=watch,
-        grace=needs.settings.timeout_grace,
+        grace=dependencies.settings.timeout_grace,
         on_overdue=on_overdue,
     )
 
 
-def new_async_execution(load: PoolLoad, needs: PoolDependencies) -> AsyncExecution:
+def new_async_execution(load: PoolLoad, dependencies: PoolDependencies) -> AsyncExecution:
     """Create the execution for an event loop."""
     return AsyncExecution(
-        registry=needs.registry,
+        registry=dependencies.registry,
         run_time=load.run_time,
-        on_exhaustion=needs.on_exhaustion,
-        chain=async_chain(needs.settings.whole_middleware, needs.registry),
-        validator_threads=ClosingExecutor(needs.settings.async_threads, "pgjobs-validator"),
+        on_exhaustion=dependencies.on_exhaustion,
+        chain=async_chain(dependencies.settings.whole_middleware, dependencies.registry),
+        validator_threads=ClosingExecutor(dependencies.settings.async_threads, "pgjobs-validator"),
     )
 
 
 def thread_pool(
     load: PoolLoad,
-    needs: PoolDependencies,
+    dependencies: PoolDependencies,
     watch: DeadlineWatch,
     on_overdue: Callable[[Attempt], None],
 ) -> ThreadPool:
     """Create a thread pool."""
     return ThreadPool(
-        load.size, new_execution(load, needs, watch, on_overdue).run, needs.may_start
+        load.size, new_execution(load, dependencies, watch, on_overdue).run, dependencies.may_start
     )
 
 
-def _processes(load: PoolLoad, needs: PoolDependencies, watch: DeadlineWatch) -> ProcessPool:
-    settings = needs.settings
+def _build_process_pool(
+    load: PoolLoad, dependencies: PoolDependencies, watch: DeadlineWatch
+) -> ProcessPool:
+    settings = dependencies.settings
     return ProcessPool(
         load.size,
         options=ProcessOptions(
-            worker_id=needs.worker_id,
+            worker_id=dependencies.worker_id,
             grace=settings.timeout_grace,
             max_jobs=settings.process_max_jobs,
             max_memory=settings.process_max_memory_bytes,
         ),
-        registry=needs.registry,
+        registry=dependencies.registry,
         run_time=load.run_time,
         watch=watch,
-        random=needs.random,
-        may_start=needs.may_start,
+        random=dependencies.random,
+        may_start=dependencies.may_start,
     )
 
 
-def _loop(load: PoolLoad, needs: PoolDependencies, stuck: StuckHandlers) -> LoopPool:
+def _build_loop_pool(
+    load: PoolLoad, dependencies: PoolDependencies, stuck: StuckHandlers
+) -> LoopPool:
     return LoopPool(
         load.size,
-        new_async_execution(load, needs).run,
-        threads=needs.settings.async_threads,
-        grace=needs.settings.timeout_grace,
+        new_async_execution(load, dependencies).run,
+        threads=dependencies.settings.async_threads,
+        grace=dependencies.settings.timeout_grace,
         # The same time that the jobs of a dead worker would have to wait.
-        longest_block=needs.settings.lease_duration,
+        longest_block=dependencies.settings.lease_duration,
         on_overdue=stuck.abandon_overdue,
         on_stuck=stuck.note_stuck_loop,
-        on_stuck_threads=needs.on_stuck_threads,
-        may_start=needs.may_start,
+        on_stuck_threads=dependencies.on_stuck_threads,
+        may_start=dependencies.may_start,
     )
-
-
-# End an attempt without waiting for its handler, and stop that as far as its pool can.
-#
-# This follows an operator's force stop, the grace period after a lost lease, and the shutdown
-# timeout. In the first two cases the database rejects the outcome, which only frees the slot.
 
 
 @dataclass(frozen=True, slots=True)
 class ForceStops:
-    """Stops handlers by force.
+    """Ends an attempt without waiting for its handler, and stops the handler if its pool can.
+
+    This follows an operator's force stop, the grace period after a lost lease, and the shutdown
+    timeout. In the first two cases the database rejects the outcome, which only frees the slot.
 
     Attributes:
         after_stop: Called with each attempt whose handler was stopped or abandoned.
@@ -175,7 +176,9 @@ class ForceStops:
 
         A chunk has one handler for all of its jobs, so the others are requeued.
         """
-        job, first, pool = attempt.job, attempt.chunk_members[0], self.pools[attempt.pool]
+        job = attempt.job
+        first = attempt.chunk_members[0]
+        pool = self.pools[attempt.pool]
         error = JobInterrupted("The worker has stopped the handler by force.")
         # A second exception would hit the thread while it cleans up after the first.
         if not end(attempt.chunk_members, error=error, is_running=True):

@@ -1,7 +1,7 @@
 """GIL contention: name the jobs whose Python code slows the other threads of a worker.
 
-While this code runs, every other thread stands where it gave up the GIL. One that waits, or runs
-C code without the GIL, is in the middle of a call. One that stands at the end of a loop or the
+While this code runs, every other thread is stopped where it gave up the GIL. A thread that waits,
+or runs C code without the GIL, is in the middle of a call. A thread at the end of a loop or the
 start of a function was preempted: it had kept another thread waiting for a whole switch interval.
 A thread's CPU time could not tell Python code from such C code.
 
@@ -53,7 +53,7 @@ _TURNED_ON_MESSAGE: Final = (
     "module=%s"
 )
 
-#: In Python's own warning.
+#: Finds the module's name in Python's own warning.
 _MODULE: Final = re.compile(r"\(GIL\) has been enabled to load module '(.+?)'")
 
 
@@ -68,9 +68,10 @@ class GilWatch:
     def check(self, running: Mapping[int, Attempt]) -> None:
         """Take one sample of these attempts, which are given by thread."""
         self._check_turned_on()
-        self._recent.append(names := _find_preempted(running))
+        names = _find_preempted(running)
+        self._recent.append(names)
         for name in names - self._named:
-            if sum(name in seen for seen in self._recent) >= _SIGHTINGS:
+            if sum(name in sample for sample in self._recent) >= _SIGHTINGS:
                 self._named.add(name)
                 log_in_thread(logging.WARNING, _MESSAGE, name)
 
@@ -88,11 +89,14 @@ def _is_gil_on() -> bool:
 
 
 def _find_module_needing_gil() -> str:
-    """Read the name from the warnings that Python remembers: the import may precede the worker."""
-    shown = getattr(sys.modules.get("importlib._bootstrap"), "__warningregistry__", {})
-    for key in shown.copy():
-        if isinstance(key, tuple) and (found := _MODULE.search(key[0])):
-            return found[1]
+    """Return the module that turned the GIL on, from the warnings that Python remembers.
+
+    The import may have happened before the worker started.
+    """
+    past_warnings = getattr(sys.modules.get("importlib._bootstrap"), "__warningregistry__", {})
+    for key in past_warnings.copy():
+        if isinstance(key, tuple) and (match := _MODULE.search(key[0])):
+            return match[1]
     return "unknown"
 
 

@@ -73,7 +73,7 @@ class LoopPool:
         self._on_stuck = on_stuck
         self._on_stuck_threads = on_stuck_threads
         self._orm_threads = [OrmThread() for _ in range(threads)]
-        self._turns: Iterator[OrmThread] | None = None
+        self._orm_thread_cycle: Iterator[OrmThread] | None = None
         self._waiting: deque[Attempt] = deque()
         # When an attempt was last submitted or started.
         self._last_activity = 0.0
@@ -85,7 +85,7 @@ class LoopPool:
         self._is_ending = False
         self._is_stuck = False
         self._loop: asyncio.AbstractEventLoop
-        self._free = asyncio.Event()
+        self._finished = asyncio.Event()
         self._thread = VitalThread(self._run, name="pgjobs-loop")
         self._watch = LoopWatch(
             self,
@@ -187,13 +187,15 @@ class LoopPool:
         task = asyncio.current_task(self._loop)
         running = self._running.copy()
         # A task that a handler created itself can't be traced to an attempt.
-        attempt = next((one for one, (its, _) in running.items() if its is task), None)
+        attempt = next(
+            (candidate for candidate, (its_task, _) in running.items() if its_task is task), None
+        )
         return attempt, stack_of_thread(self._thread.ident)
 
     # Called in the loop's thread.
 
     def sweep(self) -> None:
-        """Free stuck lanes, and requeue attempts whose tasks were cancelled before they began.
+        """Replace stuck ORM threads, and requeue attempts whose tasks were cancelled unstarted.
 
         Such a task never runs ``work``. Polling is cheaper than a done callback on every task.
         """
@@ -215,8 +217,8 @@ class LoopPool:
 
     def _is_over(self, attempt: Attempt) -> bool:
         """Whether an attempt has ended, or its handler can only be cleaning up."""
-        left = attempt.context.time_left
-        is_late = left is not None and left < timedelta(0)
+        time_left = attempt.context.time_left
+        is_late = time_left is not None and time_left < timedelta(0)
         is_interrupted = attempt in self._interrupted and not attempt.is_shielded
         return is_late or is_interrupted or attempt not in self._running
 
@@ -255,14 +257,14 @@ class LoopPool:
     async def _main(self) -> None:
         for orm_thread in self._orm_threads:
             await orm_thread.open()
-        self._turns = itertools.cycle(self._orm_threads)
+        self._orm_thread_cycle = itertools.cycle(self._orm_threads)
         self._fill()
-        await self._free.wait()
+        await self._finished.wait()
         for orm_thread in self._orm_threads:
             await orm_thread.close()
 
     def _fill(self) -> None:
-        if self._turns is None or self._is_paused:
+        if self._orm_thread_cycle is None or self._is_paused:
             return
         if not self._may_start(0):
             self._is_paused = True
@@ -270,7 +272,7 @@ class LoopPool:
             return
         with suppress(IndexError):  # nothing is waiting, or take_all got there first
             while len(self._running) < self.size:
-                self._start(self._waiting.popleft(), next(self._turns))
+                self._start(self._waiting.popleft(), next(self._orm_thread_cycle))
                 self._last_activity = monotonic()
 
     def _resume(self) -> None:
@@ -298,7 +300,7 @@ class LoopPool:
             return
         orm_thread.clean_if_needed()
         self._fill()
-        self._end_if_free()
+        self._finish_if_idle()
 
     def _interrupt(self, attempt: Attempt) -> None:
         task, _ = self._running.get(attempt, (None, None))
@@ -314,11 +316,11 @@ class LoopPool:
     def _shut_down(self) -> None:
         for attempt in list(self._running):
             self._interrupt(attempt)
-        self._end_if_free()
+        self._finish_if_idle()
 
-    def _end_if_free(self) -> None:
+    def _finish_if_idle(self) -> None:
         if self._is_ending and not self._running:
-            self._free.set()
+            self._finished.set()
 
 
 class LoopWatch:
@@ -370,8 +372,8 @@ class LoopWatch:
         self._reported = overdue
 
     def _is_overdue(self, attempt: Attempt) -> bool:
-        left = attempt.context.time_left
-        return left is not None and left < -self._grace
+        time_left = attempt.context.time_left
+        return time_left is not None and time_left < -self._grace
 
     def _run(self) -> None:
         while not self._stopped.wait(_CHECK_EVERY):

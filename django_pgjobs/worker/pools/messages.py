@@ -46,7 +46,8 @@ class Done:
         seconds: The handler's run time, or None if the job was requeued right away.
         memory: The resident size of the process, in bytes.
         is_out_of_memory: The handler raised MemoryError.
-        has_leftovers: The attempt ended early, and left what only the end of the process can stop.
+        has_leftovers: The attempt ended early, and left something running that only ending the
+            process can stop.
     """
 
     outcome: AttemptOutcome
@@ -118,7 +119,7 @@ def _encode(value: Any) -> dict[str, Any]:
         return {"$": "timedelta", "microseconds": value // timedelta(microseconds=1)}
     values = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     if isinstance(value, ClaimedJob):
-        # Only the worker refunds.
+        # The child doesn't need these, because only the worker refunds rate limits.
         del values["payments"]
     return {"$": type(value).__name__, **values}
 

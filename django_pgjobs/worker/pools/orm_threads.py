@@ -1,4 +1,4 @@
-"""Lanes: the threads in which async handlers use the ORM, each with its own connections.
+"""ORM threads: the threads in which async handlers use the ORM, each with its own connections.
 
 Django's connections belong to threads, so its async methods run in a thread that asgiref chooses.
 By default that is one thread per process, where all queries wait for each other. Each
@@ -58,16 +58,17 @@ _Call = tuple[Future[Any], Callable[[], Any], Attempt | None]
 class OrmThread(Executor):
     """A thread for ORM calls, and the context that selects it. Use only from the event loop.
 
-    The calls of handlers that share a lane interleave, so a transaction must start and finish
-    within one call. Unlike that of asgiref's own executor, the thread can be replaced.
+    The calls of handlers that share an ORM thread interleave, so a transaction must start and
+    finish within one call. Unlike that of asgiref's own executor, the thread can be replaced.
     """
 
     def __init__(self) -> None:
         ORM_THREADS.require()
         self._context = Context()
-        # The process in which the thread is running, and a substitute for any other case.
+        # The process in which the thread is running, or None if it isn't running.
         self._pid: int | None = None
-        self._spares = defaultdict[int, Executor](partial(ThreadPoolExecutor, 1))
+        # Executors by process id, for calls that arrive after close() or in a fork.
+        self._fallbacks = defaultdict[int, Executor](partial(ThreadPoolExecutor, 1))
         self._connections: list[BaseDatabaseWrapper] = []
         self._cleaning: asyncio.Task[None] | None = None
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
@@ -84,7 +85,8 @@ class OrmThread(Executor):
 
     async def open(self) -> None:
         """Start the thread, without connecting to a database."""
-        self._context, self._pid = await context_for(self), os.getpid()
+        self._context = await context_for(self)
+        self._pid = os.getpid()
         self._context.run(apply_script_prefix)
         self._context.run(RedisPools().activate)
         pass_scope_to(self._context)
@@ -92,7 +94,7 @@ class OrmThread(Executor):
             self._add_thread()
 
     def context_of_job(self, attempt: Attempt) -> Context:
-        """Return a fresh context for an attempt, which sends its calls to this lane."""
+        """Return a fresh context for an attempt, which sends its calls to this ORM thread."""
         context = self._context.copy()
         context.run(_caller.set, attempt)
         return context
@@ -100,8 +102,8 @@ class OrmThread(Executor):
     def submit(self, function: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Run ``function`` in the thread, after the earlier calls. asgiref calls this."""
         if (pid := os.getpid()) != self._pid:
-            # The lane is closed, or a handler has forked. The call would wait forever.
-            return self._spares[pid].submit(function, *args, **kwargs)
+            # The thread has stopped, or a handler has forked. The call would wait forever.
+            return self._fallbacks[pid].submit(function, *args, **kwargs)
         future: Future[Any] = Future()
         self._calls.put((future, haltable(partial(function, *args, **kwargs)), _caller.get()))
         return future
@@ -139,8 +141,9 @@ class OrmThread(Executor):
     async def close(self) -> None:
         """Close the connections and stop the thread."""
         closed = self.submit(close_connections)
-        # asgiref keeps the lane for as long as a context selects it.
-        self._context, self._pid = Context(), None
+        # asgiref keeps this executor for as long as a context selects it.
+        self._context = Context()
+        self._pid = None
         self._calls.put(None)
         await asyncio.wrap_future(closed)
 
@@ -154,21 +157,22 @@ class OrmThread(Executor):
         thread = VitalThread(self._run, name="pgjobs-async-orm")
         thread.start()
         self._threads.append(thread)
-        self._current, self._connections = None, []
+        self._current = None
+        self._connections = []
 
     def _run(self) -> None:
         thread = threading.current_thread()
         with self._replacing:
             # Keep references to the thread's connections, so that the loop can check their state.
-            self._connections = own = share_connections()
+            self._connections = connections = share_connections()
         while self._threads[-1] is thread:
-            if not self._run_next(thread, own):
+            if not self._run_next(thread, connections):
                 return
         close_connections()
         self._threads.remove(thread)
 
-    def _run_next(self, thread: threading.Thread, own: list[BaseDatabaseWrapper]) -> bool:
-        """Wait for a call and run it. Return False if the lane is closed."""
+    def _run_next(self, thread: threading.Thread, connections: list[BaseDatabaseWrapper]) -> bool:
+        """Wait for a call and run it. Return False if ``close`` has been called."""
         if (call := self._calls.get()) is None:
             return False
         future, function, attempt = call
@@ -182,8 +186,8 @@ class OrmThread(Executor):
             settle = partial(future.set_exception, error)
         if attempt is not None:
             repair_slot(attempt, has_ended=False)
-            _hand_over(attempt, own)
-        # Before the handler goes on, so that its ending can't make an idle thread look stuck.
+            _hand_over(attempt, connections)
+        # Clear this before the handler goes on, or its end could make an idle thread look stuck.
         with self._replacing:
             if self._threads[-1] is thread:
                 self._current = None

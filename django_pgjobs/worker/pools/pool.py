@@ -149,7 +149,7 @@ class PoolGroup:
         if attempt.context._stop_reason is StopReason.FORCE_STOP:
             # Cancelling a query needs the network, and the caller has leases to renew.
             run_in_thread(self._force_stop, attempt)
-        elif all(one.context._stop_reason for one in attempt.chunk):
+        elif all(member.context._stop_reason for member in attempt.chunk):
             self._pools[attempt.pool].interrupt(attempt.chunk_members[0])
             if attempt.is_lost and attempt.pool not in CHILD_POOLS:
                 self._watch.add(monotonic() + self._grace, Alarm(lambda: self._stop_lost(attempt)))
@@ -157,8 +157,8 @@ class PoolGroup:
     def interrupt_within(self, attempt: Attempt, timeout: timedelta) -> None:
         """Like ``interrupt`` for a lost attempt, but force stop it after ``timeout``."""
         self._pools[attempt.pool].interrupt(attempt.chunk_members[0])
-        at = monotonic() + timeout.total_seconds()
-        self._watch.add(at, Alarm(lambda: self._stop_lost(attempt)))
+        stop_at = monotonic() + timeout.total_seconds()
+        self._watch.add(stop_at, Alarm(lambda: self._stop_lost(attempt)))
 
     def _stop_lost(self, attempt: Attempt) -> None:
         # A worker that stops in an outage may still record the outcome, so its timeout applies.
@@ -197,10 +197,13 @@ class PoolGroup:
 
 
 def _wait_for_cleanups() -> None:
-    """Wait as long as cleanups keep finishing. A program that is missed runs beside the retry."""
+    """Wait as long as cleanups keep finishing.
+
+    A program that a handler started, and that isn't stopped here, runs beside the job's retry.
+    """
     deadline = monotonic() + _ALL_CLEANUPS_WITHIN
-    while (left := deadline - monotonic()) > 0:
-        timeout = min(left, _NEXT_CLEANUP_WITHIN)
+    while (seconds_left := deadline - monotonic()) > 0:
+        timeout = min(seconds_left, _NEXT_CLEANUP_WITHIN)
         if not wait(running_aside.copy(), timeout, FIRST_COMPLETED).done:
             return
 
@@ -210,7 +213,7 @@ def pools_wanted(registry: Registry, default: str, pools: Collection[str] = ()) 
 
     Scheduled commands need the process pool, unless their own is among the worker's ``pools``.
     """
-    return {THREADS} | {_suits(definition, default, pools) for definition in registry}
+    return {THREADS} | {_find_suitable_pool(definition, default, pools) for definition in registry}
 
 
 class Routing:
@@ -245,16 +248,16 @@ class Routing:
 
     def occasional_pools(self) -> set[str]:
         """Return the pools of child processes that only scheduled commands use."""
-        of_commands = {self._choose(job) for job in self._registry if job.needs_fresh_process}
-        of_others = {self._choose(job) for job in self._registry if not job.needs_fresh_process}
-        return (of_commands - of_others) & CHILD_POOLS
+        command_pools = {self._choose(job) for job in self._registry if job.needs_fresh_process}
+        other_pools = {self._choose(job) for job in self._registry if not job.needs_fresh_process}
+        return (command_pools - other_pools) & CHILD_POOLS
 
     def _choose(self, definition: JobDefinition) -> str:
-        wanted = _suits(definition, self._default, self._pools)
-        return wanted if wanted in self._pools else THREADS
+        pool = _find_suitable_pool(definition, self._default, self._pools)
+        return pool if pool in self._pools else THREADS
 
 
-def _suits(definition: JobDefinition, default: str, pools: Collection[str]) -> str:
+def _find_suitable_pool(definition: JobDefinition, default: str, pools: Collection[str]) -> str:
     pool = choose_pool(definition, default)
     if pool == COMMANDS:
         return COMMANDS if COMMANDS in pools else PROCESSES

@@ -42,7 +42,7 @@ _WRITE_WITHIN: Final = 5.0
 #: Seconds that a replaced process gets to exit.
 _END_WITHIN: Final = 5.0
 
-#: The same for one whose leftovers run meanwhile. It may have error reports to send.
+#: The same for a process whose leftovers keep running meanwhile. It may have errors to report.
 _LEAVE_WITHIN: Final = 1.0
 
 #: Seconds after the grace period that a hung process gets to write its stack.
@@ -144,7 +144,8 @@ class ProcessRunner:
         if process is None:
             return
         with self._lock:
-            self._attempt, self._is_cancelled = attempt, False
+            self._attempt = attempt
+            self._is_cancelled = False
         try:
             # Check only after setting _attempt, so that this or interrupt() sees a cancellation.
             if attempt.context._stop_reason or not attempt.may_start:
@@ -165,7 +166,8 @@ class ProcessRunner:
 
         If the write takes long or the child dies, the worker reports without a traceback.
         """
-        stored, self._stored, process = self._stored, None, self._process
+        stored, self._stored = self._stored, None
+        process = self._process
         if stored is None or process is None:
             return
         wait([stored], _WRITE_WITHIN)
@@ -209,9 +211,9 @@ class ProcessRunner:
 
     def _kill_unless_shielded(self, attempt: Attempt) -> None:
         process = self._process
-        left = process.shielded_at + self._cancel_grace - monotonic() if process else 0
-        if left > 0 and not attempt.is_lost:
-            self._after(left, lambda: self._kill_unless_shielded(attempt))
+        seconds_left = process.shielded_at + self._cancel_grace - monotonic() if process else 0
+        if seconds_left > 0 and not attempt.is_lost:
+            self._after(seconds_left, lambda: self._kill_unless_shielded(attempt))
         else:
             self._kill_if_running(attempt, Killed.CANCELLED)
 
@@ -277,7 +279,7 @@ class ProcessRunner:
         if done.seconds is None:
             attempt.started_at = None
         decide(attempt, done.outcome)
-        # The child has sent them.
+        # Drop the signals, because the child has already sent them.
         attempt.take_signals()
         report = attempt.report
         if done.outcome.outcome in FAILURES and self._process and not attempt.is_lost and report:
@@ -337,7 +339,8 @@ class ProcessRunner:
         return killed_after_cancel(attempt, death), death
 
     def _needs_recycling(self, attempt: Attempt) -> bool:
-        process, options = self._process, self._options
+        process = self._process
+        options = self._options
         if process is None:
             return False
         if options.max_jobs is not None and process.jobs_run >= options.max_jobs:
@@ -379,6 +382,7 @@ class ProcessRunner:
 
 
 def _pass_on(waiting: Future[Any], report: Callable[[EndedJob], None], stored: EndedJob) -> None:
+    """Give a recorded outcome to ``let_child_report``, or report it if that has given up."""
     if waiting.set_running_or_notify_cancel():
         waiting.set_result((stored, report))
     else:

@@ -28,7 +28,8 @@ from ..run.stopping.deadlines import Alarm, DeadlineWatch
 from ..watchdog import CHECK_EVERY, VitalThread
 from .process_runner import ProcessOptions, ProcessRunner
 
-#: Seconds that a suspect waits for its turn: it would lose an attempt if the worker were killed.
+#: Seconds that a suspect may wait for its turn before it is requeued. While it waits, it would
+#: lose an attempt if the worker were killed.
 _SUSPECT_WAIT: Final = 0.25
 
 #: The range of its delay after that, in seconds. Jitter keeps suspects from returning together.
@@ -87,8 +88,8 @@ class ProcessPool:
         """Run attempts in this order, as processes become free."""
         with self._changed:
             self._last_activity = monotonic()
-            add_waiting(self._waiting, (one for one in attempts if not one.is_suspect))
-            if suspects := [one for one in attempts if one.is_suspect]:
+            add_waiting(self._waiting, (attempt for attempt in attempts if not attempt.is_suspect))
+            if suspects := [attempt for attempt in attempts if attempt.is_suspect]:
                 self._suspects.extend(suspects)
                 self._admit_suspect()
                 alarm = Alarm(lambda: self._postpone(suspects))
@@ -99,15 +100,17 @@ class ProcessPool:
             self._changed.notify(len(attempts))
 
     def _admit_suspect(self) -> None:
-        is_taken = self._is_running_suspect or any(one.is_suspect for one in self._waiting)
+        is_taken = self._is_running_suspect or any(attempt.is_suspect for attempt in self._waiting)
         if self._suspects and not is_taken:
             self._waiting.append(self._suspects.popleft())
 
     def _postpone(self, suspects: list[Attempt]) -> None:
         with self._changed:
-            late = set(suspects).intersection(self._suspects)
-            self._suspects = deque(one for one in self._suspects if one not in late)
-        for attempt in late:
+            still_waiting = set(suspects).intersection(self._suspects)
+            self._suspects = deque(
+                attempt for attempt in self._suspects if attempt not in still_waiting
+            )
+        for attempt in still_waiting:
             delay = timedelta(seconds=self._random.uniform(*_SUSPECT_DELAY))
             end([attempt], partial(requeued, delay=delay))
 
@@ -115,13 +118,13 @@ class ProcessPool:
         """Remove and return the attempts that haven't started, and notify the handlers."""
         with self._changed:
             self._is_draining = True
-            taken = [*self._waiting, *self._suspects]
+            unstarted = [*self._waiting, *self._suspects]
             self._suspects.clear()
             self._waiting.clear()
             self._changed.notify_all()
         for runner in list(self._runners):
             runner.notify_stopping()
-        return taken
+        return unstarted
 
     def remove_stalled(self, after: float) -> list[Attempt]:
         """Remove and return the attempts that are waiting behind slow handlers.
@@ -129,10 +132,10 @@ class ProcessPool:
         Attempts whose process is still starting are kept.
         """
         with self._changed:
-            ahead = len(self._waiting) - self._free
-            if ahead <= 0 or monotonic() - self._last_activity < after:
+            surplus = len(self._waiting) - self._free
+            if surplus <= 0 or monotonic() - self._last_activity < after:
                 return []
-            return [self._waiting.pop() for _ in range(ahead)][::-1]
+            return [self._waiting.pop() for _ in range(surplus)][::-1]
 
     def interrupt(self, attempt: Attempt) -> None:
         """Mark an attempt as cancelled in its process, and kill that after the grace period."""

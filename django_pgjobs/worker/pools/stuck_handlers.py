@@ -54,7 +54,7 @@ class StuckHandlers:
 
     Attributes:
         on_stuck_threads: Called when more than half of a pool is stuck.
-        on_stuck_loop: Called when the event loop itself is.
+        on_stuck_loop: Called when the event loop itself is stuck.
     """
 
     pools: Mapping[str, Unkillable]
@@ -71,7 +71,8 @@ class StuckHandlers:
 
     def abandon(self, attempt: Attempt, reason: str = "kept running after its timeout") -> None:
         """End an attempt as timed out, unless its handler has finished in the meantime."""
-        pool, job = self.pools[attempt.pool], attempt.job
+        pool = self.pools[attempt.pool]
+        job = attempt.job
         stack = pool.abandon(attempt)
         if stack is None:
             return
@@ -85,7 +86,7 @@ class StuckHandlers:
         with leftovers_ended(attempt.handler_context):
             end(
                 attempt.chunk_members,
-                lambda one: stopped_at(one, error, stack),
+                lambda member: stopped_at(member, error, stack),
                 error,
                 is_running=True,
             )
@@ -107,7 +108,8 @@ class StuckHandlers:
     def _check(self, pool: Unkillable) -> None:
         """Report a pool if more than half of it stays stuck."""
         deadline = monotonic() + _RETURN_WITHIN
-        # One stuck handler is no more reason to restart in the spare thread than in another.
+        # The spare pool is tiny. Use the main pool's size, so that one stuck spare thread is no
+        # more reason to restart than any other stuck thread.
         size = self.pools[THREADS].size if pool is self.pools.get(SPARE) else pool.size
         while pool.stuck > size // 2:
             if monotonic() > deadline:

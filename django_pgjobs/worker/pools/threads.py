@@ -111,7 +111,7 @@ class ThreadPool:
     def abandon(self, attempt: Attempt) -> str | None:
         """Replace the attempt's thread. Return its stack, or None if the attempt has finished."""
         with self._leaving:
-            ident = self._thread_of(attempt)
+            ident = self._find_thread(attempt)
             if ident is None or ident in self._abandoned:
                 return None
             self._abandoned.add(ident)
@@ -120,12 +120,12 @@ class ThreadPool:
 
     def inspect(self, attempt: Attempt) -> Snapshot:
         """Return the stack and log of an attempt's handler."""
-        return take_snapshot(attempt, stack_of_thread(self._thread_of(attempt)))
+        return take_snapshot(attempt, stack_of_thread(self._find_thread(attempt)))
 
     def force_stop(self, attempt: Attempt) -> None:
         """Abandon the attempt's thread, and interrupt its handler as a timeout would."""
         self.abandon(attempt)
-        ident = self._thread_of(attempt)
+        ident = self._find_thread(attempt)
         if ident is None or cancel_noted_task(attempt.handler_context):
             return
         # Raise SystemExit in a shutdown. The handler might report JobTimeout as a failure.
@@ -139,9 +139,9 @@ class ThreadPool:
         interrupt = Interrupt(ident, kind, threading.Lock(), is_wanted, on_set=refuse_queries)
         run_in_thread(interrupt.send, within=0.5)
 
-    def _thread_of(self, attempt: Attempt) -> int | None:
+    def _find_thread(self, attempt: Attempt) -> int | None:
         running = self._running.copy()
-        return next((ident for ident, one in running.items() if one is attempt), None)
+        return next((ident for ident, candidate in running.items() if candidate is attempt), None)
 
     def stop(self) -> None:
         """Let each thread exit as soon as it is idle. Does not wait."""
