@@ -54,25 +54,25 @@ class TemplateClient:
     def running(self) -> Iterator[None]:
         """Keep a template for a block, or warn why not. Enter it before starting any thread."""
         with ExitStack() as cleanup:
-            lost: list[str] = []
+            lost_threads: list[str] = []
             if not (obstacle := _prepare()):
                 try:
-                    lost = self._start(cleanup)
+                    lost_threads = self._start(cleanup)
                 except OSError as error:
                     obstacle = f"The template process could not start: {error}"
-            # Only now, because each child sets up its own handler.
+            # Set up logging only after the fork, because each child sets up its own handler.
             with changing_logger("django_pgjobs"):
                 log_to_stderr()
             if obstacle:
                 logger.warning(_FALLBACK, obstacle)
             else:
                 logger.info("project preloaded: template_pid=%s", self._pid)
-            if lost:
+            if lost_threads:
                 logger.warning(
                     "With --preload, child processes lack the threads that the project has "
                     "started at import: %s. A job that needs them can hang. In that case, move "
                     "what starts them, such as loading a model, into an on_process_start hook.",
-                    ", ".join(dict.fromkeys(lost)),
+                    ", ".join(dict.fromkeys(lost_threads)),
                 )
             yield
 
@@ -90,13 +90,13 @@ class TemplateClient:
         passed = {index: arg for index, arg in enumerate(args) if isinstance(arg, Descriptor)}
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, ())
         request = Request(function, list(args), label, is_worker, list(passed), list(mask))
-        status, theirs = socket_pair()
-        close_in_forks(status, theirs)
+        status, template_end = socket_pair()
+        close_in_forks(status, template_end)
         with ExitStack() as unless_started:
             unless_started.enter_context(status)
             try:
-                with theirs:
-                    descriptors = [theirs.fileno(), channel.fileno(), *passed.values()]
+                with template_end:
+                    descriptors = [template_end.fileno(), channel.fileno(), *passed.values()]
                     socket.send_fds(channel, [encode(request)], descriptors)
             except ConnectionError:
                 return None
@@ -116,7 +116,10 @@ class TemplateClient:
 
     @contextmanager
     def _killing_if_hung(self) -> Iterator[None]:
-        """A library's fork hook may wait forever for a lock that a lost thread held."""
+        """Kill the template if it doesn't reply in time.
+
+        A library's fork hook may wait forever for a lock that a lost thread held.
+        """
         try:
             yield
         except TimeoutError:
@@ -146,7 +149,7 @@ class TemplateClient:
         cleanup.callback(self._stop, watcher)
         with self._killing_if_hung():
             restarted = receive(channel, _REPLY_WITHIN)
-        # Only now: OpenBLAS ends its threads before a fork, and starts them again on demand.
+        # List these after the fork: OpenBLAS ends its threads before one, and restarts them later.
         threads += list_native_threads()
         return find_lost_threads(threads, restarted)
 

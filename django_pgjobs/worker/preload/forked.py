@@ -34,7 +34,7 @@ class ForkedProcess:
 
     def poll(self) -> int | None:
         """Return the exit code, or None if the process is running."""
-        # Otherwise, another thread is waiting and sets the code.
+        # If the lock is taken, another thread is waiting for the process, and sets the exit code.
         if self._waiting.acquire(blocking=False):
             try:
                 self._update(timeout=0)
@@ -91,5 +91,7 @@ def _read_start_time(pid: int) -> bytes | None:
         fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
     except OSError:
         return None
-    state, threads, started_at = fields[0], fields[17], fields[19]
+    state = fields[0]
+    threads = fields[17]
+    started_at = fields[19]
     return None if state == b"Z" and threads == b"1" else started_at

@@ -1,4 +1,7 @@
-"""What a fork would share with its parent by accident, or lose: close it, renew it or name it."""
+"""Find and handle what a fork would share with its parent by accident, or would lose.
+
+Connections are closed, files are reopened, and sockets, pipes and threads are reported.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +43,10 @@ def close_django_connections() -> None:
 
 
 def explain_open_sockets(ignored: Collection[int] = ()) -> str:
-    """Name the connected stream sockets, if any. Children would read each other's replies."""
+    """Return a message that names the connected stream sockets, or "" if there are none.
+
+    Children that shared such a socket would read each other's replies.
+    """
     if not _list_peers(ignored):
         return ""
     gc.collect()
@@ -60,11 +66,11 @@ def _list_peers(ignored: Collection[int]) -> list[str]:
     }
     # Under systemd, the output goes to a socket, which new interpreters share too.
     standard = {sockets.get(descriptor) for descriptor in _STANDARD_STREAMS}
-    peers = {_peer_of(number) for number, inode in sockets.items() if inode not in standard}
+    peers = {_describe_peer(number) for number, inode in sockets.items() if inode not in standard}
     return sorted(filter(None, peers))
 
 
-def _peer_of(descriptor: int) -> str | None:
+def _describe_peer(descriptor: int) -> str | None:
     with suppress(OSError):
         is_blocking = os.get_blocking(descriptor)
         with socket.socket(fileno=os.dup(descriptor)) as copy:
@@ -80,7 +86,10 @@ def _peer_of(descriptor: int) -> str | None:
 
 
 def explain_open_pipes() -> str:
-    """Say so if the project reads from a pipe. Children would take each other's results."""
+    """Return a message if the project reads from a pipe, or "" if it doesn't.
+
+    Children that shared the pipe would take each other's results.
+    """
     if not _reads_from_pipe():
         return ""
     gc.collect()
@@ -102,7 +111,7 @@ def _reads_from_pipe() -> bool:
     # These came from whatever has started the worker. Python's own pipes aren't inheritable.
     inherited = {inode for descriptor, inode in pipes.items() if _is_inherited(descriptor)}
     return any(
-        _access_of(descriptor) & stat.S_IRUSR
+        _read_access_mode(descriptor) & stat.S_IRUSR
         for descriptor, inode in pipes.items()
         if inode not in inherited
     )
@@ -115,7 +124,7 @@ def _is_inherited(descriptor: int) -> bool:
     return False
 
 
-def _access_of(descriptor: int) -> int:
+def _read_access_mode(descriptor: int) -> int:
     """Return a mode that says whether a descriptor can read and write, or 0 if it is closed."""
     with suppress(OSError):
         return (_DESCRIPTORS / str(descriptor)).lstat().st_mode
@@ -123,12 +132,12 @@ def _access_of(descriptor: int) -> int:
 
 
 def _list_descriptors() -> dict[int, os.stat_result]:
-    found = {}
+    descriptors = {}
     for link in _DESCRIPTORS.iterdir():
-        # One of them was the directory itself.
+        # One of them was the descriptor for this listing, which is closed by now.
         with suppress(OSError):
-            found[int(link.name)] = os.fstat(int(link.name))
-    return found
+            descriptors[int(link.name)] = os.fstat(int(link.name))
+    return descriptors
 
 
 def list_threads() -> list[str]:
@@ -148,8 +157,8 @@ def list_native_threads() -> list[str]:
     for folder in _THREADS.iterdir():
         thread_id = int(folder.name)
         if thread_id not in in_python and (name := _read_thread_name(thread_id)):
-            shown = "unnamed" if name == process_name else name.rstrip("-_0123456789")
-            names.append(f"{shown} (in a C library)")
+            label = "unnamed" if name == process_name else name.rstrip("-_0123456789")
+            names.append(f"{label} (in a C library)")
     return names
 
 
@@ -177,12 +186,12 @@ class OpenFiles:
 
     def __init__(self) -> None:
         self._writers = weakref.WeakSet(_list_writers())
-        # Or each child would write the buffers again.
+        # Flush now, or each child would write the buffered text again.
         _flush(self._writers)
         self._readers: list[tuple[int, os.stat_result, int]] = []
         for descriptor, status in _list_descriptors().items():
             with suppress(OSError):
-                is_writable = _access_of(descriptor) & stat.S_IWUSR
+                is_writable = _read_access_mode(descriptor) & stat.S_IWUSR
                 if stat.S_ISREG(status.st_mode) and not is_writable:
                     position = os.lseek(descriptor, 0, os.SEEK_CUR)
                     self._readers.append((descriptor, status, position))
@@ -193,9 +202,9 @@ class OpenFiles:
             with suppress(OSError):
                 # It may have been closed since, and its number reused.
                 if os.path.samestat(status, os.fstat(descriptor)):
-                    with io.FileIO(_DESCRIPTORS / str(descriptor)) as own:
-                        own.seek(position)
-                        os.dup2(own.fileno(), descriptor, os.get_inheritable(descriptor))
+                    with io.FileIO(_DESCRIPTORS / str(descriptor)) as reopened:
+                        reopened.seek(position)
+                        os.dup2(reopened.fileno(), descriptor, os.get_inheritable(descriptor))
 
     @contextmanager
     def flushing(self) -> Iterator[None]:
@@ -209,7 +218,7 @@ def _list_writers() -> list[IO[Any]]:
     """Return the buffered files, except those that ``gc.freeze()`` has hidden."""
     # Not isinstance(), which would evaluate lazy objects.
     kinds = (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom)
-    return [found for found in gc.get_objects() if issubclass(type(found), kinds)]
+    return [obj for obj in gc.get_objects() if issubclass(type(obj), kinds)]
 
 
 def _flush(files: Iterable[IO[Any]]) -> None:

@@ -138,7 +138,8 @@ class Template:
         self._events.register(self._wakeup_reader, select.POLLIN)
 
     def _accept(self) -> None:
-        data, descriptors = b"", list[int]()
+        data = b""
+        descriptors: list[int] = []
         with suppress(ConnectionError):
             data, descriptors, _, _ = socket.recv_fds(self._requests, MAX_BYTES, _MAX_DESCRIPTORS)
         if not data:
@@ -202,8 +203,8 @@ class Template:
             request.args[position] = descriptor
         signal.pthread_sigmask(signal.SIG_SETMASK, request.blocked_signals)
         code = _call(request)
-        # What an interpreter does at its end, so that Sentry and tracers send what they have. The
-        # rest of that would copy and destroy all the shared objects.
+        # Run the exit functions as an interpreter would, so that Sentry and tracers send what they
+        # have. The rest of an interpreter's shutdown would copy and destroy all shared objects.
         with self._files.flushing():
             run_exit_functions()
         return code
@@ -234,7 +235,7 @@ def _call(request: Request) -> int:
 
 
 def _send(end: socket.socket, message: object) -> bool:
-    """Return False if the receiver has died."""
+    """Send a message. Return False if the receiver has died."""
     try:
         end.send(encode(message))
     except OSError:
