@@ -1,4 +1,4 @@
-"""Batches: a member that the cancellation of its batch has missed must not start."""
+"""Batches: a member must not start if its batch was cancelled and the cancellation missed it."""
 
 from __future__ import annotations
 

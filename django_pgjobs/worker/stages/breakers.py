@@ -11,25 +11,25 @@ from .finishing import FinishContext, PendingEnding, RecordedAttempt
 
 def check_keyed(claim: PendingClaim) -> None:
     """Refuse the jobs whose key has an open breaker. The claim has checked the other breakers."""
-    guarded = {}
-    names = {}
-    declared = {}
+    guarded_jobs = {}
+    keyed_names = {}
+    declared_names = {}
     for job in claim.jobs:
         definition = claim.declared.guarded.get(job.job_name)
         if definition and definition.breaker and not job.refused_by:
             arguments = gate_arguments(definition, job)
             job.breaker = definition.breaker.name_for(job.tenant_id, arguments)
-            guarded[job.id] = job
-            names[job.id] = job.breaker
-            declared[job.id] = definition.breaker.name
-    if not guarded:
+            guarded_jobs[job.id] = job
+            keyed_names[job.id] = job.breaker
+            declared_names[job.id] = definition.breaker.name
+    if not guarded_jobs:
         return
-    for watched in check_breakers(claim.connection, names, declared):
-        job = guarded[watched.id]
+    for watched in check_breakers(claim.connection, keyed_names, declared_names):
+        job = guarded_jobs[watched.id]
         job.is_watched = watched.is_watched
         job.is_probing_all = watched.is_probing_all
         if watched.is_open:
-            claim.open_breakers.add(names[job.id])
+            claim.open_breakers.add(keyed_names[job.id])
         if watched.is_held:
             claim.refuse(job, f"{BREAKER}{job.breaker}")
 
@@ -43,5 +43,5 @@ def judge_failures(finish_context: FinishContext, endings: list[PendingEnding]) 
 def count_calls(finish_context: FinishContext, recorded: list[RecordedAttempt]) -> None:
     """Count successes and failures for the jobs' breakers and budgets."""
     finish_context.outcome_counter.note(
-        [(item.attempt.job, item.outcome) for item in recorded if not item.is_counted]
+        [(record.attempt.job, record.outcome) for record in recorded if not record.is_counted]
     )

@@ -1,4 +1,4 @@
-"""Workflows' children: those that a cancellation has missed must not start."""
+"""Child jobs: a child must not start if its workflow's cancellation has missed it."""
 
 from __future__ import annotations
 

@@ -10,10 +10,10 @@ from .finishing import RecordedAttempt
 
 def note_gates(recorded: list[RecordedAttempt]) -> None:
     """Add the gates of dependents to each job's own, which the finisher opens next."""
-    for item in recorded:
-        job = item.attempt.job
-        if item.stored.batch_id is not None:
-            job.gates = [*job.gates, *gates_of(job.id, item.stored.batch_id)]
-        if cancelled := list(item.stored.cancelled_ids):
+    for record in recorded:
+        job = record.attempt.job
+        if record.stored.batch_id is not None:
+            job.gates = [*job.gates, *gates_of(job.id, record.stored.batch_id)]
+        if cancelled := list(record.stored.cancelled_ids):
             job.gates = [*job.gates, *(f"{JOB}{job_id}" for job_id in cancelled)]
             signals.jobs_cancelled.send_robust(None, job_ids=cancelled, reason="dependency")

@@ -60,8 +60,8 @@ class Integrations:
     def find_excluded_queues(self, options: WorkerOptions) -> ExcludedQueues | None:
         """Return the queues that one of the declared jobs' integrations serves itself, if any."""
         for stages in self._find({definition.name for definition in self._registry}):
-            if left := stages.find_excluded_queues(options, self._registry):
-                return left
+            if excluded := stages.find_excluded_queues(options, self._registry):
+                return excluded
         return None
 
     def check(self, claim: PendingClaim) -> None:
@@ -78,7 +78,7 @@ class Integrations:
 
     def after_write(self, finish_context: FinishContext, recorded: list[RecordedAttempt]) -> None:
         """Run each integration's ``after_write``."""
-        for stages in self._find({item.attempt.job.job_name for item in recorded}):
+        for stages in self._find({record.attempt.job.job_name for record in recorded}):
             stages.after_write(finish_context, recorded)
 
     def _find(self, job_names: set[str]) -> list[IntegrationStages]:

@@ -33,8 +33,10 @@ from .finishing import Connection, FinishContext, PendingEnding
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: After a lock timeout at a gate: the shorter timeout for later locks, and its seconds in force.
+#: After a lock timeout at a gate, later locks get this shorter timeout.
 _SHORT_LOCK_TIMEOUT: Final = "100ms"
+
+#: Seconds for which the shorter timeout applies.
 _SHORT_TIMEOUT_FOR: Final = 60.0
 
 
@@ -46,23 +48,27 @@ def check_groups_and_limits(claim: PendingClaim) -> None:
         for job in claim.jobs
         if job.group_key is not None and job.refused_by != SUPERSEDED
     ]
-    # Including those of refused jobs: one may have been unblocked to use a free permit, which
-    # must then go to the next job in line.
+    # Collect the limits of refused jobs too. Such a job may have been unblocked to use a free
+    # permit, which must then go to the next job in line.
     definitions = claim.declared.limited
     limited = [job for job in claim.jobs if job.meta or job.job_name in definitions]
-    limits = [entry for job in limited for entry in _limits_of(job, definitions.get(job.job_name))]
+    limits = [
+        entry
+        for job in limited
+        for entry in _build_limit_entries(job, definitions.get(job.job_name))
+    ]
     if not groups and not limits:
         return
     _note_gates(claim.jobs, groups + limits)
     if groups:
         claim.refusals |= claim.gate_locks.ask(admit_by_groups, claim, groups)
     # Limits come after groups, so that no job holds a permit while it waits for its group.
-    if asked := [entry for entry in limits if entry.id not in claim.refusals]:
-        closed = claim.gate_locks.ask(admit_by_limits, claim, asked)
-        _note_payments(limited, asked)
-        _note_missing(claim, closed)
-        _reserve(claim.connection, asked, closed)
-        claim.refusals |= closed
+    if requests := [entry for entry in limits if entry.id not in claim.refusals]:
+        limit_refusals = claim.gate_locks.ask(admit_by_limits, claim, requests)
+        _note_payments(limited, requests)
+        _note_missing(claim, limit_refusals)
+        _reserve(claim.connection, requests, limit_refusals)
+        claim.refusals |= limit_refusals
     _skip_refused(claim, limits)
 
 
@@ -75,12 +81,12 @@ def close_exhausted(
 
 
 def refund_unstarted(connection: Connection, endings: list[PendingEnding]) -> None:
-    """Refund the jobs that the worker gives back before their handlers were called."""
+    """Refund the jobs that the worker requeues before their handlers were called."""
     refund(connection, (pending.job for pending in endings if pending.ending.has_started is False))
 
 
 def refund(connection: Connection, jobs: Iterable[ClaimedJob]) -> None:
-    """Give back what these jobs have paid to rate limits. After an error, it stays spent."""
+    """Refund what these jobs have paid to rate limits. After an error, it stays spent."""
     payments: list[RateLimitPayment] = []
     for job in jobs:
         payments += job.payments
@@ -122,7 +128,7 @@ class GateLocks:
         return refusals
 
 
-def _limits_of(job: ClaimedJob, definition: JobDefinition | None) -> list[Entry]:
+def _build_limit_entries(job: ClaimedJob, definition: JobDefinition | None) -> list[Entry]:
     attempt = (job.id, job.fence_token)
     entries = []
     if definition is not None:
@@ -155,7 +161,8 @@ def _note_payments(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None
 def _note_missing(claim: PendingClaim, refusals: Mapping[JobId, Refusal]) -> None:
     """Redeclare limits that have no row, and leave their jobs to the maintenance process.
 
-    It unblocks them a second later. This worker would do so right away, to no effect.
+    That process unblocks them a second later. This worker would unblock them right away, only for
+    them to be refused again.
     """
     missing = {refusal.id: refusal.gate for refusal in refusals.values() if not refusal.has_row}
     if not missing:
@@ -174,13 +181,13 @@ def _skip_refused(claim: PendingClaim, limits: Sequence[Entry]) -> None:
 
 
 def _reserve(
-    connection: Connection, limits: Sequence[Entry], closed: Mapping[JobId, Refusal]
+    connection: Connection, limits: Sequence[Entry], refusals: Mapping[JobId, Refusal]
 ) -> None:
     """Reserve permits for blocked jobs that have several limits, so that they do not starve."""
     # A refusal without a cost came from a lock timeout, not from a limit.
     refused = [
-        entry for entry in limits if entry.id in closed and closed[entry.id].cost is not None
+        entry for entry in limits if entry.id in refusals and refusals[entry.id].cost is not None
     ]
     counts = Counter(entry.id for entry in refused)
     if entries := [entry for entry in refused if counts[entry.id] > 1]:
-        reserve_limits(connection, entries, closed)
+        reserve_limits(connection, entries, refusals)

@@ -10,11 +10,11 @@ from .claim import PendingClaim
 
 def refuse_superseded(claim: PendingClaim) -> None:
     """Refuse the superseded jobs. Only a retry or a job that shares its key can be one."""
-    suspects = {
+    candidates = {
         job.id: job
         for job in claim.jobs
         if job.claims > 1 or (job.meta and read_entry(job.meta, KEY_GATE))
     }
-    if suspects:
-        for job_id in find_superseded(claim.connection, suspects):
-            claim.refuse(suspects[job_id], SUPERSEDED)
+    if candidates:
+        for job_id in find_superseded(claim.connection, candidates):
+            claim.refuse(candidates[job_id], SUPERSEDED)

@@ -10,22 +10,25 @@ from .finishing import FinishContext, RecordedAttempt
 
 def report(finish_context: FinishContext, recorded: list[RecordedAttempt]) -> None:
     """Queue each attempt's log line and signals for the report thread."""
-    for item in recorded:
-        finish_context.reports.submit(item.attempt, item.stored)
+    for record in recorded:
+        finish_context.reports.submit(record.attempt, record.stored)
 
 
 def measure(finish_context: FinishContext, recorded: list[RecordedAttempt]) -> None:
     """Count the attempts for the metrics and the admin's charts."""
     finish_context.measurements.note_endings(
-        [(item.attempt, _measured_outcome(item), item.reported_status) for item in recorded]
+        [
+            (record.attempt, _measured_outcome(record), record.reported_status)
+            for record in recorded
+        ]
     )
 
 
-def _measured_outcome(item: RecordedAttempt) -> str:
-    """Tell the three kinds of ending apart that are stored as a snooze."""
-    if isinstance(item.outcome, UnsuccessfulEnding) and item.stored.outcome == Outcome.SNOOZED:
-        if item.outcome.retries_call:
+def _measured_outcome(record: RecordedAttempt) -> str:
+    """Return the outcome for the metrics, which tell apart three endings stored as a snooze."""
+    if isinstance(record.outcome, UnsuccessfulEnding) and record.stored.outcome == Outcome.SNOOZED:
+        if record.outcome.retries_call:
             return Outcome.FAILED
-        if item.outcome.is_suspension:
+        if record.outcome.is_suspension:
             return SUSPENDED
-    return item.stored.outcome
+    return record.stored.outcome

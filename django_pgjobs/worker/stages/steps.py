@@ -1,4 +1,4 @@
-"""Workflows: tell them from other jobs before their handlers run."""
+"""Workflows: find out which claimed jobs have stored steps, before their handlers run."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from .claim import PendingClaim
 
 
 def note_workflows(claim: PendingClaim) -> None:
-    """Note which jobs have steps, so that a replay that returns before its first one is checked.
+    """Note which jobs have steps, so that a replay is checked even if it calls none of them.
 
     Asking after the handler has returned would make the success of any retried job wait for the
     database, and a timeout or a lost lease would then repeat its finished work.
