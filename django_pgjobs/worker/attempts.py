@@ -93,7 +93,7 @@ class Attempt:
     lock: threading.Lock = field(default_factory=threading.Lock)
 
     def advance(self, phase: Phase) -> bool:
-        """Enter a phase. Return False if the attempt is already in that one or a later one."""
+        """Enter a phase. Return False if the attempt has already reached it, or a later one."""
         with self.lock:
             is_next = self.phase < phase
             if is_next:
@@ -105,9 +105,9 @@ class Attempt:
         if not self.unsent_signals:
             return ()
         with self.lock:
-            taken = self.unsent_signals
+            signals = self.unsent_signals
             self.unsent_signals = ()
-        return taken
+        return signals
 
     def submit(self) -> bool:
         """Pass the outcome to ``record``. Return False if another thread already has."""
@@ -118,18 +118,19 @@ class Attempt:
 
     @contextmanager
     def cleaning_up(self) -> Iterator[None]:
-        """Keep the attempt from being abandoned while the worker ends what its handler has left.
+        """Keep the attempt from being abandoned while the worker stops what its handler started.
 
-        In a large or busy process, that can outlast the grace period of a handler that has
-        returned in time. Afterward, the signal receivers get back the time that it has taken.
+        In a large or busy process, the cleanup can outlast the grace period even though the
+        handler has returned in time. Afterward, the attempt is spared for as long again as the
+        cleanup took, so that the signal receivers lose none of their time.
         """
         began_at = monotonic()
         self.spared_until = began_at + _CLEANUP_WITHIN
         try:
             yield
         finally:
-            taken = monotonic() - began_at
-            self.spared_until = min(self.spared_until, monotonic() + taken)
+            elapsed = monotonic() - began_at
+            self.spared_until = min(self.spared_until, monotonic() + elapsed)
 
     @property
     def may_start(self) -> bool:
@@ -162,7 +163,7 @@ class Attempt:
 
     @property
     def is_loss_confirmed(self) -> bool:
-        """Whether the server has said that the lease is lost. In an outage, it only may be."""
+        """Whether the server has confirmed that the lease is lost. An outage confirms nothing."""
         return self.context._stop_reason > StopReason.ISOLATED
 
     @property
@@ -240,7 +241,7 @@ Submission = tuple[Attempt, AttemptOutcome]
 
 def list_jobs(attempts: list[Attempt]) -> str:
     """List jobs for the log. Those that were claimed first are the likeliest to be hung."""
-    names = [f"{one.job.job_name} #{one.job.id}" for one in attempts[:_JOBS_NAMED]]
+    names = [f"{attempt.job.job_name} #{attempt.job.id}" for attempt in attempts[:_JOBS_NAMED]]
     return f"({', '.join(names)}{', …' if len(attempts) > _JOBS_NAMED else ''})"
 
 
@@ -254,7 +255,10 @@ def add_waiting(waiting: deque[Attempt], attempts: Iterable[Attempt]) -> None:
 
 
 def count_slots(attempts: Iterable[Attempt], load: PoolLoad) -> float:
-    """Return how many slots of a pool these attempts run in, or will keep busy if that is more."""
+    """Return how many slots of a pool these attempts use.
+
+    That is the number of running calls, or the slots they are expected to fill if that is more.
+    """
     calls = [attempt for attempt in attempts if attempt.takes_slot]
     names = Counter(call.job.job_name for call in calls)
     expected = sum(count / load.jobs_per_slot(name) for name, count in names.items())
@@ -282,8 +286,8 @@ def build_context(
     sink: OutputSink | None = None,
 ) -> JobContext:
     """Return the context that the job's handler receives."""
-    kind = ChunkedJob if is_chunked else JobContext
-    context = kind(
+    context_class = ChunkedJob if is_chunked else JobContext
+    context = context_class(
         id=job.id,
         name=job.job_name,
         worker_id=worker_id,
@@ -307,14 +311,15 @@ class AttemptsInFlight:
 
     Attempts are keyed by fencing token, because after a lost lease the same worker may claim a job
     again while its first handler is still running. The claimer also waits here, for room or for a
-    wake-up. Feeds that share ``loads`` must also share ``changed``, the condition guarding them.
+    wake-up. Database workers that share ``loads`` must also share ``changed``, the condition that
+    guards them.
     """
 
     def __init__(
         self, loads: Mapping[str, PoolLoad], changed: threading.Condition | None = None
     ) -> None:
         self._attempts: dict[FenceToken, Attempt] = {}
-        self._aside: set[FenceToken] = set()
+        self._slot_freed: set[FenceToken] = set()
         self._given_up: set[FenceToken] = set()
         self._loads = loads
         #: The capped tenants that have had a slot freed since ``take_below_caps``.
@@ -338,21 +343,21 @@ class AttemptsInFlight:
     def remove(self, attempts: Iterable[Attempt]) -> None:
         """Remove attempts whose outcome has been recorded or rejected."""
         with self._changed:
-            gone = [
+            removed = [
                 attempt
                 for attempt in attempts
                 if self._attempts.pop(attempt.job.fence_token, None) is not None
             ]
-            # In this order: attempts that were set aside must not free their slots twice.
-            self._free_capacity(gone)
-            if self._aside:
-                self._aside.difference_update(attempt.job.fence_token for attempt in gone)
+            # In this order, so that a slot that free_slots() has freed isn't freed twice.
+            self._free_capacity(removed)
+            if self._slot_freed:
+                self._slot_freed.difference_update(attempt.job.fence_token for attempt in removed)
             self.note_below_caps(
-                {attempt.job.tenant_id for attempt in gone if attempt.job.is_capped}
+                {attempt.job.tenant_id for attempt in removed if attempt.job.is_capped}
             )
             # A retry may be due before the claimer's next poll.
             self._is_woken |= any(
-                isinstance(attempt.outcome, UnsuccessfulEnding) for attempt in gone
+                isinstance(attempt.outcome, UnsuccessfulEnding) for attempt in removed
             )
 
     def give_up(self, attempt: Attempt) -> None:
@@ -397,10 +402,12 @@ class AttemptsInFlight:
                 attempt for attempt in attempts if attempt.job.fence_token in self._attempts
             ]
             self._free_capacity(attempts)
-            self._aside.update(attempt.job.fence_token for attempt in attempts)
+            self._slot_freed.update(attempt.job.fence_token for attempt in attempts)
 
     def _free_capacity(self, attempts: Iterable[Attempt]) -> None:
-        counted = [attempt for attempt in attempts if attempt.job.fence_token not in self._aside]
+        counted = [
+            attempt for attempt in attempts if attempt.job.fence_token not in self._slot_freed
+        ]
         for pool, calls in _calls_by_pool(counted):
             self._loads[pool].remove([(call.job.job_name, call.seconds) for call in calls])
         self._changed.notify_all()
@@ -428,7 +435,7 @@ class AttemptsInFlight:
     def wait_for(self, condition: Callable[[], bool], *, timeout: float) -> bool:
         """Wait until ``condition`` holds or ``wake_claimer`` is called. Return whether it holds.
 
-        The condition is checked whenever attempts are removed or set aside.
+        The condition is checked whenever attempts are removed or their slots are freed.
         """
         with self._changed:
             self._changed.wait_for(lambda: self._is_woken or condition(), timeout)

@@ -12,12 +12,12 @@ from ..store.claim import LimitedJobs
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: A minute, as a rate limit counts it.
+#: The longest wait for a rate limit: one minute, and a second of slack.
 _LONGEST_WAIT: Final = timedelta(seconds=61)
 
 
 def seconds_until_room(limited: Iterable[LimitedJobs]) -> float | None:
-    """Return how soon a rate has room for one of these jobs, or None if not within a minute."""
+    """Return the seconds until a rate limit admits one of these jobs, or None if over a minute."""
     waits = [limit.opens_in for limit in limited if limit.opens_in is not None]
     soonest = min(waits, default=timedelta.max)
     return soonest.total_seconds() if soonest <= _LONGEST_WAIT else None

@@ -12,7 +12,7 @@ from typing import Final
 from ..definitions.pools import COMMANDS, THREADS
 from ..store.claim import ClaimedJob
 
-#: The pool of the spare threads, which only the bypass claims for. See claim/by_name.py.
+#: The pool of the spare threads, which gets jobs only from claims by name. See claim/by_name.py.
 SPARE: Final = "spare"
 
 #: Seconds of work to prefetch beyond the running jobs. Enough to cover the time a claim takes, but
@@ -86,8 +86,8 @@ class RunTimesByName:
 
     def seconds_of(self, name: str, unknown: float = MAX_PREFETCH_WAIT) -> float:
         """Return a name's average run time. By default, a name that hasn't run counts as slow."""
-        known = self._run_times.get(name)
-        return unknown if known is None or known.seconds is None else known.seconds
+        run_time = self._run_times.get(name)
+        return unknown if run_time is None or run_time.seconds is None else run_time.seconds
 
     def turn_of(self, name: str) -> float:
         """Return the time of a name's next turn: the end of its last run, plus its run time."""
@@ -111,7 +111,7 @@ class PoolLoad:
 
     Attributes:
         in_flight: Its jobs whose outcome is not recorded yet. ``names`` counts them by name.
-        work: The expected total run time of those jobs, in seconds. See ``work_of``.
+        work: The expected total run time of those jobs, in seconds. See ``expected_work``.
         taken: How many slots those jobs keep busy. See ``jobs_per_slot``.
         moved_at: When a job last started without waiting, or finished.
         payload_bytes: The expected size of the arguments of one handler call.
@@ -131,7 +131,7 @@ class PoolLoad:
     payload_bytes: int = 1
     claimed_at: float = 0.0
     shrunk_for: int = 0
-    #: The most slots that were taken, in each recent second in which jobs have ended.
+    #: The peak number of taken slots, for each recent second in which jobs have ended.
     _peaks: dict[int, int] = field(default_factory=dict)
 
     def note_claim(self) -> None:
@@ -157,7 +157,7 @@ class PoolLoad:
         self.moved_at = monotonic()
         self._recount()
 
-    def work_of(self, name: str) -> float:
+    def expected_work(self, name: str) -> float:
         """Return a job's run time, capped because even the longest takes only one slot."""
         return min(self.times.seconds_of(name), MAX_PREFETCH_WAIT)
 
@@ -204,14 +204,14 @@ class PoolLoad:
         """
         if not self.may_prefetch:
             return self.free
-        wanted = self._target(self.run_time.seconds)
-        return wanted - self.in_flight if self.in_flight < self._refill_below(wanted) else 0
+        target = self._target(self.run_time.seconds)
+        return target - self.in_flight if self.in_flight < self._refill_below(target) else 0
 
     @property
     def reserve(self) -> int:
         """How many outcomes the finisher may hold back without delaying a claim or a start."""
-        wanted = self._target(self.run_time.seconds)
-        refill_below = self._refill_below(wanted)
+        target = self._target(self.run_time.seconds)
+        refill_below = self._refill_below(target)
         is_claim_due = self.in_flight < refill_below
         return max(0, self.in_flight - (self.size if is_claim_due else refill_below))
 
@@ -232,15 +232,17 @@ class PoolLoad:
         return {second: taken for second, taken in self._peaks.items() if second > since}
 
     def _target(self, seconds: float | None) -> int:
-        most = self.size + (_PREFETCH_BYTES // self.payload_bytes if self.prefetches else 0)
-        return min(prefetch_target(self.size, seconds), most)
+        max_in_flight = self.size
+        if self.prefetches:
+            max_in_flight += _PREFETCH_BYTES // self.payload_bytes
+        return min(prefetch_target(self.size, seconds), max_in_flight)
 
-    def _refill_below(self, wanted: int) -> int:
-        return max(1, wanted - max(0, (wanted - self.size) // 2))
+    def _refill_below(self, target: int) -> int:
+        return max(1, target - max(0, (target - self.size) // 2))
 
     def _recount(self) -> None:
         self.in_flight = self.names.total()
-        self.work = sum(jobs * self.work_of(name) for name, jobs in self.names.items())
+        self.work = sum(jobs * self.expected_work(name) for name, jobs in self.names.items())
         self.taken = sum(map(self.slots_of, self.names))
 
 
@@ -256,18 +258,20 @@ def find_slow_surplus(
         loads: The load of the pool that runs each job name.
         staying: The names of jobs that the worker must keep, with all jobs ahead of them.
     """
-    work = {name: load.work_of(name) for name, load in loads.items()}
+    work = {name: load.expected_work(name) for name, load in loads.items()}
     if all(seconds < PREFETCH_SECONDS for seconds in work.values()):
         return []
-    last = max((n for n, job in enumerate(jobs) if job.job_name in staying), default=0)
-    added = defaultdict[int, float](float)
+    last_staying = max(
+        (index for index, job in enumerate(jobs) if job.job_name in staying), default=0
+    )
+    added_work = defaultdict[int, float](float)
     for index, job in enumerate(jobs):
         load = loads[job.job_name]
         seconds = work[job.job_name]
-        is_booked = load.work + added[id(load)] >= load.size * MAX_PREFETCH_WAIT
-        if index > last and seconds >= PREFETCH_SECONDS and is_booked:
+        is_full = load.work + added_work[id(load)] >= load.size * MAX_PREFETCH_WAIT
+        if index > last_staying and seconds >= PREFETCH_SECONDS and is_full:
             return jobs[index:]
-        added[id(load)] += seconds
+        added_work[id(load)] += seconds
     return []
 
 
@@ -309,7 +313,7 @@ class Capacity:
             if pool in self.loads:
                 self._pools[queue].add(pool)
                 self._queues[pool].add(queue)
-        self._known = frozenset(self._pools)
+        self._declared_queues = frozenset(self._pools)
         # A pool that no declared job uses must not hold back the others.
         self.used = set().union(*self._pools.values()) or set(self.loads) - {SPARE, COMMANDS}
 
@@ -327,7 +331,9 @@ class Capacity:
         """Return how many jobs to claim from ``queue``."""
         if self.is_draining:
             return 0
-        return min((load.room for load in self._loads_of(queue, self.idle_pools)), default=0)
+        return min(
+            (load.room for load in self._loads_for_queue(queue, self.idle_pools)), default=0
+        )
 
     def room_in(self, pool: str) -> int:
         """Return how many jobs to claim by name for ``pool``."""
@@ -348,7 +354,7 @@ class Capacity:
         """Return how many jobs of ``queue`` could start right away."""
         if self.is_draining:
             return 0
-        return min((load.free for load in self._loads_of(queue)), default=0)
+        return min((load.free for load in self._loads_for_queue(queue)), default=0)
 
     def with_room(self, queues: frozenset[str]) -> frozenset[str]:
         """Return the ``queues`` that have ``room``."""
@@ -363,7 +369,7 @@ class Capacity:
 
         The result also has ``shrunk_for`` if one of the queue's pools was reduced to fit memory.
         """
-        loads = list(self._loads_of(queue))
+        loads = list(self._loads_for_queue(queue))
         unused = [load.unused for load in loads]
         free = 0 if self.is_draining else min(unused, default=0)
         taken = sum(load.size for load in loads) - sum(unused)
@@ -386,10 +392,10 @@ class Capacity:
         for pool, load in self.loads.items():
             if pool in self.used and not is_open(load):
                 # This also drops the undeclared queues, which need every pool.
-                queues = (queues & self._known) - self._queues[pool]
+                queues = (queues & self._declared_queues) - self._queues[pool]
         return queues
 
-    def _loads_of(self, queue: str, idle: Collection[str] = ()) -> Iterator[PoolLoad]:
+    def _loads_for_queue(self, queue: str, idle: Collection[str] = ()) -> Iterator[PoolLoad]:
         # An undeclared queue can hold jobs for any pool.
         pools = self._pools.get(queue) or self.used
         for optional in (self._occasional, idle):
@@ -412,31 +418,33 @@ class ShardRoundRobin:
         self.changed = threading.Condition()
         self._last = last
         self._clock = clock
-        self._line: dict[str, tuple[Callable[[], bool], float]] = {}
+        self._waiting: dict[str, tuple[Callable[[], bool], float]] = {}
         self._claiming: str | None = None
 
     def take(self, shard: str, has_room: Callable[[], bool]) -> bool:
         """Join the line. Return True if it is this shard's turn and there is room for its jobs."""
         with self.changed:
             now = self._clock()
-            self._line[shard] = (has_room, now)
+            self._waiting[shard] = (has_room, now)
             alive = {
-                one: room for one, (room, at) in self._line.items() if now - at < TURN_TIMEOUT
+                alias: room_check
+                for alias, (room_check, asked_at) in self._waiting.items()
+                if now - asked_at < TURN_TIMEOUT
             }
             if self._claiming in alive:
                 return self._claiming == shard
-            ready = (one for one, room in alive.items() if room())
-            is_next = min(ready, key=lambda one: one in self._last, default=None) == shard
+            ready = (alias for alias, room_check in alive.items() if room_check())
+            is_next = min(ready, key=lambda alias: alias in self._last, default=None) == shard
             self._claiming = shard if is_next else None
             return is_next
 
     def end(self, shard: str, *, wants_more: bool) -> None:
         """End the shard's turn, if it has one, and move it to the back of the line or drop it."""
         with self.changed:
-            entry = self._line.pop(shard, None)
+            entry = self._waiting.pop(shard, None)
             if self._claiming == shard:
                 self._claiming = None
-            if self._line:
+            if self._waiting:
                 self.changed.notify_all()
             if entry and wants_more:
-                self._line[shard] = entry
+                self._waiting[shard] = entry

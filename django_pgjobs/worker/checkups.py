@@ -24,12 +24,15 @@ from .outages import describe
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: Seconds until the first checkup, until the next after one has found something, and otherwise.
+#: Seconds until the first checkup.
 _FIRST_AFTER: Final = 5.0
+
+#: Seconds until the next checkup: after one has found a problem, and otherwise.
 _AGAIN_AFTER: Final = 10.0
 _EVERY: Final = 60.0
 
-#: Maintenance that is missing only once may be starting, or changing its leader.
+#: How many checkups in a row must find no maintenance before the worker warns. After only one, it
+#: may be starting, or changing its leader.
 _MISSES: Final = 2
 
 

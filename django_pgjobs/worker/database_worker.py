@@ -1,8 +1,8 @@
-"""Feed: the threads that connect a worker to one database.
+"""The database worker: the threads that connect a worker to one database.
 
-A feed has a claimer, a finisher and a heartbeat, each with its own connection, and a listener,
-which uses the heartbeat's if it can. A worker has one feed per shard. All feeds fill the same
-pools, and none waits for another's server.
+It has a claimer, a finisher and a heartbeat, each with its own connection, and a listener, which
+uses the heartbeat's if it can. A worker has one database worker per shard. All of them fill the
+same pools, and none waits for another's server.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ _HEARTBEAT_TIMEOUT: Final = timedelta(seconds=5)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SharedParts:
-    """The parts of a worker that all of its feeds share.
+    """The parts of a worker that all of its database workers share.
 
     Attributes:
         concurrency: The total number of slots in the worker's pools.
@@ -64,7 +64,7 @@ class SharedParts:
         on_empty: Called when a database has no job left that could run now.
         on_isolation: Called while a database has been unreachable for too long.
         is_told_to_stop: Returns whether the worker is stopping on request, as in a deploy.
-        in_flight: The attempts of each feed.
+        in_flight: The attempts of each database worker.
     """
 
     id: WorkerId
@@ -99,7 +99,7 @@ class DatabaseWorker:
         self._ended: set[Attempt] = set()
         self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.round_robin.changed)
         worker.in_flight.append(self.in_flight)
-        self._left = find_excluded_queues(worker.options, registry)
+        self._excluded_queues = find_excluded_queues(worker.options, registry)
         self.order = self._new_order(registry)
         self.outcome_counter = OutcomeCounter(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
@@ -135,7 +135,7 @@ class DatabaseWorker:
 
     def _new_order(self, registry: Registry) -> QueueOrder:
         options = self._worker.options
-        weights = choose_queues(options, registry, self._left)
+        weights = choose_queues(options, registry, self._excluded_queues)
         return QueueOrder(weights, is_strict=options.is_strict and options.queues is not None)
 
     def _new_finisher(self, registry: Registry) -> Finisher:
@@ -201,8 +201,11 @@ class DatabaseWorker:
 
     def _new_admission(self, registry: Registry) -> Admission:
         settings = self._settings
-        queue, attempts = settings.default_queue, settings.default_max_attempts
-        hooks = partial(registry.hooks, queue=queue, max_attempts=attempts)
+        hooks = partial(
+            registry.hooks,
+            queue=settings.default_queue,
+            max_attempts=settings.default_max_attempts,
+        )
         return Admission(
             declared=Declarations(registry, hooks),
             worker_id=self._worker.id,
@@ -215,14 +218,16 @@ class DatabaseWorker:
         )
 
     def _find_slow(self, jobs: list[ClaimedJob]) -> list[ClaimedJob]:
-        names, worker = {job.job_name for job in jobs}, self._worker
+        names = {job.job_name for job in jobs}
+        worker = self._worker
         loads = {name: worker.capacity.loads[worker.routing.pool_of(name)] for name in names}
         # The jobs of a chunk share one slot.
         staying = {name for name in names if self._chunks.size_of(name)}
         return find_slow_surplus(jobs, loads, staying)
 
     def _new_claimer(self, registry: Registry) -> Claimer:
-        worker, settings = self._worker, self._settings
+        worker = self._worker
+        settings = self._settings
         context = ClaimContext(
             session=self._new_claim_session(),
             worker_id=worker.id,
@@ -231,7 +236,7 @@ class DatabaseWorker:
             order=self.order,
             in_flight=self.in_flight,
             all_attempts=lambda: (
-                one for database_worker in worker.in_flight for one in database_worker.all()
+                attempt for in_flight in worker.in_flight for attempt in in_flight.all()
             ),
             pool_of=worker.routing.pool_of,
             capacity=worker.capacity,
@@ -239,7 +244,9 @@ class DatabaseWorker:
             stopping=worker.stopping,
             random=worker.random,
         )
-        poller = Poller(context, discovers_queues=worker.options.queues is None, left=self._left)
+        poller = Poller(
+            context, discovers_queues=worker.options.queues is None, left=self._excluded_queues
+        )
         return Claimer(
             poller,
             refused_job_stager=RefusedJobStager(poller, registry),
@@ -252,7 +259,8 @@ class DatabaseWorker:
         )
 
     def _new_claim_session(self) -> Session:
-        # Only claims are refused: after a rename, running jobs must still record their outcomes.
+        # Only this session checks the database's environment. If that is renamed, claims are
+        # refused, but running jobs must still record their outcomes.
         return EnvironmentSession(self._settings, f"pgjobs claim {self._worker.id}")
 
     def _new_session(
@@ -275,10 +283,11 @@ class DatabaseWorker:
 
     def _start_jobs(self, jobs: list[ClaimedJob], express_pool: str | None) -> list[Attempt]:
         attempts = self._attempts_of(jobs)
-        for attempt in attempts if express_pool else ():
-            if express_pool == SPARE and attempt.pool == THREADS:
-                attempt.pool = SPARE
-            attempt.is_express = attempt.pool == express_pool
+        if express_pool:
+            for attempt in attempts:
+                if express_pool == SPARE and attempt.pool == THREADS:
+                    attempt.pool = SPARE
+                attempt.is_express = attempt.pool == express_pool
         self._chunks.form(attempts)
         # In flight before they run: a job that is waiting for a slot also needs its lease renewed.
         self.in_flight.add(attempts)
@@ -286,7 +295,7 @@ class DatabaseWorker:
         return attempts
 
     def _record(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
-        # First, or the claimer could take over a job that this worker has just refused.
+        # Tell the stager first, or it could stage a job that this worker has just refused.
         self.claimer.refused_job_stager.note_outcome(attempt, outcome)
         self.finisher.submit(attempt, outcome)
 
@@ -294,10 +303,13 @@ class DatabaseWorker:
         if self._settings.shards:
             for job in jobs:
                 job.shard = self._settings.database
-        worker, record = self._worker, self._record
-        # A claim has many jobs, but few kinds.
+        worker = self._worker
+        record = self._record
+        # A claim has many jobs but few names, so look up each name only once.
         kinds = {(job.job_name, job.losses) for job in jobs}
-        pools = {kind: worker.routing.pool_of(kind[0], losses=kind[1]) for kind in kinds}
+        pools = {
+            (name, losses): worker.routing.pool_of(name, losses=losses) for name, losses in kinds
+        }
         chunked = {name for name, _ in kinds if self._chunks.size_of(name) is not None}
         limited = {name for name, _ in kinds if self._declares_concurrency(name)}
         now = monotonic()

@@ -26,17 +26,21 @@ class Declarations:
     def __init__(
         self, registry: Registry, list_hooks: Callable[[], Sequence[DeclaredHook]] = list
     ) -> None:
-        self.registry, self._list_hooks = registry, list_hooks
+        self.registry = registry
+        self._list_hooks = list_hooks
         self._read()
 
     def _read(self) -> None:
         # Read the version first, so that anything added from now on is picked up next time.
         self._version = self.registry.version
-        named = [(name, one) for one in self.registry for name in one.names]
-        self.limited = {name: one for name, one in named if one.limits}
-        self.debounced = {name for name, one in named if one.debounce}
-        self.guarded = {name: one for name, one in named if one.breaker and one.breaker.has_keys}
-        self._limits, self._hooks = self.registry.limits(), self._list_hooks()
+        named_jobs = [(name, job) for job in self.registry for name in job.names]
+        self.limited = {name: job for name, job in named_jobs if job.limits}
+        self.debounced = {name for name, job in named_jobs if job.debounce}
+        self.guarded = {
+            name: job for name, job in named_jobs if job.breaker and job.breaker.has_keys
+        }
+        self._limits = self.registry.limits()
+        self._hooks = self._list_hooks()
         self._options = list_declarations(self.registry)
         self._store_at = 0.0
 
@@ -58,9 +62,13 @@ class Declarations:
             self._store(connection)
 
     def note_missing_limit(self) -> None:
-        """Store the limits again if all were stored, because a row has been deleted since."""
+        """Handle a limit whose row is missing, by storing the limits again.
+
+        Nothing changes while some limits are still waiting to be stored.
+        """
         if not self._limits:
-            self._limits, self._store_at = self.registry.limits(), 0.0
+            self._limits = self.registry.limits()
+            self._store_at = 0.0
 
     def _store(self, connection: Executor) -> None:
         # If another session has locked a row, its stored values apply until it can be written.

@@ -38,13 +38,13 @@ class WorkerExtension(Protocol):
         """Called when a graceful shutdown begins."""
 
     def worker_stopped(self) -> None:
-        """Called when it has ended."""
+        """Called when the graceful shutdown has ended."""
 
     def child_starting(self, limit_time: LimitTime) -> None:
         """Called in a child's main thread, before its first job."""
 
     def child_stopping(self) -> None:
-        """Called there after its last job, unless the child is killed."""
+        """Called in a child's main thread after its last job, unless the child is killed."""
 
 
 #: The extension for the workers of each registry that has one.

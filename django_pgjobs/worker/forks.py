@@ -47,8 +47,9 @@ _SIGNALS: Final = [
 _handlers: Final[list[Sequence[object]]] = []
 
 #: The parent's connections and pools. Their destructors must not run in the child.
-_kept: Final[list[object]] = []
+_inherited_objects: Final[list[object]] = []
 
+#: The pipe ends and sockets that each fork closes.
 _ends: Final[WeakSet[Connection | socket]] = WeakSet()
 
 
@@ -63,17 +64,21 @@ _fork: Final = _Fork()
 
 
 def isolate_forks() -> None:
-    """Keep the current signal handlers, and all database sessions, from this process's forks.
+    """Keep this process's forks from using its current signal handlers and database sessions.
 
     Call it again after installing other signal handlers.
     """
-    _handlers.append(handlers := list(filter(callable, map(signal.getsignal, _SIGNALS))))
+    handlers = list(filter(callable, map(signal.getsignal, _SIGNALS)))
+    _handlers.append(handlers)
     undo_with(_handlers.remove, handlers)
     _register_hooks()
 
 
 def close_in_forks(*ends: Connection | socket) -> None:
-    """Close these in each fork, whose copies would hide this process's death from its peers."""
+    """Close these pipe ends and sockets in each fork.
+
+    A fork's open copies would hide this process's death from the peers at the other end.
+    """
     _ends.update(ends)
 
 
@@ -87,7 +92,10 @@ if hasattr(os, "register_at_fork"):
 
 
 def terminate_children() -> None:
-    """End the children that a normal exit ends. They would keep working on requeued jobs."""
+    """Terminate the child processes that a normal exit would end.
+
+    Otherwise they would keep working on jobs that have been requeued.
+    """
     for child in multiprocessing.active_children():
         if child.daemon or child in executor_processes:
             child.terminate()
@@ -119,7 +127,7 @@ def _finish() -> None:
 
 def _in_child() -> None:
     try:
-        # Python can't remove a fork hook.
+        # Python can't remove a fork hook, so this also runs after isolate_forks() is undone.
         if not _handlers:
             return
         _reset_signals()
@@ -146,8 +154,9 @@ def unlock_streams() -> None:
     handlers after a fork, but not these, and multiprocessing flushes the streams at exit.
     """
     loggers = [logging.root, *logging.root.manager.loggerDict.values()]
-    handlers = [handler for one in loggers for handler in getattr(one, "handlers", ())]
-    for stream in (sys.stdout, sys.stderr, *(getattr(one, "stream", None) for one in handlers)):
+    handlers = [handler for logger in loggers for handler in getattr(logger, "handlers", ())]
+    log_streams = [getattr(handler, "stream", None) for handler in handlers]
+    for stream in (sys.stdout, sys.stderr, *log_streams):
         # The stream may be closed.
         with suppress(OSError, ValueError):
             buffer = getattr(stream, "buffer", None)
@@ -172,14 +181,15 @@ def _forget_connections() -> None:
             # The transaction stays with the parent.
             wrapper.in_atomic_block = wrapper.closed_in_transaction = False
             wrapper.needs_rollback = False
-            wrapper.savepoint_ids, wrapper.atomic_blocks = [], []
+            wrapper.savepoint_ids = []
+            wrapper.atomic_blocks = []
             # This drops the commit hooks, and what a custom backend remembers of the session.
             wrapper.close()
     detach(inherited)
-    _kept.extend(inherited)
+    _inherited_objects.extend(inherited)
     # Django shares its connection pools between threads, in an attribute of the class.
     backend = sys.modules.get("django.db.backends.postgresql.base")
     if backend is not None:
         pools = backend.DatabaseWrapper._connection_pools
-        _kept.extend(pools.values())
+        _inherited_objects.extend(pools.values())
         pools.clear()

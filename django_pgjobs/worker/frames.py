@@ -34,8 +34,8 @@ _PAUSES_THREADS: Final = (
     and hasattr(ctypes.pythonapi, "_PyEval_StopTheWorld")
 )
 
-#: How often to read a running thread's stack, to get all of it.
-_LOOKS_AT_MOST: Final = 100
+#: The maximum number of times to read a running thread's stack in order to get all of it.
+_MAX_READS: Final = 100
 
 _RESUMABLE: Final = CO_GENERATOR | CO_COROUTINE | CO_ASYNC_GENERATOR
 
@@ -88,7 +88,7 @@ def frames_of_thread(ident: int | None) -> list[Frame]:
     if ident == threading.get_ident():
         return own_frames(sys._getframe(1))
     frames: list[Frame] = []
-    for _ in range(_LOOKS_AT_MOST):
+    for _ in range(_MAX_READS):
         with _reading:
             innermost = innermost_frames().get(ident or 0)
             if innermost is None:
@@ -101,7 +101,7 @@ def frames_of_thread(ident: int | None) -> list[Frame]:
 
 
 def own_frames(innermost: FrameType) -> list[Frame]:
-    """Return a frame of the calling thread and its callers, which pauses no other thread."""
+    """Return a frame of the calling thread and its callers. This pauses no other thread."""
     return [Frame(live, *_get_attributes(live)) for live in _outward(innermost)]
 
 
@@ -178,16 +178,16 @@ def _read_at_once(values: Iterator[_T]) -> list[_T]:
             return list(values)
         pause = _interpreter_function("_PyEval_StopTheWorld")
         resume = _interpreter_function("_PyEval_StartTheWorld")
-        found: list[_T] = []
-        read: Callable[[], None] = partial(found.extend, values)
-        # Even three calls in a row would be Python code.
+        results: list[_T] = []
+        read: Callable[[], None] = partial(results.extend, values)
+        # map() makes the three calls from C. Three statements would run Python code in the pause.
         steps: Iterator[None] = map(call, [pause, read, resume])
         try:
             list(steps)
         finally:
             # This resumes the threads after an error.
             list(steps)
-        return found
+        return results
 
 
 @cache

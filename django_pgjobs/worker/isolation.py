@@ -45,7 +45,7 @@ class ExclusiveHandlers:
         self._deadlines.setdefault(attempt.chunk_members[0], monotonic() + self._timeout)
 
     def find_deadline(self) -> float:
-        """Return when the first of those that still run is force stopped. Infinite if none do."""
+        """Return the earliest force stop time of the handlers that still run, or infinity."""
         deadline = inf
         for attempt, due_at in self._deadlines.copy().items():
             if attempt.has_ended and not is_running(attempt.handler_context):

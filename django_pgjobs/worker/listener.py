@@ -27,7 +27,7 @@ _LONGEST_WAIT: Final = 0.25
 _CHECK_EVERY: Final = 30.0
 
 #: Seconds that a stopping worker waits for the thread.
-_LAST_STEP: Final = 2.0
+_STOP_TIMEOUT: Final = 2.0
 
 
 class Listener(ServiceThread):
@@ -59,9 +59,10 @@ class Listener(ServiceThread):
         )
         self._wake = wake
         self._is_hosted = is_hosted
-        self._own, self._hosted = _Receiver(channel, wake), _Receiver(channel, wake)
+        self._own_receiver = _Receiver(channel, wake)
+        self._hosted = _Receiver(channel, wake)
 
-    def stop(self, *, timeout: float = _LAST_STEP) -> None:
+    def stop(self, *, timeout: float = _STOP_TIMEOUT) -> None:
         """Stop the thread."""
         super().stop(timeout=timeout)
 
@@ -79,15 +80,16 @@ class Listener(ServiceThread):
             self._session.close()
             self._stopping.wait(_LONGEST_WAIT)
         elif not may_listen(self._session.connection):
-            # A later connection may have a session of its own. The heartbeat can't try that,
-            # because a full pool might not give it another one.
+            # Behind a pooler, poll and try again later: a new connection may have a session of its
+            # own. The heartbeat can't reconnect to find out, because a full pooler might not give
+            # it another connection.
             self._session.close()
             note_polling(self._session.alias, polls=True)
             self._wake("")
             self._stopping.wait(_CHECK_EVERY)
         else:
             note_polling(self._session.alias, polls=False)
-            self._own.receive(self._session.connection, _LONGEST_WAIT)
+            self._own_receiver.receive(self._session.connection, _LONGEST_WAIT)
 
 
 class _Receiver:

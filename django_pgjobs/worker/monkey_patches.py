@@ -76,11 +76,13 @@ def warn_of_patches() -> None:
 
 
 def _threads_share_connections() -> bool:
-    theirs = []
-    thread = threading.Thread(target=lambda: theirs.append(connections[DEFAULT_DB_ALIAS]))
+    thread_connections = []
+    thread = threading.Thread(
+        target=lambda: thread_connections.append(connections[DEFAULT_DB_ALIAS])
+    )
     thread.start()
     thread.join()
-    return connections[DEFAULT_DB_ALIAS] in theirs
+    return connections[DEFAULT_DB_ALIAS] in thread_connections
 
 
 def _find_patcher(*modules: str) -> str | None:

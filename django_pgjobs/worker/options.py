@@ -40,10 +40,10 @@ _BYTES_PER_THREAD: Final = 160 * 2**20
 _USUAL_THREADS: Final = 10
 
 #: The connections of the claimer, finisher and heartbeat.
-_OWN: Final = 3
+_SERVICE_CONNECTIONS: Final = 3
 
-#: For checkups, for questions about a handler's connection, and for rebuilding an index.
-_OCCASIONAL: Final = 1
+#: One more connection serves checkups, queries about a handler's connection, and index rebuilds.
+_OCCASIONAL_CONNECTIONS: Final = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,7 +87,7 @@ class WorkerOptions:
 
     @property
     def stolen_from(self) -> list[str]:
-        """The aliases of the shards that only get the slots the worker's own leave unused."""
+        """The aliases of the shards to steal from. They get only the slots that are left over."""
         return [alias for alias in get_shards() if self.steals and alias not in self.shards]
 
     @property
@@ -119,7 +119,10 @@ class WorkerOptions:
         return min(spare, 1) if shrunk else spare
 
     def _count_embedded_spare_threads(self, registry: Registry) -> int:
-        """Allow one, unless it would exceed ``CONCURRENCY``, or leave requests no connection."""
+        """Allow one spare thread, unless it would exceed ``CONCURRENCY``.
+
+        It also must leave a connection in Django's connection pool for requests.
+        """
         threads = self.sizes[THREADS]
         spare = count_spare_threads(
             replace(self.settings, concurrency=threads),
@@ -144,16 +147,16 @@ class WorkerOptions:
         """The concurrency of those pools whose default size is too large for the memory."""
         if self.memory_bytes is None:
             return {}
-        chosen = set(self.chosen_pools)
+        fixed_pools = set(self.chosen_pools)
         if self.process_concurrency:
-            chosen.add(PROCESSES)
+            fixed_pools.add(PROCESSES)
         if self.settings.process_concurrency:
-            chosen |= CHILD_POOLS
-        full = self._full_sizes
+            fixed_pools |= CHILD_POOLS
+        full_sizes = self._full_sizes
         return {
             pool: size
             for pool, size in _fit_pools(self.memory_bytes).items()
-            if pool not in chosen and size < full.get(pool, 0)
+            if pool not in fixed_pools and size < full_sizes.get(pool, 0)
         }
 
     @property
@@ -175,9 +178,9 @@ def parse_queues(text: str) -> dict[str, int]:
     weights: dict[str, int] = {}
     for part in parse_list(re.sub(r"\s*=\s*", "=", text), spaces=True) or [""]:
         name, equals, weight = part.partition("=")
-        for problem in queue_problems(name):
+        if problems := queue_problems(name):
             advice = " To serve all queues, omit --queues. To skip some, use --exclude-queues."
-            raise ValueError(problem + advice if "*" in name else problem)
+            raise ValueError(problems[0] + advice if "*" in name else problems[0])
         if name in weights:
             raise ValueError(f"The queue {name!r} is listed twice in {short_repr(text)}.")
         if equals and not (
@@ -195,26 +198,30 @@ def parse_queue_names(value: object) -> list[str]:
     """Parse ``video,bulk`` or a list of names. Raise ValueError if it is invalid."""
     names = parse_list(value, spaces=True)
     for name in names:
-        for problem in queue_problems(name):
-            raise ValueError(problem)
+        if problems := queue_problems(name):
+            raise ValueError(problems[0])
     return names
 
 
 def connections_needed(options: WorkerOptions, registry: Registry, *, maintains: bool) -> int:
     """Return the number of connections to allow for a worker.
 
-    One that ``maintains`` may become the leader, which takes another. Each handler thread or
-    process may add a Django connection, assuming that handlers use one database.
+    A worker that ``maintains`` may become the leader, which takes another connection. Each handler
+    thread or process may add a Django connection, assuming that handlers use one database.
     """
     per_child = 1
     if extension := find_extension(registry):
-        options, per_child = extension.adapt(options), 1 + extension.connections_per_child
+        options = extension.adapt(options)
+        per_child += extension.connections_per_child
     sizes = options.sizes
-    wanted = pools_wanted(registry, options.pool, sizes)
-    children = per_child * sum(sizes[pool] for pool in wanted & CHILD_POOLS)
-    listens_apart = bool(options.settings.listen and options.settings.listen_database)
-    own = _OWN + _OCCASIONAL + listens_apart + maintains
-    return own + options.count_threads(registry) + children
+    used_pools = pools_wanted(registry, options.pool, sizes)
+    children = per_child * sum(sizes[pool] for pool in used_pools & CHILD_POOLS)
+    worker_connections = _SERVICE_CONNECTIONS + _OCCASIONAL_CONNECTIONS
+    if options.settings.listen and options.settings.listen_database:
+        worker_connections += 1
+    if maintains:
+        worker_connections += 1
+    return worker_connections + options.count_threads(registry) + children
 
 
 def share_memory(settings: PgJobsSettings, workers: int = 1) -> int | None:

@@ -54,8 +54,8 @@ class Outage:
     def end(self) -> None:
         """Reset the count after a success. Log the recovery if the outage was logged."""
         if self._is_logged:
-            what = self.failure_message.replace(", will retry", "")
-            logger.info("%s, but it works again: failures=%s", what, self.failures)
+            failure = self.failure_message.replace(", will retry", "")
+            logger.info("%s, but it works again: failures=%s", failure, self.failures)
         self.failures = 0
         self._is_logged = False
 
@@ -76,7 +76,8 @@ class PoisonRowDetector:
     def watch(self) -> Iterator[None]:
         """Run a write, and raise ``DataError`` once its rows are to blame."""
         # A failure to connect keeps the count, because the rows may have crashed the server.
-        connection, strikes = self.session.connection, self._strikes
+        connection = self.session.connection
+        strikes = self._strikes
         if strikes:
             self._strikes = 1
             self.control(connection)
@@ -84,7 +85,7 @@ class PoisonRowDetector:
         try:
             yield
         except psycopg.Error as error:
-            # The control needs no disk space.
+            # A full disk is an outage too, but the control needs no space and wouldn't show it.
             if has_ended_connection(error) and not isinstance(error, psycopg.errors.DiskFull):
                 if strikes + 1 == _STRIKES:
                     message = f"writing it keeps ending the connection: {describe(error)}"

@@ -26,7 +26,7 @@ def send_databases(child: Popen[bytes]) -> None:
     """Describe this process's databases to a child whose standard input is a pipe."""
     databases = {alias: _describe(entry) for alias, entry in connections.settings.items()}
     if child.stdin is not None:
-        # Whatever started the child also notices its death.
+        # The child may have died already, which the code that started it will notice.
         with suppress(BrokenPipeError), child.stdin:
             child.stdin.write(json.dumps(databases).encode() + b"\n")
 
@@ -48,10 +48,16 @@ def empty_standard_input() -> None:
 
 
 def use_databases(databases: Mapping[str, Any]) -> None:
-    """Redirect each alias that points elsewhere. The others keep their newer credentials."""
+    """Point each alias at the parent's database, if it points elsewhere.
+
+    The other aliases keep the child's own credentials, which may be newer.
+    """
     for alias, entry in connections.settings.items():
-        wanted, own = databases.get(alias), _describe(entry)
-        if wanted is None or _location_of(wanted) == _location_of(own):
+        parent_entry = databases.get(alias)
+        child_entry = _describe(entry)
+        if parent_entry is None or _list_location_values(parent_entry) == _list_location_values(
+            child_entry
+        ):
             continue
         for connection in connections.all(initialized_only=True):
             if connection.alias == alias:
@@ -59,16 +65,18 @@ def use_databases(databases: Mapping[str, Any]) -> None:
                 if hasattr(connection, "close_pool"):
                     connection.close_pool()
         options = entry.get("OPTIONS", {})
-        objects = {key: value for key, value in options.items() if key not in own["OPTIONS"]}
-        entry.update(wanted, OPTIONS=objects | wanted["OPTIONS"])
+        non_json_options = {
+            key: value for key, value in options.items() if key not in child_entry["OPTIONS"]
+        }
+        entry.update(parent_entry, OPTIONS=non_json_options | parent_entry["OPTIONS"])
 
 
 def _describe(entry: Mapping[str, Any]) -> dict[str, Any]:
     values = {key: entry.get(key) for key in (*_LOCATION, *_CREDENTIALS)}
-    return _plain(values) | {"OPTIONS": _plain(entry.get("OPTIONS", {}))}
+    return _keep_json_values(values) | {"OPTIONS": _keep_json_values(entry.get("OPTIONS", {}))}
 
 
-def _plain(values: Mapping[str, Any]) -> dict[str, Any]:
+def _keep_json_values(values: Mapping[str, Any]) -> dict[str, Any]:
     """Return the values that JSON can carry."""
     return {
         key: os.fspath(value) if isinstance(value, os.PathLike) else value
@@ -77,5 +85,5 @@ def _plain(values: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _location_of(entry: Mapping[str, Any]) -> list[Any]:
+def _list_location_values(entry: Mapping[str, Any]) -> list[Any]:
     return [*map(entry.get, _LOCATION), *map(entry["OPTIONS"].get, _LOCATION_OPTIONS)]

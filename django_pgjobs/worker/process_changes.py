@@ -52,7 +52,7 @@ def once(change: Callable[..., None]) -> Callable[..., None]:
 
 
 def patch(owner: object, name: str, value: object) -> None:
-    """Replace an attribute. The undo spares a patch that another library has put on top."""
+    """Replace an attribute. It isn't restored if another library has patched it again since."""
     previous = getattr(owner, name)
 
     def undo() -> None:
@@ -67,7 +67,9 @@ def patch(owner: object, name: str, value: object) -> None:
 def changing_logger(name: str | None = None) -> Iterator[None]:
     """Record what a block does to a logger, which defaults to the root."""
     logger = logging.getLogger(name)
-    handlers, level, propagates = logger.handlers.copy(), logger.level, logger.propagate
+    handlers = logger.handlers.copy()
+    level = logger.level
+    propagates = logger.propagate
     try:
         yield
     finally:

@@ -17,8 +17,10 @@ from .frames import stack_of_thread
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: Seconds that all hooks together may take, and between checks for a shutdown.
+#: Seconds that all hooks together may take.
 _TIMEOUT: Final = 120.0
+
+#: Seconds between checks for a shutdown while the hooks run.
 _CHECK_EVERY: Final = 0.1
 
 #: The latest thread that has called hooks, by process id.

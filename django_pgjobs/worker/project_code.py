@@ -1,6 +1,6 @@
 """Tell the project's code from a library's.
 
-A library is installed, or comes with Python. An installed package is the project's all the same if
+A library is installed, or comes with Python. An installed package still counts as the project's if
 it declares a job, or if its distribution has the project's settings or URLs.
 """
 
@@ -24,7 +24,7 @@ from .frames import Frame
 
 _OUR_PACKAGE: Final = __name__.partition(".")[0]
 
-#: A job that is a function of one of these makes only its own module the project's.
+#: If a job's function is in one of these packages, only its module counts as the project's code.
 _FRAMEWORKS: Final = frozenset({_OUR_PACKAGE, "django", *sys.stdlib_module_names})
 
 _STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib")
@@ -32,11 +32,12 @@ _STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib")
 
 def is_project_code(frame: Frame | FrameType) -> bool:
     """Return whether a frame runs the project's code, or a function that expects JobTimeout."""
-    module, path = frame.f_globals.get("__name__"), frame.f_globals.get("__file__")
+    module = frame.f_globals.get("__name__")
+    path = frame.f_globals.get("__file__")
     if expects_timeout(frame.f_code) and not is_our_code(frame):
         return True
     if not (isinstance(module, str) and isinstance(path, str)):
-        # Code from exec(), which has a name if a library has generated it.
+        # Code from exec(). If it has a module name, a library has generated it.
         return module in (None, "__main__")
     return _is_project_module(module, path, registry.version)
 
@@ -48,7 +49,7 @@ def expects_timeout(code: CodeType) -> bool:
 
 def is_our_code(frame: Frame | FrameType) -> bool:
     """Return whether a frame runs code of django-pgjobs."""
-    return _package_of(str(frame.f_globals.get("__name__"))) == _OUR_PACKAGE
+    return _top_level_package(str(frame.f_globals.get("__name__"))) == _OUR_PACKAGE
 
 
 @lru_cache(maxsize=4096)
@@ -56,8 +57,8 @@ def _is_project_module(module: str, path: str, registry_version: int) -> bool:
     if not (_is_installed(path) or path.startswith(_STANDARD_LIBRARY)):
         return True
     job_modules = {str(job.function.__module__) for job in registry.peek_definitions()}
-    packages = {*map(_package_of, job_modules), *installed_project_packages()} - _FRAMEWORKS
-    return module in job_modules or _package_of(module) in packages
+    packages = {*map(_top_level_package, job_modules), *installed_project_packages()} - _FRAMEWORKS
+    return module in job_modules or _top_level_package(module) in packages
 
 
 @cache
@@ -66,18 +67,23 @@ def installed_project_packages() -> frozenset[str]:
 
     Call this at startup: reading the files takes seconds beside a handler that holds the GIL.
     """
-    # Even if the project isn't installed, so that no timeout has to read these.
+    # Fill this cache even if the project isn't installed, so that no timeout has to wait for it.
     _files_in_target_folders()
     modules = [getattr(settings, name, None) for name in ("SETTINGS_MODULE", "ROOT_URLCONF")]
-    known = {_package_of(module) for module in modules if isinstance(module, str)}
-    if not any(map(_may_be_installed, known)):
+    settings_packages = {
+        _top_level_package(module) for module in modules if isinstance(module, str)
+    }
+    if not any(map(_may_be_installed, settings_packages)):
         return frozenset()
-    found = set(known)
+    project_packages = set(settings_packages)
     for distribution in distributions():
-        packages = {_package_of(file.partition("/")[0]) for file in _files_of(distribution)}
-        if not known.isdisjoint(packages):
-            found |= packages
-    return frozenset(found)
+        packages = {
+            _top_level_package(file.partition("/")[0])
+            for file in _list_recorded_files(distribution)
+        }
+        if not settings_packages.isdisjoint(packages):
+            project_packages |= packages
+    return frozenset(project_packages)
 
 
 def _may_be_installed(package: str) -> bool:
@@ -98,16 +104,16 @@ def _files_in_target_folders() -> frozenset[str]:
         for folder in folders
         if not is_in_library_folder(folder)
         for distribution in distributions(path=[folder])
-        for file in _files_of(distribution)
+        for file in _list_recorded_files(distribution)
         if file.endswith(".py")
     )
 
 
-def _files_of(distribution: Distribution) -> list[str]:
-    # Not its files attribute, which is slow, and lists the sources of a checkout too.
+def _list_recorded_files(distribution: Distribution) -> list[str]:
+    # Distribution.files is slow, and also lists the sources of a checkout.
     lines = (distribution.read_text("RECORD") or "").splitlines()
     return [line.partition(",")[0] for line in lines]
 
 
-def _package_of(module: str) -> str:
+def _top_level_package(module: str) -> str:
     return module.partition(".")[0]

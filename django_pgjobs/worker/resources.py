@@ -36,8 +36,8 @@ def _cgroups(root: Path, controller: str) -> Iterator[Path]:
             # Version 2 has one hierarchy, without a name.
             if not controllers or controller in controllers.split(","):
                 mount = root / "sys/fs/cgroup" / (controller if controllers else "")
-                own = Path(name.lstrip("/"))
-                yield from (mount / group for group in (own, *own.parents))
+                cgroup = Path(name.lstrip("/"))
+                yield from (mount / group for group in (cgroup, *cgroup.parents))
 
 
 def _read_cpu_limit(cgroup: Path) -> int | None:

@@ -36,7 +36,8 @@ def explain_required_grants(alias: str) -> str | None:
 
 def check_roles(settings: PgJobsSettings, *, is_worker: bool, maintains: bool) -> None:
     """Warn about missing grants and policies, and about a role that can't run maintenance."""
-    alias, options = settings.database, SessionOptions.from_settings(settings)
+    alias = settings.database
+    options = SessionOptions.from_settings(settings)
     with_ddl = settings.maintenance_ddl is not False
     try:
         with connect(alias, "pgjobs start", options) as connection, translation.override(None):

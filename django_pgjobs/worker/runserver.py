@@ -1,4 +1,4 @@
-"""Django's ``runserver``: what it watches after a mistake, and how long it waits for jobs."""
+"""Django's ``runserver``: which files it watches after an error, and how long jobs get at exit."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from django.utils import autoreload
 from ..definitions.attempts.errors import chain_of
 
 #: Enough seconds to send an email, and few enough for the developer who is waiting.
-_BRIEFLY: Final = 2.0
+_RELOAD_TIMEOUT: Final = 2.0
 
 _interrupted: Final = threading.Event()
 _terminated: Final = threading.Event()
@@ -38,7 +38,7 @@ def choose_shutdown_timeout() -> float | None:
     if _interrupted.is_set():
         # After Ctrl-C, the parent process kills this one within a quarter of a second.
         return 0.0
-    return _BRIEFLY
+    return _RELOAD_TIMEOUT
 
 
 def _find_failed_files() -> set[Path]:

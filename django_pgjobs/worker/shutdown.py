@@ -49,7 +49,7 @@ class Shutdown:
 
     Attributes:
         timeout: How long running handlers may go on.
-        stops: The worker's further reasons to stop.
+        stops: Receives the requests to stop that arrive during the shutdown.
         is_waiting_for_database: Whether the exit is put off until outcomes can be recorded.
     """
 
@@ -83,16 +83,16 @@ class Shutdown:
         self._wait_for_running(min(deadline, self._requeue_by))
         self._wait_for_once_only(deadline)
         # Kill the handlers that can be killed before another worker can claim their jobs.
-        left = self._in_flight()
-        self.pools.stop(left)
-        end(left, is_running=True)
+        unfinished = self._in_flight()
+        self.pools.stop(unfinished)
+        end(unfinished, is_running=True)
         if reason is ExitReason.ISOLATED:
             self._wait_for_database()
         self._stop_database_workers()
         # Log this last, because a blocked log must not keep the jobs from being requeued.
-        if left:
+        if unfinished:
             message = "jobs were unfinished at the shutdown timeout: jobs=%s %s"
-            log_in_thread(logging.INFO, message, len(left), list_jobs(left))
+            log_in_thread(logging.INFO, message, len(unfinished), list_jobs(unfinished))
 
     def _in_flight(self) -> list[Attempt]:
         return [
@@ -138,7 +138,8 @@ class Shutdown:
             with suppress(Empty):
                 if self.stops.get(timeout=CHECK_EVERY) is ExitReason.ASKED:
                     break
-            # Another worker may be running its successor by now, and only exiting stops it.
+            # Another worker may be running an exclusive job's successor by now, and only exiting
+            # stops the old handler.
             if self.exclusive.is_any_running():
                 break
         self.is_waiting_for_database = False

@@ -42,7 +42,7 @@ _preloaded: Final = threading.Event()
 def note_preloaded() -> None:
     """Note that this is the template process, whose forks have loaded the project already."""
     _preloaded.set()
-    # A forked worker needs it if the template dies.
+    # A forked worker needs the entry point to start its children if the template dies.
     _entry_point.update(_find_manage_py() or {})
 
 
@@ -85,7 +85,7 @@ def child_environment() -> dict[str, str]:
             "processes need it to load the settings."
         )
     if is_patched() and "DJANGO_SETTINGS_MODULE" in os.environ:
-        # It would patch the child too, and only after Django has created its thread locals.
+        # The entry point would patch the child too, after Django has created its thread locals.
         entry_point = {}
     has_importer = getattr(sys.modules.get(_CONFIGURATIONS), "installed", False)
     return {**os.environ, _CHILD: json.dumps([entry_point, has_importer])}
@@ -103,8 +103,10 @@ def _load_and_work(work: Callable[[], object]) -> NoReturn:
     entry_point, has_importer = json.loads(os.environ.setdefault(_CHILD, "[{}, false]"))
     _entry_point.update(entry_point)
     databases = receive_databases()
-    environment, path = dict(os.environ), list(sys.path)
-    execute, execute_command = ManagementUtility.execute, BaseCommand.execute
+    environment = dict(os.environ)
+    path = list(sys.path)
+    execute = ManagementUtility.execute
+    execute_command = BaseCommand.execute
 
     def take_over(self: object = None) -> NoReturn:
         ManagementUtility.execute = execute  # type: ignore[method-assign]
@@ -132,7 +134,7 @@ def _load_and_work(work: Callable[[], object]) -> NoReturn:
         except (Exception, SystemExit) as error:
             if _CHILD not in os.environ:
                 raise
-            # It may want something that only one process can have, such as a port.
+            # The entry point may need something that only one process can have, such as a port.
             sys.stderr.write(f"Skipping the rest of {entry_point['file']} in a child: {error!r}\n")
     if _CHILD in os.environ:
         take_over()
@@ -162,8 +164,10 @@ def _describe(program: dict[str, Any]) -> dict[str, Any]:
     module = getattr(program.get("__spec__"), "name", "")
     # The program may have removed options of its own from sys.argv.
     names = {sys.argv[0], module.removesuffix(".__main__")} - {""}
-    typed = (sys.orig_argv[index:] for index, word in enumerate(sys.orig_argv) if word in names)
-    argv = next(typed, sys.argv)
+    command_lines = (
+        sys.orig_argv[index:] for index, word in enumerate(sys.orig_argv) if word in names
+    )
+    argv = next(command_lines, sys.argv)
     return {
         "file": program["__file__"],
         "module": module,

@@ -61,7 +61,7 @@ class StartupChecks:
     Attributes:
         maintains: Whether its process also runs maintenance.
         sends_alerts: Whether its process also watches for problems.
-        may_sync: Whether it is a development server if ``DEBUG`` is on, and syncs the schedules.
+        may_sync: Whether it syncs the schedules if ``DEBUG`` is on, as a development server does.
         celery_tasks: The jobs that it runs, if it runs them in Celery's pool.
         celery_connections: The connections that this adds, besides those of the tasks.
     """
@@ -109,7 +109,10 @@ class StartupChecks:
     def _check_database(self, settings: PgJobsSettings) -> None:
         jobs = registry if self.celery_tasks is None else self.celery_tasks
         needed = connections_needed(self.options, jobs, maintains=self.maintains)
-        check_connections(settings, needed + self.sends_alerts + self.celery_connections)
+        needed += self.celery_connections
+        if self.sends_alerts:
+            needed += 1
+        check_connections(settings, needed)
         check_roles(settings, is_worker=True, maintains=self.maintains)
         # The answer is cached, so that no job has to wait for it.
         has_legacy_results(settings.database)
@@ -142,17 +145,17 @@ def _warn_of_shared_limits(options: WorkerOptions, jobs: Iterable[JobDefinition]
     """Warn if a strict worker's queues share a limit, where their order has no effect."""
     if not (options.is_strict and options.queues):
         return
-    lines: defaultdict[tuple[str, bool, bool, int], set[str]] = defaultdict(set)
+    queues_by_line: defaultdict[tuple[str, bool, bool, int], set[str]] = defaultdict(set)
     for job in jobs:
         queue = job.queue or options.settings.default_queue
         for limit in job.limits:
             # Jobs that count a limit by different kinds of key never wait in one line.
-            lines[limit.name, limit.per_tenant, bool(limit.by), job.priority].add(queue)
+            queues_by_line[limit.name, limit.per_tenant, bool(limit.by), job.priority].add(queue)
     shared: dict[str, list[str]] = {}
-    for line, queues in lines.items():
+    for (name, *_), queues in queues_by_line.items():
         in_order = [queue for queue in options.queues if queue in queues]
         if len(in_order) > 1:
-            shared.setdefault(line[0], in_order)
+            shared.setdefault(name, in_order)
     for name, in_order in shared.items():
         logger.warning(
             "The queues %s share the limit %r at equal priorities. At a limit, priority decides "
@@ -224,9 +227,6 @@ def explain_shortage(needed: int, limits: Iterable[ConnectionLimit]) -> list[str
         for limit in limits
         if needed > limit.allowed - limit.in_use
     ]
-
-
-# Warn at startup if Django's connection pool is too small for a worker's threads.
 
 
 def warn_of_small_pools(options: WorkerOptions, registry: Registry) -> None:

@@ -101,8 +101,8 @@ class Supervisor:
         return exit_code
 
     def _start_due(self) -> None:
-        for number, at in list(self._due.items()):
-            if at <= monotonic():
+        for number, due_at in list(self._due.items()):
+            if due_at <= monotonic():
                 del self._due[number]
                 self._spawn(number)
 
@@ -194,7 +194,8 @@ class Supervisor:
                 process.popen.kill()
             if event is None:
                 logger.error("workers killed: they did not stop in time")
-                deadline, exit_code = None, exit_code or 1
+                deadline = None
+                exit_code = exit_code or 1
             else:
                 exit_code = 128 + event
         return exit_code

@@ -55,7 +55,9 @@ class Unblocker:
     def due_in(self) -> float:
         """Return the seconds until a rate limit with blocked jobs has permits again."""
         with self._changing:
-            return max(0.0, min((at for at, _ in self._due.values()), default=inf) - monotonic())
+            return max(
+                0.0, min((due_at for due_at, _ in self._due.values()), default=inf) - monotonic()
+            )
 
     def unblock_due(self, connection: psycopg.Connection[Any]) -> None:
         """Unblock jobs at the rate limits that have permits by now."""
@@ -63,7 +65,7 @@ class Unblocker:
             return
         now = monotonic()
         with self._changing:
-            due = {gate: tenant for gate, (at, tenant) in self._due.items() if at <= now}
+            due = {gate: tenant for gate, (due_at, tenant) in self._due.items() if due_at <= now}
         self.unblock(connection, dict(list(due.items())[:GATES_AT_MOST]))
 
     def unblock_after(
@@ -73,7 +75,10 @@ class Unblocker:
         self.unblock(connection, gates_held_by(ended))
 
     def unblock(self, connection: psycopg.Connection[Any], gates: Mapping[str, int]) -> int:
-        """Unblock jobs and return how many. ``gates`` maps each to the tenant it served last."""
+        """Unblock jobs and return how many.
+
+        ``gates`` maps each gate to the tenant that it served last.
+        """
         queues = self.make_pending(connection, gates)
         self.announce(connection, queues)
         return sum(queues.values())
@@ -100,11 +105,12 @@ class Unblocker:
 
     def unblock_all(self, connection: psycopg.Connection[Any]) -> int:
         """Unblock jobs at every gate, and return how many. For a worker with nothing to claim."""
-        unblocked, after = 0, ""
-        while lines := list_blocked_gates(connection, after=after, limit=GATES_AT_MOST):
-            release_tickets(connection, lines)
-            unblocked += self.unblock(connection, dict.fromkeys(lines, 0))
-            after = lines[-1]
+        unblocked = 0
+        after = ""
+        while gates := list_blocked_gates(connection, after=after, limit=GATES_AT_MOST):
+            release_tickets(connection, gates)
+            unblocked += self.unblock(connection, dict.fromkeys(gates, 0))
+            after = gates[-1]
         return unblocked
 
     def _note_times(self, limits: list[UnblockedLimit], gates: Mapping[str, int]) -> None:
@@ -112,8 +118,8 @@ class Unblocker:
             for limit in limits:
                 self._due.pop(limit.gate, None)
                 if limit.opens_in is not None:
-                    at = monotonic() + limit.opens_in.total_seconds()
-                    self._due[limit.gate] = (at, gates[limit.gate])
+                    due_at = monotonic() + limit.opens_in.total_seconds()
+                    self._due[limit.gate] = (due_at, gates[limit.gate])
 
 
 def gates_held_by(jobs: Iterable[ClaimedJob]) -> dict[str, int]:
@@ -128,13 +134,14 @@ def gate_arguments(definition: JobDefinition, job: ClaimedJob | Head) -> dict[st
     )
     arguments = definition.encoded_arguments(payload)
     if arguments and definition.upcast and job.payload_version < definition.payload_version:
-        # The attempt runs into the same error, and reports it.
+        # If the upcast fails, the attempt runs into the same error and reports it.
         with suppress(Exception):
             stored = read_arguments(job.payload, job_name=job.job_name, tenant_id=job.tenant_id)
             current = definition.upcasted(stored, job.payload_version)
-            # The others need not be encodable: an upcast may return any object.
-            named = {name: current[name] for name in current.keys() & definition.key_arguments}
-            return definition.encoded_arguments(encode_value(named, "arguments"))
+            # Encode only the key arguments, because an upcast may return any object for the rest.
+            names = current.keys() & definition.key_arguments
+            key_arguments = {name: current[name] for name in names}
+            return definition.encoded_arguments(encode_value(key_arguments, "arguments"))
     return arguments
 
 
@@ -157,32 +164,38 @@ class StrayFinder:
         if monotonic() < self._due_at:
             return
         # The names of limits sort after those of all other gates.
-        lines = list_blocked_gates(connection, after=self._after, limit=_STRAY_LINES)
-        heads = read_heads(connection, lines) if lines else []
-        held = self._held_by_breakers(connection, heads)
+        gates = list_blocked_gates(connection, after=self._after, limit=_STRAY_LINES)
+        heads = read_heads(connection, gates) if gates else []
+        held_ids = self._held_by_breakers(connection, heads)
         strays = {
-            head.gate: head.tenant_id for head in heads if head.id in held or self._is_stray(head)
+            head.gate: head.tenant_id
+            for head in heads
+            if head.id in held_ids or self._is_stray(head)
         }
         if strays and unblock_stalled(connection, strays, limit=_STRAY_JOBS):
             self._due_at = monotonic() + _MORE_STRAYS_AFTER
         else:
-            self._after = lines[-1] if len(lines) >= _STRAY_LINES else LIMIT
+            self._after = gates[-1] if len(gates) >= _STRAY_LINES else LIMIT
             self._due_at = monotonic() + _STRAYS_EVERY
 
     def _held_by_breakers(
         self, connection: psycopg.Connection[Any], heads: list[Head]
     ) -> set[JobId]:
-        keyed = {}
-        declared = {}
+        keyed_names = {}
+        declared_names = {}
         for head in heads:
             definition = self._registry.find(head.job_name)
             if definition and definition.breaker and definition.breaker.has_keys:
                 arguments = gate_arguments(definition, head)
-                keyed[head.id] = definition.breaker.name_for(head.tenant_id, arguments)
-                declared[head.id] = definition.breaker.name
-        if not keyed:
+                keyed_names[head.id] = definition.breaker.name_for(head.tenant_id, arguments)
+                declared_names[head.id] = definition.breaker.name
+        if not keyed_names:
             return set()
-        return {job.id for job in check_breakers(connection, keyed, declared) if job.is_held}
+        return {
+            job.id
+            for job in check_breakers(connection, keyed_names, declared_names)
+            if job.is_held
+        }
 
     def _is_stray(self, head: Head) -> bool:
         definition = self._registry.find(head.job_name)

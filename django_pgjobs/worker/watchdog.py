@@ -39,7 +39,7 @@ running_aside: Final[set[Future[None]]] = set()
 #: The loops that must make progress for the process to pass its liveness probe.
 vital_loops: Final[list[StallDetector]] = []
 
-#: Whether this build of Python can run without the GIL. An import may still turn that on.
+#: Whether this build of Python can run without the GIL. An import may still turn the GIL on.
 IS_FREE_THREADED: Final = "t" in getattr(sys, "abiflags", "")
 
 
@@ -83,24 +83,24 @@ def run_in_thread(
     function: Callable[..., object], *args: Any, within: float = 0.0
 ) -> Future[None]:
     """Call a function that may hang in a new thread, and wait up to ``within`` seconds for it."""
-    done: Future[None] = Future()
-    done.set_running_or_notify_cancel()
-    running_aside.add(done)
+    future: Future[None] = Future()
+    future.set_running_or_notify_cancel()
+    running_aside.add(future)
 
     def run() -> None:
         try:
             function(*args)
         finally:
-            running_aside.discard(done)
-            done.set_result(None)
+            running_aside.discard(future)
+            future.set_result(None)
 
     try:
         VitalThread(run, name="pgjobs-aside").start()
     except RuntimeError:
         # The process is out of threads, or is exiting.
         run()
-    wait([done], within)
-    return done
+    wait([future], within)
+    return future
 
 
 @contextmanager

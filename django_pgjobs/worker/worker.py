@@ -70,7 +70,7 @@ _SUSPECT_DELAY: Final = timedelta(seconds=10)
 
 
 class Worker:
-    """Connects the feeds to the pools, and watches their threads until it has to stop."""
+    """Connects the database workers to the pools, and watches their threads until it stops."""
 
     _database_worker_class: ClassVar[type[DatabaseWorker]] = DatabaseWorker
     _routing_class: ClassVar[type[Routing]] = Routing
@@ -88,10 +88,14 @@ class Worker:
         self._options = options
         self._settings = settings = options.settings
         self._random = random or SystemRandom()
-        wanted = pools_wanted(registry, options.pool, options.sizes)
+        used_pools = pools_wanted(registry, options.pool, options.sizes)
         # The process pool is always included: it is free until a job needs it, and any job can
         # become a suspect that must run alone. An unused event loop would cost threads.
-        sizes = {n: size for n, size in options.sizes.items() if n in wanted or n != ASYNC}
+        sizes = {
+            name: size
+            for name, size in options.sizes.items()
+            if name in used_pools or name != ASYNC
+        }
         if spare_threads := options.count_spare_threads(registry):
             sizes[SPARE] = spare_threads
         self._routing = self._routing_class(registry, options.pool, sizes)
@@ -101,7 +105,7 @@ class Worker:
             prefetches=settings.prefetch,
             occasional=self._routing.occasional_pools(),
         )
-        self._shrunk = sorted(wanted & options.shrunk_sizes.keys(), reverse=True)
+        self._shrunk = sorted(used_pools & options.shrunk_sizes.keys(), reverse=True)
         for name in self._shrunk:
             self._capacity.loads[name].shrunk_for = options.memory_bytes or 0
         self._round_robin = ShardRoundRobin(last=options.stolen_from)
@@ -115,9 +119,10 @@ class Worker:
         self._is_paused = False
         # SimpleQueue.put() is reentrant, so a signal handler can call stop().
         self._stops: SimpleQueue[ExitReason] = SimpleQueue()
-        shared = self._shared_parts(sum(sizes[name] for name in wanted))
+        shared = self._shared_parts(sum(sizes[name] for name in used_pools))
         self._database_workers = [
-            self._database_worker_class(one, registry, shared) for one in options.served
+            self._database_worker_class(shard_settings, registry, shared)
+            for shard_settings in options.served
         ]
         self._pools = self._new_pools(registry)
         self._shutdown = Shutdown(
@@ -176,11 +181,16 @@ class Worker:
 
     @property
     def has_long_jobs(self) -> bool:
-        """True if a job in flight has run for long, usually does, or is the first of its name."""
+        """True if a job in flight has run for a long time, or usually does.
+
+        A job whose name hasn't finished a run in this worker yet also counts as long.
+        """
         now = perf_counter()
         for attempt in self._unfinished():
-            usual = self._capacity.loads[attempt.pool].times.seconds_of(attempt.job.job_name, inf)
-            if max(usual, now - (attempt.started_at or now)) >= _LONG_JOB:
+            usual_seconds = self._capacity.loads[attempt.pool].times.seconds_of(
+                attempt.job.job_name, inf
+            )
+            if max(usual_seconds, now - (attempt.started_at or now)) >= _LONG_JOB:
                 return True
         return False
 
@@ -217,7 +227,8 @@ class Worker:
         return self._shutdown.is_waiting_for_database
 
     def _is_told_to_stop(self) -> bool:
-        # Only the first reason counts. Any other may be a job's fault, even if a signal follows.
+        # Only the first reason to stop counts. If that was something else, a job may be at fault,
+        # even if a signal follows.
         return self._exit_reason is ExitReason.ASKED
 
     def stop(self, *, timeout: float | None = None, spares_once_only: bool = False) -> None:
@@ -284,9 +295,9 @@ class Worker:
         limit = self._settings.lease_duration + 2 * statement
         # The listener is not watched: without it, polling still finds the jobs.
         threads = [
-            one
+            thread
             for database_worker in self._database_workers
-            for one in (
+            for thread in (
                 database_worker.claimer,
                 database_worker.heartbeat,
                 database_worker.finisher,
@@ -298,7 +309,8 @@ class Worker:
         checks = 0
         # The liveness probe watches this loop. If a thread hangs, the detector stays in the list,
         # so that the probe fails even if the shutdown hangs too.
-        vital_loops.append(own := StallDetector(threading.current_thread(), lambda: checks, limit))
+        loop_detector = StallDetector(threading.current_thread(), lambda: checks, limit)
+        vital_loops.append(loop_detector)
         while True:
             if self._exclusive.is_any_stuck():
                 message = "exiting to end a stuck job that is in a group or under a limit"
@@ -308,7 +320,7 @@ class Worker:
                 self._stops.put(ExitReason.STUCK)
             with suppress(Empty):
                 reason = self._stops.get(timeout=CHECK_EVERY)
-                vital_loops.remove(own)
+                vital_loops.remove(loop_detector)
                 return reason
             checks += 1
             self._pools.check_gil()
@@ -380,7 +392,7 @@ class Worker:
         return sum(database_worker.finisher.deaths for database_worker in self._database_workers)
 
     def _stop_as_empty(self, database_worker: DatabaseWorker) -> None:
-        """Stop once no shard has a job that could run now. Runs in the feed's claimer thread."""
+        """Stop once no shard has a job that could run now. Runs in a claimer's thread."""
         # In this order, or a rate could get room between the two checks and escape both.
         limited = database_worker.claimer.poller.count_limited()
         room_in = seconds_until_room(limited) if self._settings.wait_for_rate_limits else None
@@ -389,13 +401,13 @@ class Worker:
             self._limited[database_worker] = limited
             if has_work_left:
                 self._found_empty[database_worker] = 0
-            elif not any(one.in_flight for one in self._database_workers):
+            elif not any(shard.in_flight for shard in self._database_workers):
                 self._found_empty[database_worker] += 1
             # Check each shard twice: another shard's last job may enqueue after the first check.
             checks = min(2, len(self._database_workers))
-            is_over = all(self._found_empty[one] >= checks for one in self._database_workers)
+            is_over = all(self._found_empty[shard] >= checks for shard in self._database_workers)
         if is_over:
-            report_left_behind([limit for found in self._limited.values() for limit in found])
+            report_left_behind([limit for limits in self._limited.values() for limit in limits])
             logger.info(
                 "nothing is left to run: worker=%s dead_jobs=%s", self.worker_id, self._deaths
             )
@@ -449,7 +461,7 @@ class Worker:
         self._found_empty.clear()
         for pool in {attempt.pool for attempt in attempts}:
             calls = [attempt for attempt in attempts if attempt.pool == pool]
-            sizes = [len(one.job.payload) for call in calls for one in call.chunk_members]
+            sizes = [len(member.job.payload) for call in calls for member in call.chunk_members]
             self._capacity.loads[pool].note_payloads(sum(sizes) // len(calls))
         self._pools.submit(attempts)
 
@@ -464,4 +476,9 @@ class Worker:
             log_in_thread(logging.INFO, message, len(attempts))
         # Suspects wait for the process pool, but claims don't check that pool for room. Without
         # a delay, this worker would reclaim them at once for as long as that pool is busy.
-        end(attempts, lambda one: requeued(one, delay=one.is_suspect * _SUSPECT_DELAY))
+        end(
+            attempts,
+            lambda attempt: requeued(
+                attempt, delay=_SUSPECT_DELAY if attempt.is_suspect else timedelta(0)
+            ),
+        )
