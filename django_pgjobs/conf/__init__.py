@@ -75,7 +75,7 @@ def get_settings() -> PgJobsSettings:
     Raises:
         ImproperlyConfigured: PGJOBS has an unknown key or an invalid value.
     """
-    return _settings_of(chosen_shard.get())
+    return _settings_for_shard(chosen_shard.get())
 
 
 def get_connection() -> BaseDatabaseWrapper:
@@ -100,7 +100,7 @@ def first_shard() -> str:
 
 
 @cache
-def _settings_of(alias: str | None) -> PgJobsSettings:
+def _settings_for_shard(alias: str | None) -> PgJobsSettings:
     return get_shards()[alias or first_shard()].settings
 
 
@@ -111,13 +111,13 @@ def get_shards() -> Mapping[str, Shard]:
     if project.shard_of_tenant and not project.shards:
         raise ImproperlyConfigured("PGJOBS['SHARD_OF_TENANT'] requires PGJOBS['SHARDS'].")
     shards = {project.database: Shard(project)}
-    for alias, given in (project.shards or {}).items():
-        shards[alias] = _read_shard(project, alias, given)
-    for (first, one), (second, other) in combinations(shards.items(), 2):
+    for alias, config in (project.shards or {}).items():
+        shards[alias] = _read_shard(project, alias, config)
+    for (first, shard), (second, other) in combinations(shards.items(), 2):
         for key, common in (
-            ("NUMBER", {one.number} & {other.number}),
-            ("TENANTS", one.tenants & other.tenants),
-            ("QUEUES", one.queues & other.queues),
+            ("NUMBER", {shard.number} & {other.number}),
+            ("TENANTS", shard.tenants & other.tenants),
+            ("QUEUES", shard.queues & other.queues),
         ):
             if common:
                 raise ImproperlyConfigured(
@@ -127,51 +127,59 @@ def get_shards() -> Mapping[str, Shard]:
     return shards
 
 
-def _read_shard(project: PgJobsSettings, alias: str, given: Mapping[str, Any]) -> Shard:
+def _read_shard(project: PgJobsSettings, alias: str, config: Mapping[str, Any]) -> Shard:
     name = f"PGJOBS['SHARDS'][{alias!r}]"
-    if not isinstance(given, Mapping):
+    if not isinstance(config, Mapping):
         raise ImproperlyConfigured(
-            f"{name} must be a dict with a 'NUMBER', not {short_repr(given)}."
+            f"{name} must be a dict with a 'NUMBER', not {short_repr(config)}."
         )
-    for key in given.keys() - _SHARD_KEYS:
+    if unknown_keys := config.keys() - _SHARD_KEYS:
+        key = next(iter(unknown_keys))
         hint = suggest(str(key).upper(), _SHARD_KEYS)
         raise ImproperlyConfigured(f"{name} has the unknown key {key!r}. {hint}")
     try:
-        given = _read_texts(given)
+        config = _parse_text_values(config)
     except ParseError as error:
         raise ImproperlyConfigured(f"{name}: {error}") from None
-    is_first, number = alias == project.database, given.get("NUMBER", 0)
+    is_first = alias == project.database
+    number = config.get("NUMBER", 0)
     if type(number) is not int or not 0 <= number < MAX_SHARDS or (number == 0) != is_first:
         raise ImproperlyConfigured(
             f"{name}['NUMBER'] must be 0 for PGJOBS['DATABASE'], and from 1 to {MAX_SHARDS - 1} "
-            f"for other shards, not {given.get('NUMBER')!r}."
+            f"for other shards, not {config.get('NUMBER')!r}."
         )
-    lists = []
+    value_sets = []
     for key, kind in (("TENANTS", int), ("QUEUES", str)):
-        values = given.get(key, ())
+        values = config.get(key, ())
         is_list = isinstance(values, list | tuple | set | frozenset | range)
         if not (is_list and all(type(value) is kind for value in values)):
             raise ImproperlyConfigured(
                 f"{name}[{key!r}] must be a list of {kind.__name__}, not {short_repr(values)}."
             )
-        lists.append(frozenset(values))
-    listen = given.get("LISTEN_DATABASE", project.listen_database if is_first else None)
-    own = dataclasses.replace(project, database=alias, listen_database=listen)
-    return Shard(own, number, *lists)
+        value_sets.append(frozenset(values))
+    listen = config.get("LISTEN_DATABASE", project.listen_database if is_first else None)
+    shard_settings = dataclasses.replace(project, database=alias, listen_database=listen)
+    return Shard(shard_settings, number, *value_sets)
 
 
-def _read_texts(shard: Mapping[str, Any]) -> dict[str, Any]:
+def _parse_text_values(shard: Mapping[str, Any]) -> dict[str, Any]:
     """Convert the values of a shard that come from environment variables."""
-    values = {key: one.strip() if isinstance(one, str) else one for key, one in shard.items()}
-    values = {key: one for key, one in values.items() if one != ""}
+    values = {
+        key: value.strip() if isinstance(value, str) else value for key, value in shard.items()
+    }
+    values = {key: value for key, value in values.items() if value != ""}
     if isinstance(values.get("NUMBER"), str):
         values["NUMBER"] = parse_integer(values["NUMBER"])
     for key, read in (("TENANTS", parse_tenant), ("QUEUES", str)):
-        items = values.get(key) or ()
-        if isinstance(items, list | tuple | set) and any(isinstance(one, UUID) for one in items):
-            items = [*map(str, items)]
-        if isinstance(items, str | list | tuple) and all(isinstance(one, str) for one in items):
-            values[key] = [read(one) for one in parse_list(items, spaces=True)]
+        entries = values.get(key) or ()
+        if isinstance(entries, list | tuple | set) and any(
+            isinstance(entry, UUID) for entry in entries
+        ):
+            entries = [*map(str, entries)]
+        if isinstance(entries, str | list | tuple) and all(
+            isinstance(entry, str) for entry in entries
+        ):
+            values[key] = [read(entry) for entry in parse_list(entries, spaces=True)]
     return values
 
 
@@ -194,7 +202,7 @@ def find_function(key: str, path: str) -> Callable[..., Any]:
 def _clear_cache(*, setting: str, **kwargs: Any) -> None:
     if setting == "PGJOBS":
         get_shards.cache_clear()
-        _settings_of.cache_clear()
+        _settings_for_shard.cache_clear()
 
 
 setting_changed.connect(_clear_cache, dispatch_uid="django_pgjobs.conf")

@@ -29,8 +29,10 @@ def read_settings(
     """Return the settings that are set, by field name. ``validation`` checks the results."""
     values: dict[str, Any] = {}
     for field in fields:
-        key, annotation = field.name.upper(), str(field.type)
-        kind, value = annotation.removesuffix(" | None"), given.get(key, "")
+        key = field.name.upper()
+        annotation = str(field.type)
+        kind = annotation.removesuffix(" | None")
+        value = given.get(key, "")
         value = value.strip() if isinstance(value, str) else value
         if kind != annotation and (value is None or value in ("None", "none", "null")):
             values[field.name] = None
@@ -62,18 +64,18 @@ def _read_list(name: str, value: Any) -> Any:
         return tuple(parsing.parse_list(value, spaces=not name.endswith(("_limits", "_emails"))))
     if not isinstance(value, list | tuple):
         return value
-    items = [one for one in value if one is not None and str(one).strip()]
+    entries = [entry for entry in value if entry is not None and str(entry).strip()]
     # Stored arguments name their key by a hash of its exact text, including any line break.
     if name == "encryption_keys":
-        return tuple(items)
-    return tuple(one.strip() if isinstance(one, str) else one for one in items)
+        return tuple(entries)
+    return tuple(entry.strip() if isinstance(entry, str) else entry for entry in entries)
 
 
-def _split_addresses(items: Any) -> Any:
+def _split_addresses(entries: Any) -> Any:
     """Separate addresses that are joined with semicolons, as mail programs write them."""
-    if not (isinstance(items, tuple) and all(isinstance(one, str) for one in items)):
-        return items
-    parts = (part for one in items for part in one.split(";", one.count("@") - 1))
+    if not (isinstance(entries, tuple) and all(isinstance(entry, str) for entry in entries)):
+        return entries
+    parts = (part for entry in entries for part in entry.split(";", entry.count("@") - 1))
     return tuple(part.strip("; ") for part in parts)
 
 
@@ -87,5 +89,5 @@ def _read_dict(kind: str, value: Any) -> Any:
         with suppress(ParseError):
             value = parsing.parse_json(value)
     if kind.startswith("Mapping[str, timedelta]") and isinstance(value, Mapping):
-        return {name: parsing.parse_duration(one) for name, one in value.items()}
+        return {name: parsing.parse_duration(duration) for name, duration in value.items()}
     return value

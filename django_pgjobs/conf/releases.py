@@ -19,7 +19,7 @@ _LIBRARY_FOLDERS: Final = frozenset({"site-packages", "dist-packages", "django_p
 
 
 def release_or_checksum() -> str:
-    """Return the named release, or else a checksum of the project's Python files.
+    """Return the configured release, or else a checksum of the project's Python files.
 
     The files are read once. Call this at startup, because a deploy may replace them in place.
     """
@@ -27,12 +27,12 @@ def release_or_checksum() -> str:
 
 
 def checksum_of(packages: Iterable[str]) -> str:
-    """Return a name for the source of top-level packages that is the same on every host."""
+    """Return a checksum of top-level packages' source, which is the same on every host."""
     digest = sha256()
     for package in sorted(packages):
-        # Statistics must not keep a worker from starting. __main__ raises the ValueError.
+        # A failure here must not keep a worker from starting. __main__ raises ValueError.
         with suppress(ImportError, OSError, ValueError):
-            for file in _files_of(package):
+            for file in _package_files(package):
                 with suppress(OSError):
                     digest.update(file.read_bytes())
     return f"code-{digest.hexdigest()[:7]}"
@@ -48,13 +48,13 @@ def _checksum_of_project() -> str:
     modules = [
         *(app.name for app in apps.get_app_configs() if not is_in_library_folder(app.path)),
         *get_settings().job_modules,
-        # Finds a project that is installed like a library.
+        # The URLconf leads to the project's package even if it is installed like a library.
         getattr(settings, "ROOT_URLCONF", None),
     ]
     return checksum_of({name.partition(".")[0] for name in modules if isinstance(name, str)})
 
 
-def _files_of(package: str) -> Iterator[Path]:
+def _package_files(package: str) -> Iterator[Path]:
     if (spec := find_spec(package)) is None:
         return
     if spec.submodule_search_locations:

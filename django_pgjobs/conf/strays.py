@@ -16,36 +16,38 @@ _NAME: Final = re.compile(r"(?:DJANGO_)?PG_?JOBS?(?:_+(?P<key>.+))?")
 
 
 def find_stray_settings() -> Iterator[tuple[str, str]]:
-    """Yield the name of each such setting, and a key that it fails to set.
+    """Yield the name of each misplaced setting, and a key of ``PGJOBS`` that it fails to set.
 
     A project may have its own settings with our prefix, or build ``PGJOBS`` from them. So only a
     key that exists, and that ``PGJOBS`` lacks, counts.
     """
-    used = getattr(settings, "PGJOBS", {})
-    if not isinstance(used, Mapping):
+    pgjobs = getattr(settings, "PGJOBS", {})
+    if not isinstance(pgjobs, Mapping):
         return
-    known = [field.name.upper() for field in dataclasses.fields(PgJobsSettings)]
+    valid_keys = [field.name.upper() for field in dataclasses.fields(PgJobsSettings)]
     for name in dir(settings):
-        if name == "PGJOBS" or (found := _NAME.fullmatch(name)) is None:
+        if name == "PGJOBS" or (match := _NAME.fullmatch(name)) is None:
             continue
         value = getattr(settings, name)
-        if found["key"] in known:
-            keys = [found["key"]]
-        elif any(value is one for one in used.values()):
+        if match["key"] in valid_keys:
+            keys = [match["key"]]
+        elif any(value is configured for configured in pgjobs.values()):
             continue
         elif isinstance(value, Mapping):
-            # With another suffix, it may be the settings for one of several environments.
-            keys = [] if used and found["key"] else list(value)
+            # A name such as PGJOBS_STAGING may hold the settings for another environment.
+            keys = [] if pgjobs and match["key"] else list(value)
         else:
-            keys = [_key_meant_by(found["key"] or "", known)]
-        if missing := [key for key in known if key in keys and key not in used]:
+            keys = [_key_meant_by(match["key"] or "", valid_keys)]
+        if missing := [key for key in valid_keys if key in keys and key not in pgjobs]:
             yield name, missing[0]
 
 
-def _key_meant_by(suffix: str, known: list[str]) -> str | None:
+def _key_meant_by(suffix: str, valid_keys: list[str]) -> str | None:
     suffix = suffix.removeprefix("WORKER_")
     for key in (suffix, f"DEFAULT_{suffix}"):
-        if key in known:
+        if key in valid_keys:
             return key
-    # With another word it is no typo, as in DATABASE_URL.
-    return find_misspelled(suffix, [key for key in known if key.count("_") == suffix.count("_")])
+    # A suffix with a different number of words, such as DATABASE_URL, is not a typo.
+    return find_misspelled(
+        suffix, [key for key in valid_keys if key.count("_") == suffix.count("_")]
+    )

@@ -80,7 +80,8 @@ _LONGEST_INTERVAL: Final = timedelta(hours=1)
 def check_fields(values: PgJobsSettings) -> None:
     """Check the type of each scalar setting, and the range of each number and duration."""
     for field in dataclasses.fields(values):
-        value, annotation = getattr(values, field.name), str(field.type)
+        value = getattr(values, field.name)
+        annotation = str(field.type)
         kind = annotation.removesuffix(" | None")
         if kind not in _TYPES or (value is None and kind != annotation):
             continue
@@ -135,13 +136,15 @@ def _check_range(name: str, value: Any, zero: int | timedelta, maximum: int | ti
             name, "zero or more" if name in _ZERO_ALLOWED else "greater than zero", value
         )
     if value > maximum:
-        shown = f"{maximum.days} days" if isinstance(maximum, timedelta) else maximum
-        raise _invalid(name, f"at most {shown}", value)
+        limit = f"{maximum.days} days" if isinstance(maximum, timedelta) else maximum
+        raise _invalid(name, f"at most {limit}", value)
 
 
-def _check_list(name: str, items: object, *, of: str) -> None:
-    if not (isinstance(items, tuple) and all(isinstance(item, str) for item in items)):
-        raise _invalid(name, f"a list of {of}", list(items) if isinstance(items, tuple) else items)
+def _check_list(name: str, entries: object, *, of: str) -> None:
+    if not (isinstance(entries, tuple) and all(isinstance(entry, str) for entry in entries)):
+        raise _invalid(
+            name, f"a list of {of}", list(entries) if isinstance(entries, tuple) else entries
+        )
 
 
 def _check_sensitive(values: PgJobsSettings) -> None:
@@ -169,14 +172,14 @@ def _check_retentions(setting: str, retentions: object, overall: timedelta | Non
             )
 
 
-def _check_success_retention(given: object, overall: timedelta | None) -> None:
-    if isinstance(given, Mapping | None):
-        _check_retentions("success_retention", given, overall)
-    elif not _is_retention(given, overall):
+def _check_success_retention(retention: object, overall: timedelta | None) -> None:
+    if isinstance(retention, Mapping | None):
+        _check_retentions("success_retention", retention, overall)
+    elif not _is_retention(retention, overall):
         expected = (
             "a timedelta between one hour and PGJOBS['HISTORY_RETENTION'], or a dict of them"
         )
-        raise _invalid("success_retention", expected, given)
+        raise _invalid("success_retention", expected, retention)
 
 
 def _is_retention(time: object, overall: timedelta | None) -> bool:
@@ -195,7 +198,8 @@ def _check_strings(values: PgJobsSettings) -> None:
         raise _invalid("keep_logs", "'failed', 'all' or 'none'", values.keep_logs)
     if not QUEUE_NAME.fullmatch(values.default_queue):
         raise _invalid("default_queue", QUEUE_NAME_RULE, values.default_queue)
-    owner, release = values.schedule_owner, values.release
+    owner = values.schedule_owner
+    release = values.release
     if not 1 <= len(owner.encode()) <= _MAX_OWNER_BYTES:
         raise _invalid("schedule_owner", f"a string of 1 to {_MAX_OWNER_BYTES} bytes", owner)
     if len(release) > MAX_RELEASE_LENGTH or not release.isprintable():
@@ -247,7 +251,7 @@ def check_alerts(values: PgJobsSettings) -> None:
         if re.search("[,;|]https?://", str(url)):
             logger.warning("PGJOBS[%r] seems to list several URLs, but is read as one.", key)
         if url and not _is_url(url):
-            # Not quoted, because such a URL is a secret.
+            # The error doesn't quote the URL, because it is a secret.
             raise ImproperlyConfigured(
                 f"PGJOBS[{key!r}] must be one ASCII URL that starts with https:// or http://, "
                 "without spaces, a user name or a password."

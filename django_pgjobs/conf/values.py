@@ -344,14 +344,16 @@ class PgJobsSettings:
     @property
     def current_release(self) -> str:
         """The code version from the setting, or else from the environment. May be empty."""
-        named = (os.environ.get(name, "")[:MAX_RELEASE_LENGTH] for name in _RELEASE_VARIABLES)
-        return self.release or next((name for name in named if name and name.isprintable()), "")
+        candidates = (os.environ.get(name, "")[:MAX_RELEASE_LENGTH] for name in _RELEASE_VARIABLES)
+        return self.release or next(
+            (name for name in candidates if name and name.isprintable()), ""
+        )
 
     @property
     def whole_middleware(self) -> tuple[str, ...]:
         """Dotted paths of the built-in middleware, followed by the project's."""
-        own = {_TRACING: self.tracing, _HAND_OVER: self.celery_queues}
-        return (*(path for path, is_on in own.items() if is_on), *self.middleware)
+        built_in = {_TRACING: self.tracing, _HAND_OVER: self.celery_queues}
+        return (*(path for path, is_on in built_in.items() if is_on), *self.middleware)
 
     def __post_init__(self) -> None:
         check_fields(self)
@@ -364,14 +366,14 @@ class PgJobsSettings:
         """Build the settings from a dict whose keys are the field names in uppercase."""
         if not isinstance(mapping, Mapping):
             raise ImproperlyConfigured(f"PGJOBS must be a dict, not {mapping!r}.")
-        known = {field.name.upper(): field.name for field in dataclasses.fields(cls)}
+        field_names = {field.name.upper(): field.name for field in dataclasses.fields(cls)}
         for key in mapping:
-            if key not in known:
+            if key not in field_names:
                 raise ImproperlyConfigured(
-                    f"Unknown PGJOBS key {key!r}. {suggest(str(key).upper(), sorted(known))}"
+                    f"Unknown PGJOBS key {key!r}. {suggest(str(key).upper(), sorted(field_names))}"
                 )
-        given = read_settings(dataclasses.fields(cls), mapping)
-        return cls(**{**defaults_of(given.get("defaults")), **given})
+        configured = read_settings(dataclasses.fields(cls), mapping)
+        return cls(**{**defaults_of(configured.get("defaults")), **configured})
 
 
 def _derive_defaults(values: PgJobsSettings) -> None:
@@ -379,10 +381,11 @@ def _derive_defaults(values: PgJobsSettings) -> None:
 
     A derived value is still a default, so ``dataclasses.replace`` derives it again.
     """
-    lease, heartbeat = values.lease_duration, values.heartbeat_interval
+    lease = values.lease_duration
+    heartbeat = values.heartbeat_interval
     if isinstance(heartbeat, _Default):
-        room = _LEASE if isinstance(lease, _Default) else lease
-        heartbeat = _as_default(max(min(_HEARTBEAT, room // 3), timedelta.resolution))
+        effective_lease = _LEASE if isinstance(lease, _Default) else lease
+        heartbeat = _as_default(max(min(_HEARTBEAT, effective_lease // 3), timedelta.resolution))
     if isinstance(lease, _Default):
         lease = _as_default(min(max(_LEASE, heartbeat * 3), LONGEST_DURATION))
     object.__setattr__(values, "lease_duration", lease)
