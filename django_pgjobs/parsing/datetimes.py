@@ -69,7 +69,8 @@ def parse_datetime(
         zone: The time zone of a value without one. Defaults to the current time zone.
         now: What relative values refer to. Defaults to this machine's clock.
     """
-    zone, now = zone or get_current_timezone(), now or datetime.now(UTC)
+    zone = zone or get_current_timezone()
+    now = now or datetime.now(UTC)
     try:
         if isinstance(value, datetime):
             return value if value.utcoffset() is not None else _localize(value, zone, "", value)
@@ -141,7 +142,7 @@ def parse_time_zone(value: object) -> ZoneInfo:
         return ZoneInfo(name)
     cities = {key.rpartition("/")[2]: name for key, name in names.items()} | names
     close = get_close_matches(text.lower(), cities, n=1, cutoff=0.8)
-    # The neighbors of an offset or an abbreviation are other zones: EST for CEST.
+    # Suggest nothing for an offset or an abbreviation: the closest to CEST is EST, another zone.
     if close and not re.search(r"[+-]\d|^[A-Z]{1,5}$", text):
         template = gettext_noop("Unknown time zone %(value)s. Did you mean '%(name)s'?")
         raise ParseError(template, value, name=cities[close[0]])
@@ -175,37 +176,46 @@ def _split_date(text: str, today: date | None, value: object) -> tuple[date | No
     with suppress(ValueError):
         if week := re.match(r"\d{4}-?W\d\d(?:-?\d)?", text):
             return date.fromisoformat(week[0]), text[week.end() :]
-        found = next(filter(None, (pattern.match(text) for pattern in _DATES)), None)
-        if found is None:
+        match = next(filter(None, (pattern.match(text) for pattern in _DATES)), None)
+        if match is None:
             return None, text
-        name = found["month"].lower()
-        month = next((n for n, one in enumerate(_MONTHS, 1) if one.startswith(name)), name)
-        day = date(int(found["year"]), int(month), int(found["day"]))
-        if (found["weekday"] or "").lower() in {"", _WEEKDAYS[day.weekday()]}:
-            return day, text[found.end() :]
+        name = match["month"].lower()
+        month = next(
+            (
+                number
+                for number, month_name in enumerate(_MONTHS, 1)
+                if month_name.startswith(name)
+            ),
+            name,
+        )
+        day = date(int(match["year"]), int(month), int(match["day"]))
+        if (match["weekday"] or "").lower() in {"", _WEEKDAYS[day.weekday()]}:
+            return day, text[match.end() :]
     raise ParseError(gettext_noop("%(value)s names a date that does not exist."), value)
 
 
 def _split_time(text: str, value: object) -> tuple[time, str]:
     """Return the time of day at the start of the text, and the rest."""
     text = re.sub("^midnight", "0:00", re.sub("^noon", "12:00", text, flags=re.I), flags=re.I)
-    if found := _TIME.match(text):
-        hour, minute, second = (int(found[part] or 0) for part in ("hour", "minute", "second"))
-        if half := found["half"]:
-            hour = hour % _NOON + (_NOON if half in "pP" else 0) if 1 <= hour <= _NOON else -1
-        fraction = int((found["fraction"] or "")[:6].ljust(6, "0"))
+    if match := _TIME.match(text):
+        hour, minute, second = (int(match[part] or 0) for part in ("hour", "minute", "second"))
+        if half := match["half"]:
+            if not 1 <= hour <= _NOON:
+                raise ParseError(_NO_TIME, value)
+            hour = hour % _NOON + (_NOON if half in "pP" else 0)
+        fraction = int((match["fraction"] or "")[:6].ljust(6, "0"))
         with suppress(ValueError):
-            return time(hour, minute, second, fraction), text[found.end() :].strip()
+            return time(hour, minute, second, fraction), text[match.end() :].strip()
     raise ParseError(_NO_TIME, value)
 
 
 def _read_offset(text: str) -> timezone | None:
     if text.lower() in {"z", "utc", "gmt"}:
         return UTC
-    found = _OFFSET.fullmatch(text)
-    if found is None:
+    match = _OFFSET.fullmatch(text)
+    if match is None:
         return None
-    sign, hours, minutes, seconds = found.groups("0")
+    sign, hours, minutes, seconds = match.groups("0")
     offset = timedelta(hours=int(hours), minutes=int(minutes), seconds=int(seconds))
     return timezone(-offset if sign == "-" else offset)
 
@@ -216,7 +226,7 @@ def _localize(wall: datetime, zone: tzinfo, suffix: str, value: object) -> datet
     if offset := _read_offset(re.sub(r"(?<=\d)(?: ?[\[(].+[\])]| [A-Z]{3,5})$", "", suffix)):
         return wall.replace(tzinfo=offset)
     first, second = (wall.replace(tzinfo=zone, fold=fold) for fold in (0, 1))
-    named = [one for one in (first, second) if one.tzname() == suffix.upper()]
+    named = [candidate for candidate in (first, second) if candidate.tzname() == suffix.upper()]
     if suffix and not named:
         if "/" not in suffix:
             template = gettext_noop(
@@ -225,7 +235,7 @@ def _localize(wall: datetime, zone: tzinfo, suffix: str, value: object) -> datet
             )
             raise ParseError(template, value)
         return _localize(wall, parse_time_zone(suffix.strip("[]()")), "", value)
-    before, after = (one.utcoffset() or timedelta(0) for one in (first, second))
+    before, after = (candidate.utcoffset() or timedelta(0) for candidate in (first, second))
     if before < after:
         template = gettext_noop("%(value)s does not exist in %(zone)s: the clocks skip that time.")
         raise ParseError(template, value, zone=zone)
@@ -247,14 +257,16 @@ def _read_distance(text: str, direction: str | None, value: object) -> timedelta
             "%(value)s has no date. Add one, as in today 03:00, or use units, as in 1h 30m."
         )
         raise ParseError(template, value)
-    found = _RELATIVE.fullmatch(text)
+    match = _RELATIVE.fullmatch(text)
     # A number alone could be seconds, a year or a Unix time.
-    if found is None or not re.match(r"(?:an? |pt?\d|[\d.,_]+ ?[a-z]|\d+:\d)", found[3]):
+    if match is None or not re.match(r"(?:an? |pt?\d|[\d.,_]+ ?[a-z]|\d+:\d)", match[3]):
         raise ParseError(_NO_DATETIME, value)
-    is_future, is_past = bool(found[1] or found[5]), bool(found[2] or found[4])
-    distance = parse_duration(found[3])
+    is_future = bool(match[1] or match[5])
+    is_past = bool(match[2] or match[4])
+    distance = parse_duration(match[3])
     if not (is_future or is_past):
-        is_future, is_past = direction == "future", direction == "past"
+        is_future = direction == "future"
+        is_past = direction == "past"
     if is_future == is_past:
         template = gettext_noop("%(value)s needs one direction, as in 2 hours ago or in 2 hours.")
         raise ParseError(template, value)

@@ -105,17 +105,20 @@ def _read_seconds(text: str, value: object) -> Decimal:
         days, minus, *parts = clock.groups("0")
         # As in str(timedelta), the sign of the days does not apply to the rest.
         return int(days) * _UNITS["d"] + _add_up(parts, "hms") * (-1 if minus == "-" else 1)
-    sign, text = -1 if text.startswith("-") else 1, re.sub("^[+-] ?", "", text)
+    sign = -1 if text.startswith("-") else 1
+    text = re.sub("^[+-] ?", "", text)
     if re.fullmatch(rf"{NUMBER}\.?(?:e[+-]?\d+)?", text):
         return sign * parse_decimal(text)
     if iso := _ISO.fullmatch(text):
         return sign * _add_up(list(iso.groups("0")), "wdhms")
-    seconds, position = Decimal(0), 0
+    seconds = Decimal(0)
+    position = 0
     while (part := _PART.match(text, position)) and part[2] in _UNITS:
         # Nobody means a fraction by 1.000 ms.
         marks = ".," if _UNITS[part[2]] < 1 else ","
         number = 1 if part[1].isalpha() else parse_decimal(part[1], marks=marks)
-        seconds, position = seconds + number * _UNITS[part[2]], part.end()
+        seconds += number * _UNITS[part[2]]
+        position = part.end()
         if position == len(text):
             return sign * seconds
     raise ParseError(_find_cause(text), value)
@@ -123,7 +126,9 @@ def _read_seconds(text: str, value: object) -> Decimal:
 
 def _add_up(numbers: list[str], units: str) -> Decimal:
     pairs = zip(numbers, units, strict=True)
-    return sum((Decimal(one.replace(",", ".")) * _UNITS[unit] for one, unit in pairs), Decimal(0))
+    return sum(
+        (Decimal(number.replace(",", ".")) * _UNITS[unit] for number, unit in pairs), Decimal(0)
+    )
 
 
 def _find_cause(text: str) -> str:

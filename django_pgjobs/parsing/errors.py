@@ -42,7 +42,9 @@ class ParseError(ValueError):
     @property
     def translated(self) -> str:
         """The message in the active language, for a form."""
-        details = {key: getattr(one, "translated", one) for key, one in self._details.items()}
+        details = {
+            key: getattr(detail, "translated", detail) for key, detail in self._details.items()
+        }
         return gettext(self._template) % details
 
 
@@ -75,7 +77,7 @@ def clean_text(value: object) -> str:
         return ""
     # NFKC would turn 10² into 102, so only digits and spaces of other scripts are converted.
     if not value.isascii():
-        value = "".join(str(unicodedata.decimal(one, one)) for one in value.translate(_PASTED))
+        value = "".join(str(unicodedata.decimal(char, char)) for char in value.translate(_PASTED))
     return " ".join(unquote(value.strip()).split())
 
 

@@ -55,7 +55,7 @@ def _repair(token: re.Match[str]) -> str:
     if token.lastgroup == "json":
         return token[0]
     changes = {'"': '\\"', "\\'": "'"}
-    inner = re.sub(r'\\.|"', lambda one: changes.get(one[0], one[0]), token[token.lastgroup])
+    inner = re.sub(r'\\.|"', lambda match: changes.get(match[0], match[0]), token[token.lastgroup])
     return f'"{inner}"'
 
 

@@ -27,14 +27,14 @@ def parse_list(value: object, *, spaces: bool = False) -> list[str]:
     """
     separator = r"[,\s]" if spaces else r"[,\r\n]"
     names: list[str] = []
-    for text in _items_of(value):
+    for text in _as_iterable(value):
         if not isinstance(text, str):
             raise ParseError(gettext_noop("%(value)s is not a list of names."), value)
-        inner = _unwrap(text)
+        inner = _strip_brackets(text)
         # The quotes in "a,b" are around the list, and those in "a","b" are around its items.
         if inner and inner[0] not in inner[1:-1]:
             inner = unquote(inner)
-        names += (unquote(item.strip()).strip() for item in re.split(separator, inner))
+        names += (unquote(name.strip()).strip() for name in re.split(separator, inner))
     return [name for name in names if name]
 
 
@@ -50,7 +50,7 @@ def parse_id(value: object) -> int:
         value = value.id
     number = from_numpy(value)
     if isinstance(value, str):
-        text = _LABEL.sub("", _unwrap(clean_text(value).rstrip(".,;: ")), count=2)
+        text = _LABEL.sub("", _strip_brackets(clean_text(value).rstrip(".,;: ")), count=2)
         if _THOUSANDS.fullmatch(text):
             text = text.replace(",", "")
         number = int(text) if text.isdecimal() else None
@@ -67,11 +67,11 @@ def parse_ids(value: object) -> list[int]:
     The order is kept, and duplicates are left out.
     """
     ids: list[int] = []
-    for item in _items_of(value):
-        if not isinstance(item, str):
-            ids.append(parse_id(item))
+    for entry in _as_iterable(value):
+        if not isinstance(entry, str):
+            ids.append(parse_id(entry))
             continue
-        for word in re.split(r"[;\s]+", _LABEL.sub("#", _unwrap(item))):
+        for word in re.split(r"[;\s]+", _LABEL.sub("#", _strip_brackets(entry))):
             if _THOUSANDS.fullmatch(digits := word.strip("#,.")):
                 raise ParseError(
                     gettext_noop(
@@ -82,16 +82,16 @@ def parse_ids(value: object) -> list[int]:
                     one=digits.replace(",", "")[:40],
                     several=digits.replace(",", " ")[:40],
                 )
-            ids += (parse_id(one) for one in word.split(",") if one)
+            ids += (parse_id(number) for number in word.split(",") if number)
     return list(dict.fromkeys(ids))
 
 
-def _items_of(value: object) -> Iterable[object]:
+def _as_iterable(value: object) -> Iterable[object]:
     if isinstance(value, Iterable) and not isinstance(value, str | bytes | dict):
         return value
     return () if value is None else (value,)
 
 
-def _unwrap(text: str) -> str:
+def _strip_brackets(text: str) -> str:
     text = text.strip()
     return text[1:-1].strip() if text[:1] + text[-1:] in {"[]", "()"} else text

@@ -13,7 +13,7 @@ from django.utils.functional import LazyObject, Promise
 def from_numpy(value: Any) -> Any:
     """Return one of NumPy's numbers or booleans as a built-in type, and other values unchanged."""
     is_numpy = issubclass(type(value), getattr(sys.modules.get("numpy"), "generic", ()))
-    # Its durations are integers too, but their unit would be lost.
+    # NumPy's durations are integers too, but converting one would lose its unit.
     return value.item() if is_numpy and value.dtype.kind in "biuf" else value
 
 
@@ -26,7 +26,7 @@ def plain(value: Any) -> Any:
     if isinstance(value, bool) or not isinstance(value, (str, int, Decimal)):
         return value
     if isinstance(value, LazyObject):
-        # It poses as its value. isinstance() has made it load that value.
+        # A lazy object poses as its value, which isinstance() has just made it load.
         return plain(value._wrapped)
     if isinstance(value, str):
         # str() and f-strings would show an enum member's name.

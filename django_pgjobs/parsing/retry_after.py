@@ -11,7 +11,7 @@ from typing import Final
 from .durations import UNIX_TIMES, parse_duration
 from .errors import clean_text
 
-#: A server can't make a job wait for longer than this at a time.
+#: The longest wait that one header can impose on a job.
 _LONGEST: Final = timedelta(hours=1)
 
 

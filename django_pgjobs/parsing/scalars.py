@@ -8,7 +8,7 @@ from typing import Final
 
 from .errors import ParseError, clean_text, gettext_noop
 
-#: A number without a sign, as a part of other patterns. ``parse_decimal`` has the last word.
+#: An unsigned number, for use in other patterns. ``parse_decimal`` decides if a match is valid.
 NUMBER: Final = r"[.,]?[0-9]+(?:[.,_][0-9]+)*"
 
 _PLAIN: Final = re.compile(r"[+-]?(?:\d+(?:_\d+)*(?:[.,]\d+|\.)?|[.,]\d+)(?:[eE][+-]?\d{1,3})?")
@@ -68,10 +68,10 @@ def parse_size(value: object) -> int:
     """Read a number of bytes, or a size such as ``"512 MB"``. As in PostgreSQL, 1 kB is 1024."""
     if isinstance(value, int | float) and not isinstance(value, bool):
         return parse_integer(value)
-    found = _SIZE.fullmatch(clean_text(value).lower())
-    if found is None:
+    match = _SIZE.fullmatch(clean_text(value).lower())
+    if match is None:
         raise ParseError(gettext_noop("%(value)s is not a size such as 64 kB or 2 GB."), value)
-    number, prefix = found.groups()
+    number, prefix = match.groups()
     if prefix is None:
         return parse_integer(number)
     return int(parse_decimal(number) * 1024 ** ("kmgt".index(prefix) + 1))

@@ -35,13 +35,19 @@ def nearest(name: str, known: Collection[str]) -> str | None:
     """Return the known name that was probably meant, if there is one."""
     if name in SYNONYMS and SYNONYMS[name] in known:
         return SYNONYMS[name]
-    by_lower = {one.lower(): one for one in known}
-    return next((by_lower[one] for one in get_close_matches(name.lower(), by_lower, n=1)), None)
+    by_lower = {candidate.lower(): candidate for candidate in known}
+    return next(
+        (by_lower[candidate] for candidate in get_close_matches(name.lower(), by_lower, n=1)), None
+    )
 
 
 def find_misspelled(name: str, known: Collection[str]) -> str | None:
     """Like ``nearest``, but strict enough for an alert. ``part-2`` is no typo of ``part-1``."""
     numbers = re.findall(r"\d+", name)
-    alike = {one.strip().lower(): one for one in known if re.findall(r"\d+", one) == numbers}
-    close = get_close_matches(name.strip().lower(), alike, n=1, cutoff=0.8)
-    return alike[close[0]] if close and name not in known else None
+    candidates = {
+        candidate.strip().lower(): candidate
+        for candidate in known
+        if re.findall(r"\d+", candidate) == numbers
+    }
+    close = get_close_matches(name.strip().lower(), candidates, n=1, cutoff=0.8)
+    return candidates[close[0]] if close and name not in known else None

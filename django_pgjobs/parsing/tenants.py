@@ -143,7 +143,7 @@ def with_entered_key(tenant_id: int, text: str) -> int:
 
 def tenant_problems(tenant: object) -> list[str]:
     """Return why the result of ``plain_tenant`` or ``keyed_tenant`` is not an id."""
-    # Excludes the smallest bigint, as priorities do.
+    # The smallest bigint is excluded, like the smallest smallint for priorities.
     if type(tenant) is HashedTenant or (type(tenant) is int and abs(tenant) < 2**63):
         return []
     problem = (
