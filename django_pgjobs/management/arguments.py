@@ -31,23 +31,23 @@ class Tenants(Many):
 
     def read(self, value: Any) -> list[Any]:
         if isinstance(value, bool):
-            # As text, it would be looked up as a key.
+            # Converted to text, True or False would be looked up as a tenant's key.
             raise ArgumentTypeError(f"needs a tenant, not {value}")
         return super().read(value)
 
     def _split(self, text: str) -> list[str]:
-        items = super()._split(text)
-        if items == [text] or None not in map(tenant_in, items):
-            return items
+        parts = super()._split(text)
+        if parts == [text] or None not in map(tenant_in, parts):
+            return parts
         if text.startswith(TEXT_PREFIX):
             # As a whole, "text:a,text:b" would be one new tenant.
-            return items
+            return parts
         try:
             return [f"#{read_tenant(text)}"]
         except AmbiguousName:
             raise
         except ParseError:
-            return items
+            return parts
 
 
 def add_reason_option(parser: ArgumentParser) -> None:
@@ -73,7 +73,7 @@ def add_job_filter_options(parser: ArgumentParser) -> None:
 
 
 def add_job_option(parser: ArgumentParser, text: str) -> None:
-    """Add ``--job``. A name may contain a comma, so it is ``resolve_jobs`` that splits lists."""
+    """Add ``--job``. A name may contain a comma, so ``resolve_jobs`` splits lists later."""
     parser.add_argument(
         "--job", action=Many, split=False, help=f"{text} The last part of a name is enough."
     )
@@ -92,7 +92,8 @@ def add_period_options(parser: ArgumentParser, event: str) -> None:
 
 def check_period(options: dict[str, Any]) -> None:
     """Raise CommandError if no time lies between ``--since`` and ``--until``."""
-    since, until = options.get("since"), options.get("until")
+    since = options.get("since")
+    until = options.get("until")
     if since and until and since > until:
         raise CommandError(
             f"--since ({since:%Y-%m-%d %H:%M %Z}) is later than --until "
@@ -109,9 +110,9 @@ def _keeping_message(requirement: str = "") -> Iterator[None]:
         raise ArgumentTypeError(f"{error} {requirement}".rstrip()) from None
 
 
-def tenant(given: object) -> int:
+def tenant(value: object) -> int:
     """Parse a tenant's id, UUID, name or string. ``call_command`` may also pass an instance."""
-    text = given if isinstance(given, str) else str(plain_tenant(given))
+    text = value if isinstance(value, str) else str(plain_tenant(value))
     if re.fullmatch(r"0\d\d", text):
         raise ArgumentTypeError(f"{text!r} is no tenant id. Leave out thousands separators.")
     with _keeping_message():

@@ -53,7 +53,10 @@ class Watch(StatReloader):
         self._changed: list[str] = []
 
     def snapshot_files(self) -> Iterator[tuple[Path, float]]:
-        """Give a missing job module a time too, because Django ignores a file when it is new."""
+        """Also list the job modules that aren't imported. A missing file gets the time 0.
+
+        Django ignores a file the first time it sees it, so creating one would go unnoticed.
+        """
         yield from super().snapshot_files()
         for app in apps.get_app_configs():
             for path in _unimported_files(app):
@@ -87,7 +90,7 @@ def _unimported_files(app: AppConfig) -> Iterator[Path]:
         if f"{app.name}.{name}" not in sys.modules:
             folder = Path(app.path).resolve()
             paths = [folder / f"{name}.py", folder / name / "__init__.py"]
-            # If its import has failed, the mistake may be in another module.
+            # If the module exists, its import failed, and the mistake may be in another file.
             yield from folder.rglob("*.py") if any(map(Path.exists, paths)) else paths
 
 
@@ -150,7 +153,7 @@ class Reloader:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT,
-                # Ctrl-C must not reach it.
+                # Keep Ctrl-C from reaching the trial run.
                 process_group=0,
                 timeout=_TRIAL_TIMEOUT.total_seconds(),
                 check=False,

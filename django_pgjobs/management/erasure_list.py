@@ -37,7 +37,7 @@ class ErasureList(NamedTuple):
         persons: all texts, including the titles.
         skipped: headings and placeholders.
         titles: the texts above a heading.
-        confirmed: the texts that the operator has declared to be a person's.
+        confirmed: the lines that the operator has confirmed to be a person's data.
     """
 
     persons: dict[int, Person]
@@ -58,7 +58,9 @@ def parse_erasure_list(
     confirmed: Collection[int] = (),
     may_be_empty: bool = False,
 ) -> ErasureList:
-    """Parse the lines. A list that ``is_typed`` has no title, and is confirmed at the terminal.
+    """Parse the lines. With ``is_typed``, they come from a terminal and have no title.
+
+    The operator confirms a typed list at the terminal.
 
     Raises:
         CommandError: the list is empty, has several columns, has an invalid text, or lacks a
@@ -72,7 +74,7 @@ def parse_erasure_list(
     placeholders = [number for number, text in unconfirmed.items() if _PLACEHOLDER.fullmatch(text)]
     skipped = sorted(headings + placeholders)
     persons = {
-        number: _person_of(number, texts[number]) for number in texts if number not in skipped
+        number: _parse_person(number, texts[number]) for number in texts if number not in skipped
     }
     titles = []
     if headings and not is_typed:
@@ -93,7 +95,7 @@ def refuse_columns(number: int) -> CommandError:
 def _read_column(lines: list[str]) -> Iterator[tuple[int, str]]:
     """Yield the number and the text of each line that isn't empty."""
     for number, line in enumerate(lines, 1):
-        cells = _cells_of(line)
+        cells = _split_cells(line)
         if len(cells) == 1:
             yield number, cells[0]
         elif any(map(_HEADING.fullmatch, cells)):
@@ -102,15 +104,16 @@ def _read_column(lines: list[str]) -> Iterator[tuple[int, str]]:
             yield number, line.strip()
 
 
-def _person_of(number: int, text: str) -> Person:
+def _parse_person(number: int, text: str) -> Person:
     try:
-        # A confirmed "None" is a name. Person would take it for a blank, but searches ignore case.
+        # A confirmed "None" is a name, but Person would reject it as blank. Searches ignore
+        # case, so the uppercase text finds the same jobs.
         return Person(text=text.upper() if is_blank(text) else text)
     except OperationError as error:
         raise CommandError(f"Line {number}: {error} If it is a heading, remove it.") from None
 
 
-def _cells_of(line: str) -> list[str]:
+def _split_cells(line: str) -> list[str]:
     cells = [line]
     for delimiter in ",;\t":
         with suppress(csv.Error):

@@ -1,6 +1,6 @@
 """Stop an erasure if a line of its list may be a heading, a title or a total.
 
-No list of words has every heading in every language, so a line is judged by what it selects.
+No word list has every heading in every language, so a line is judged by the jobs that it matches.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class ListReview:
 
     def check_titles(self) -> None:
         """Refuse a line above the heading, if skipping it changes what is erased."""
-        selected = self._matches_of(self._listed.entries)
+        selected = self._combined_matches(self._listed.entries)
         for number in self._listed.titles:
             if extra := self.matches[number] - selected:
                 problem = f"is above the heading, but only it matches {len(extra):,} jobs"
@@ -60,8 +60,8 @@ class ListReview:
         addresses = {}
         for number in self.unmatched:
             text = self._listed.persons[number].text or ""
-            if (found := ADDRESS.search(text)) and found[0] != text:
-                addresses[number] = Person(text=found[0])
+            if (address := ADDRESS.search(text)) and address[0] != text:
+                addresses[number] = Person(text=address[0])
         for number, matches in self._match(addresses).items():
             if matches:
                 raise refuse_columns(number)
@@ -83,7 +83,7 @@ class ListReview:
     def _find_extra(self, numbers: list[int]) -> dict[int, set[Match]]:
         """Return what each of these lines adds to the rest of the erasure, if anything."""
         # A title and a heading may match the same jobs, so they can't vouch for each other.
-        certain = self._matches_of(self._listed.entries.keys() - numbers)
+        certain = self._combined_matches(self._listed.entries.keys() - numbers)
         added = {}
         for number in numbers:
             extra = self.matches[number] - certain
@@ -94,9 +94,10 @@ class ListReview:
     @cached_property
     def _selected_by_options(self) -> set[Match]:
         selected: set[Match] = set()
-        for alias in self._aliases if self._others else ():
-            with on_shard(alias):
-                selected.update((alias, subject) for subject in find_selected(self._others))
+        if self._others:
+            for alias in self._aliases:
+                with on_shard(alias):
+                    selected.update((alias, subject) for subject in find_selected(self._others))
         return selected
 
     def _has_several_addressees(self, matches: set[Match]) -> bool:
@@ -110,15 +111,17 @@ class ListReview:
                         return True
         return False
 
-    def _matches_of(self, numbers: Iterable[int]) -> set[Match]:
+    def _combined_matches(self, numbers: Iterable[int]) -> set[Match]:
         return {match for number in numbers for match in self.matches[number]}
 
     def _match(self, persons: dict[int, Person]) -> dict[int, set[Match]]:
         matches: dict[int, set[Match]] = {number: set() for number in persons}
-        for alias in self._aliases if persons else ():
+        if not persons:
+            return matches
+        for alias in self._aliases:
             with on_shard(alias):
-                found = find_matches(list(persons.values()))
-            for number, subjects in zip(persons, found, strict=True):
+                subjects_by_person = find_matches(list(persons.values()))
+            for number, subjects in zip(persons, subjects_by_person, strict=True):
                 for kind, key in subjects:
                     # The search of every shard finds the same Celery results.
                     shard = first_shard() if kind == RESULT else alias

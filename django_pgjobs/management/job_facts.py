@@ -15,18 +15,18 @@ from .options import Many
 LARGE: Final = ("payload", "meta", "result", "progress", "log", "inspection")
 
 #: Text output uses these names for two stored statuses. JSON keeps the stored values.
-_SHOWN: Final = {JobStatus.FAILED.value: "retrying", JobStatus.RETRYABLE.value: "snoozed"}
-_STORED: Final = {shown: stored for stored, shown in _SHOWN.items()}
+_SHOWN_STATUSES: Final = {JobStatus.FAILED.value: "retrying", JobStatus.RETRYABLE.value: "snoozed"}
+_STORED_STATUSES: Final = {shown: stored for stored, shown in _SHOWN_STATUSES.items()}
 
 
 def shown_status(status: str) -> str:
     """Return the name of a stored status in text output."""
-    return _SHOWN.get(status, status)
+    return _SHOWN_STATUSES.get(status, status)
 
 
 def stored_status(status: str) -> str:
     """Return the stored value for a status given by either name."""
-    return _STORED.get(status, status)
+    return _STORED_STATUSES.get(status, status)
 
 
 def add_status_option(

@@ -49,8 +49,9 @@ class MatchingCommand(ShardCommand, Generic[Result]):
     Attributes:
         verb: the key of the action in ``KINDS``, such as "cancel".
         filters: the options that make up the filter.
-        question: asked before a filter is applied, such as "Cancel {jobs}?". Empty for none.
-        actor: who the audit log names.
+        question: the confirmation to ask before a filter is applied, such as "Cancel {jobs}?".
+            If it is empty, the command doesn't ask.
+        actor: the user to record in the audit log.
     """
 
     verb: ClassVar[str]
@@ -79,7 +80,8 @@ class MatchingCommand(ShardCommand, Generic[Result]):
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         has_filter = any(options[name] for name in self.filters)
-        if bool(options["id"]) + has_filter + options["all"] != 1:
+        selectors = [options["id"], has_filter, options["all"]]
+        if len([selector for selector in selectors if selector]) != 1:
             raise CommandError("Specify exactly one of: job ids, filters such as --job, or --all.")
         for name in ("background", "rate"):
             if options["id"] and options.get(name):
@@ -99,7 +101,10 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         if options["id"]:
             self._apply_to_ids(options)
             return
-        totals = {one: count_matching(None, one) for one in self._make_filters(options)}
+        totals = {
+            job_filter: count_matching(None, job_filter)
+            for job_filter in self._make_filters(options)
+        }
         total = sum(totals.values())
         if options["dry_run"]:
             self._report_dry_run(self._find_batches(totals, options), total, options)
@@ -112,13 +117,13 @@ class MatchingCommand(ShardCommand, Generic[Result]):
             self._apply_to_matches(totals, options)
 
     def _warn_of_effects(self, options: dict[str, Any]) -> None:
-        """Name the other jobs that the action affects, and runs that it lets overlap."""
+        """Warn of other jobs that the action affects, and of runs that it may let overlap."""
         model = CompletedJob if self.verb == "redrive" else ActiveJob
         ids = tuple(options["id"] or ())
-        for wanted in [ChosenJobs(ids)] if ids else self._make_filters(options):
-            for text in describe_dependents(self.verb, wanted, ActiveJob.objects.all()):
+        for selection in [ChosenJobs(ids)] if ids else self._make_filters(options):
+            for text in describe_dependents(self.verb, selection, ActiveJob.objects.all()):
                 self.warn(text)
-            for text in describe_overlap(self.verb, wanted, model.objects.all()):
+            for text in describe_overlap(self.verb, selection, model.objects.all()):
                 self.warn(text)
 
     def _ask_about(self, total: int) -> None:
@@ -126,31 +131,35 @@ class MatchingCommand(ShardCommand, Generic[Result]):
 
     def _make_filters(self, options: dict[str, Any]) -> list[JobFilter]:
         """Return a filter for each combination of the listed values. No job matches two."""
-        lists = {
+        values_by_name = {
             name: value if isinstance(value := options[name], list) else [value]
             for name in dict.fromkeys([*self.filters, "status"])
             if options.get(name)
         }
-        combinations = (dict(zip(lists, one, strict=True)) for one in product(*lists.values()))
+        combinations = (
+            dict(zip(values_by_name, combination, strict=True))
+            for combination in product(*values_by_name.values())
+        )
         return [self.make_filter(values) for values in combinations]
 
     def _apply_to_ids(self, options: dict[str, Any]) -> None:
-        unknown = find_unknown_ids(options["id"])
-        known = sorted(set(options["id"]).difference(unknown))
+        unknown_ids = find_unknown_ids(options["id"])
+        known_ids = sorted(set(options["id"]).difference(unknown_ids))
         if options["dry_run"]:
-            self._report_dry_run([known], len(known), options)
+            self._report_dry_run([known_ids], len(known_ids), options)
         else:
-            if known and self.needs_confirmation(options):
-                self._ask_about(len(known))
+            if known_ids and self.needs_confirmation(options):
+                self._ask_about(len(known_ids))
             with uninterrupted():
                 self.report([self.apply(options["id"], options)], options)
-        refuse_unknown_ids(unknown)
+        refuse_unknown_ids(unknown_ids)
 
     def _apply_to_matches(self, totals: dict[JobFilter, int], options: dict[str, Any]) -> None:
-        total, rate = sum(totals.values()), options.get("rate")
-        subject = "; ".join(describe(wanted) for wanted in totals)
+        total = sum(totals.values())
+        rate = options.get("rate")
+        subject = "; ".join(describe(job_filter) for job_filter in totals)
         if total > min(rate or BATCH, BATCH):
-            # The audit log lists one entry, of which the batches are parts.
+            # The audit log gets one entry for the whole action, and each batch is part of it.
             entry = record(
                 self.actor, f"{self.verb} jobs", subject, count=total, reason=options["reason"]
             )
@@ -162,8 +171,8 @@ class MatchingCommand(ShardCommand, Generic[Result]):
                     pass
         except KeyboardInterrupt:
             if self.actor.entry_id:
-                done = sum(map(_count_jobs, results))
-                record(shell_user(), f"stop to {self.verb} jobs", subject, count=done)
+                processed = sum(map(_count_jobs, results))
+                record(shell_user(), f"stop to {self.verb} jobs", subject, count=processed)
             raise
         finally:
             # Report the finished batches even after Ctrl-C.
@@ -174,24 +183,28 @@ class MatchingCommand(ShardCommand, Generic[Result]):
     ) -> Iterator[int]:
         """Add the result of each batch to ``results``, and yield its number of jobs."""
         batches = (self.apply(ids, options) for ids in self._find_batches(totals, options))
-        done, total = 0, sum(totals.values())
-        note_progress("Jobs processed", done, total)
+        processed = 0
+        total = sum(totals.values())
+        note_progress("Jobs processed", processed, total)
         while True:
-            # Otherwise a batch could be committed, but missing from the report.
+            # Delay Ctrl-C, or a batch could be committed but missing from the report.
             with uninterrupted():
                 if (result := next(batches, None)) is None:
                     return
                 results.append(result)
-                done += (size := _count_jobs(result))
-                note_progress("Jobs processed", done, total)
+                size = _count_jobs(result)
+                processed += size
+                note_progress("Jobs processed", processed, total)
             yield size
 
     def _find_batches(
         self, filters: Iterable[JobFilter], options: dict[str, Any]
     ) -> Iterator[list[JobId]]:
-        # With a rate, one second's worth per batch: Ctrl-C can stop the command between batches.
+        # With a rate, a batch is one second's worth, because Ctrl-C stops only between batches.
         size = max(1, round(options.get("rate") or BATCH))
-        return chain.from_iterable(find_batches(self.actor, one, size=size) for one in filters)
+        return chain.from_iterable(
+            find_batches(self.actor, job_filter, size=size) for job_filter in filters
+        )
 
     def _report_dry_run(self, batches: Batches, total: int, options: dict[str, Any]) -> None:
         forecast = KINDS[self.verb].forecast(batches, **self.action_options(options))
@@ -205,23 +218,26 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         self.write(data | ({"notes": notes} if notes else {}), lines, options)
 
     def _request_bulk_actions(self, totals: dict[JobFilter, int], options: dict[str, Any]) -> None:
-        totals = {one: n for one, n in totals.items() if n} or dict([totals.popitem()])
+        # Skip the filters that match nothing, but keep one if none matches.
+        matching = {job_filter: count for job_filter, count in totals.items() if count}
+        totals = matching or dict([totals.popitem()])
         # The actions run side by side, so they share the rate.
         pace = Pace(rate=options.get("rate") and options["rate"] / len(totals))
         entries = [
             ask(
                 self.actor,
                 self.verb,
-                one,
+                job_filter,
                 reason=options["reason"],
                 options=self.action_options(options),
                 pace=pace,
                 total=total,
                 request_id=options["request_id"],
             ).pk
-            for one, total in totals.items()
+            for job_filter, total in totals.items()
         ]
-        total, listed = sum(totals.values()), ", ".join(map(str, entries))
+        total = sum(totals.values())
+        listed = ", ".join(map(str, entries))
         text = f"maintenance will {self.verb}: {total} (audit log entry {listed})"
         self.write({"matching": total, "entry": entries[0], "entries": entries}, [text], options)
 
@@ -245,9 +261,11 @@ class MatchingCommand(ShardCommand, Generic[Result]):
 
     def apply(self, ids: list[JobId], options: dict[str, Any]) -> Result:
         """Apply the action to the jobs with these ids."""
-        own = self.action_options(options)
-        done: Result = KINDS[self.verb].run(self.actor, ids, reason=options["reason"], **own)
-        return done
+        action_options = self.action_options(options)
+        result: Result = KINDS[self.verb].run(
+            self.actor, ids, reason=options["reason"], **action_options
+        )
+        return result
 
     def report(self, results: list[Result], options: dict[str, Any]) -> None:
         """Print the combined results."""
@@ -275,4 +293,6 @@ def list_reasons(label: str, jobs: Iterable[tuple[int, str]]) -> list[str]:
 
 def _count_jobs(result: Any) -> int:
     """Return how many of the selected jobs a result lists. Dependents weren't selected."""
-    return sum(len(getattr(result, f.name)) for f in fields(result) if f.name != "dependents")
+    return sum(
+        len(getattr(result, field.name)) for field in fields(result) if field.name != "dependents"
+    )

@@ -2,8 +2,8 @@
 
 A worker exits by itself when one of its own threads dies or hangs. It can't notice when none of
 its threads run at all, because C code never releases the GIL or the process is suspended. This
-module also detects a hang in a maintenance loop or in the worker's watchdog, which stands still
-once it has found a hung thread.
+module also detects a hang in a maintenance loop or in the worker's watchdog, which stops making
+progress once it has found a hung thread.
 """
 
 from __future__ import annotations
@@ -59,18 +59,19 @@ def start_liveness(file: Path | None = None) -> None:
             file.touch()
         except OSError as error:
             raise CommandError(f"Cannot write to --alive-file: {error}") from None
-    signs = LivenessReporter(file=file, address=_watchdog_address())
-    if signs.file is not None or signs.address is not None:
+    reporter = LivenessReporter(file=file, address=_watchdog_address())
+    if reporter.file is not None or reporter.address is not None:
         stopping = Event()
         undo_with(stopping.set)
-        Thread(target=signs.run, args=[stopping], name="pgjobs-liveness", daemon=True).start()
+        Thread(target=reporter.run, args=[stopping], name="pgjobs-liveness", daemon=True).start()
 
 
 def run_maintenance(maintainer: Maintainer, settings: PgJobsSettings) -> None:
     """Run maintenance in this thread. While it hangs, the process stops reporting liveness."""
     limit = _SLOW_STATEMENTS * settings.statement_timeout * RESPONSE_FACTOR
-    vital_loops.append(own := StallDetector(current_thread(), lambda: maintainer.progress, limit))
-    undo_with(vital_loops.remove, own)
+    detector = StallDetector(current_thread(), lambda: maintainer.progress, limit)
+    vital_loops.append(detector)
+    undo_with(vital_loops.remove, detector)
     with relayed_logging():
         maintainer.run()
 
@@ -113,8 +114,8 @@ class LivenessReporter:
         if self.file is not None:
             self.file.touch()
         if self.address is not None:
-            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notified:
-                notified.sendto(b"WATCHDOG=1", self.address)
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as connection:
+                connection.sendto(b"WATCHDOG=1", self.address)
 
 
 def _watchdog_address() -> str | None:

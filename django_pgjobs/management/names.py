@@ -23,10 +23,10 @@ from ..store.monitoring.queues import read_queues
 T = TypeVar("T")
 
 #: The most names to read from the history, with one query each.
-_HISTORY_NAMES: Final = 500
+_MAX_HISTORY_NAMES: Final = 500
 
 #: The most ids to name in a message.
-_IDS: Final = 100
+_MAX_LISTED_IDS: Final = 100
 
 
 class _Names:
@@ -37,7 +37,8 @@ class _Names:
     """
 
     def __init__(self, column: str, declared: Iterable[str]) -> None:
-        self._column, self._declared = column, set(declared)
+        self._column = column
+        self._declared = set(declared)
         self.is_complete = True
 
     def __contains__(self, name: str) -> bool:
@@ -45,7 +46,7 @@ class _Names:
 
     @cached_property
     def known(self) -> list[str]:
-        """The names to choose from. Reading them takes longer than looking up one."""
+        """All names, for suggestions. Reading them takes longer than looking up one."""
         return sorted(self._declared.union(*self._ask_shards(self._read_stored)))
 
     def _is_stored(self, name: str) -> bool:
@@ -64,14 +65,17 @@ class _Names:
         served = read_queues(
             get_connection(), limit=1, unresponsive_after=get_settings().unresponsive_after
         )
-        return {*QueueConfig.objects.values_list("pk", flat=True), *(q.queue_name for q in served)}
+        return {
+            *QueueConfig.objects.values_list("pk", flat=True),
+            *(queue.queue_name for queue in served),
+        }
 
     def _read_stored(self) -> set[str]:
         names = {*ActiveJob.objects.values_list(self._column, flat=True).distinct()}
         history = CompletedJob.objects.order_by(self._column).values_list(self._column, flat=True)
         # A loose index scan: DISTINCT would read the whole history.
         name = ""
-        for _ in range(_HISTORY_NAMES):
+        for _ in range(_MAX_HISTORY_NAMES):
             name = history.filter(**{f"{self._column}__gt": name}).first() or ""
             if not name:
                 break
@@ -96,84 +100,87 @@ def resolve_job(name: str) -> str:
     """Return the full name of a job, or raise CommandError if it is unknown or ambiguous."""
     names = _Names("job_name", registry.names)
     name = name if name in names else name.strip(", ")
-    full = _find_job(name, names)
-    if full is None and names.is_complete:
+    full_name = _find_job(name, names)
+    if full_name is None and names.is_complete:
         raise CommandError(_explain_job(name, names.known))
-    return full or name
+    return full_name or name
 
 
-def resolve_jobs(given: Iterable[str], warn: Callable[[str], None]) -> list[str]:
+def resolve_jobs(texts: Iterable[str], warn: Callable[[str], None]) -> list[str]:
     """Return the full names of jobs. See ``_report`` for the names that match nothing.
 
     Raises:
         CommandError: a short name is ambiguous, or a name is misspelled.
     """
-    names, found = _Names("job_name", registry.names), []
-    for text in given:
+    names = _Names("job_name", registry.names)
+    full_names = []
+    for text in texts:
         for name in [text] if text in names else parse_list(text) or [text]:
-            full = _find_job(name, names)
-            if full is None and names.is_complete:
+            full_name = _find_job(name, names)
+            if full_name is None and names.is_complete:
                 close = _nearest_job(name, names.known)
                 _report(name, close, _explain_job(name, names.known), warn)
-            found.append(full or name)
-    return list(dict.fromkeys(found))
+            full_names.append(full_name or name)
+    return list(dict.fromkeys(full_names))
 
 
 def _find_job(name: str, names: _Names) -> str | None:
     if name in names:
         return name
     for fold in (str, str.lower):
-        found = [one for one in names.known if fold(f".{one}").endswith(fold(f".{name}"))]
-        # A former name and the current one are not a choice between two jobs.
-        if len(found) > 1 and len({id(registry.find(one) or one) for one in found}) == 1:
-            return registry.get(found[0]).name
-        if len(found) > 1:
+        matches = [known for known in names.known if fold(f".{known}").endswith(fold(f".{name}"))]
+        # A job's former name and its current one may both match, which isn't ambiguous.
+        if len(matches) > 1 and len({id(registry.find(match) or match) for match in matches}) == 1:
+            return registry.get(matches[0]).name
+        if len(matches) > 1:
             raise CommandError(
-                f"The job name {name!r} is ambiguous. Use one of: {', '.join(found)}."
+                f"The job name {name!r} is ambiguous. Use one of: {', '.join(matches)}."
             )
-        if found:
-            return found[0]
+        if matches:
+            return matches[0]
     return None
 
 
-def _nearest_job(name: str, known: Collection[str]) -> str | None:
-    # By the last part, or any two jobs of one module would look alike.
-    last = name.rpartition(".")[2]
-    by_last = {one.rpartition(".")[2]: one for one in known}
-    close = nearest(last, by_last) or next((one for one in by_last if last in one), None)
-    return by_last.get(close or "")
+def _nearest_job(name: str, known_names: Collection[str]) -> str | None:
+    # Compare only the last part of each name, or any two jobs of one module would look alike.
+    short_name = name.rpartition(".")[2]
+    full_names = {full_name.rpartition(".")[2]: full_name for full_name in known_names}
+    close = nearest(short_name, full_names) or next(
+        (candidate for candidate in full_names if short_name in candidate), None
+    )
+    return full_names.get(close or "")
 
 
-def _explain_job(name: str, known: Collection[str]) -> str:
-    close = _nearest_job(name, known)
-    hint = f"Did you mean {close!r}?" if close else suggest(name, known)
+def _explain_job(name: str, known_names: Collection[str]) -> str:
+    close = _nearest_job(name, known_names)
+    hint = f"Did you mean {close!r}?" if close else suggest(name, known_names)
     return f"No job is named {short_repr(name)}. {hint}"
 
 
-def check_queues(given: Collection[str], warn: Callable[[str], None]) -> None:
+def check_queues(queues: Collection[str], warn: Callable[[str], None]) -> None:
     """Check the queue names of a filter. See ``_report`` for those that match nothing."""
-    for name, known in find_unknown_queues(given).items():
-        _report(name, nearest(name, known), explain_queue(name, known), warn)
+    for name, known_queues in find_unknown_queues(queues).items():
+        _report(name, nearest(name, known_queues), explain_queue(name, known_queues), warn)
 
 
-def find_unknown_queues(given: Collection[str]) -> dict[str, list[str]]:
-    """Return the names that no queue has, each with the names that queues do have.
+def find_unknown_queues(queues: Collection[str]) -> dict[str, list[str]]:
+    """Map each unknown queue name to the names of the existing queues.
 
     Raises:
         CommandError: no queue can have one of the names.
     """
     declared = {job.queue for job in registry if job.queue} | {get_settings().default_queue}
     names = _Names("queue_name", declared)
-    unknown = [name for name in given if name not in names]
+    unknown = [name for name in queues if name not in names]
     for name in unknown:
-        for problem in queue_problems(name):
+        if problem := next(iter(queue_problems(name)), None):
             raise CommandError(problem)
     return {name: names.known for name in unknown if names.is_complete}
 
 
-def explain_queue(name: str, known: Collection[str]) -> str:
+def explain_queue(name: str, known_queues: Collection[str]) -> str:
     """Return the message for an unknown queue."""
-    return f"No job declares the queue {name!r}, and it has no jobs. {suggest(name, known)}"
+    return f"No job declares the queue {name!r}, and it has no jobs. {suggest(name, known_queues)}"
 
 
 def _report(name: str, close: str | None, message: str, warn: Callable[[str], None]) -> None:
@@ -190,7 +197,7 @@ def _report(name: str, close: str | None, message: str, warn: Callable[[str], No
 def find_unknown_ids(ids: Collection[int]) -> list[int]:
     """Return the ids that no job on the current shard has."""
     unknown = set(ids)
-    # Unfinished jobs again, because a job may be redriven between the queries.
+    # Check the unfinished jobs twice, because a job may be redriven between the queries.
     for model in (ActiveJob, CompletedJob, ActiveJob):
         unknown -= set(model.objects.filter(pk__in=unknown).values_list("pk", flat=True))
     return sorted(unknown)
@@ -208,4 +215,6 @@ def refuse_unknown_ids(unknown: list[int]) -> None:
 
 def list_ids(ids: Collection[int]) -> str:
     """Return the first ids, separated by commas."""
-    return ", ".join(map(str, list(ids)[:_IDS])) + (", …" if len(ids) > _IDS else "")
+    return ", ".join(map(str, list(ids)[:_MAX_LISTED_IDS])) + (
+        ", …" if len(ids) > _MAX_LISTED_IDS else ""
+    )

@@ -1,4 +1,4 @@
-"""How options are collected: lists count in full, and a second single value is refused.
+"""Argparse actions that lose no value: a list collects all, and a single value can't repeat.
 
 ``call_command`` passes keyword arguments to a command without parsing them. ``read_keywords``
 makes up for that, so that a command gets the same values from Python as from a shell.
@@ -30,7 +30,7 @@ _INVALID: Final = (ArgumentTypeError, TypeError, ValueError)
 
 
 class Single(Action):
-    """Stores one value. argparse's own action would drop the first of two without a word."""
+    """Stores one value, and refuses a second. argparse's own action silently drops the first."""
 
     def __call__(
         self, parser: ArgumentParser, namespace: Namespace, values: Any, _flag: str | None = None
@@ -45,7 +45,7 @@ class Single(Action):
     def read(self, value: Any) -> Any:
         """Read a Python value."""
         if self.nargs in {"*", "+"}:
-            return [self._read_one(item) for item in _items_of(value)]
+            return [self._read_one(element) for element in _as_list(value)]
         if isinstance(value, list | tuple | set):
             if len(value) != 1:
                 raise ArgumentTypeError(f"takes one value, not {short_repr(value)}")
@@ -62,7 +62,7 @@ class Single(Action):
 
 
 class Overridable(Single):
-    """Keeps the last value and says so, for start scripts that put defaults before ``"$@"``."""
+    """Keeps the last value and warns, for start scripts that put defaults before ``"$@"``."""
 
     def _on_second_value(self) -> None:
         flag = self.option_strings[0]
@@ -89,7 +89,8 @@ class Many(Action):
         **kwargs: Any,
     ) -> None:
         super().__init__(*args, **{"default": [], **kwargs})
-        self._read_item, self._splits = type, split
+        self._read_item = type
+        self._splits = split
         self._may_be_empty = may_be_empty or self.nargs == "*"
         self._may_be_blank = may_be_blank
         # Otherwise Python 3.11 makes call_command fail on the keyword, as in id=[7, 8].
@@ -101,25 +102,27 @@ class Many(Action):
     ) -> None:
         earlier = vars(namespace).get(_PARSED, {}).get(self.dest, [])
         try:
-            items = self.read(values)
+            new_values = self.read(values)
         except _INVALID as error:
             raise ArgumentError(self, str(error)) from None
-        _store(namespace, self.dest, earlier + [item for item in items if item not in earlier])
+        _store(
+            namespace, self.dest, earlier + [value for value in new_values if value not in earlier]
+        )
 
     def read(self, value: Any) -> list[Any]:
         """Read text, a Python value, or several of them."""
-        items: list[Any] = []
-        for given in map(_as_text, _items_of(value)):
-            if not isinstance(given, str):
-                items.append(self._read_item(given) if self._read_item else given)
-            elif not (given.strip(", ") or self._may_be_blank):
+        values: list[Any] = []
+        for element in map(_as_text, _as_list(value)):
+            if not isinstance(element, str):
+                values.append(self._read_item(element) if self._read_item else element)
+            elif not (element.strip(", ") or self._may_be_blank):
                 # Such as an unset shell variable. Without the filter, all jobs would match.
-                raise ArgumentTypeError(f"needs a value, not {given!r}")
+                raise ArgumentTypeError(f"needs a value, not {element!r}")
             else:
-                items += map(self._read_text, self._split(given))
-        if not (items or self._may_be_empty):
+                values += map(self._read_text, self._split(element))
+        if not (values or self._may_be_empty):
             raise ArgumentTypeError(f"needs a value, not {short_repr(value)}")
-        return [item for index, item in enumerate(items) if item not in items[:index]]
+        return [parsed for index, parsed in enumerate(values) if parsed not in values[:index]]
 
     def _split(self, text: str) -> list[str]:
         return parse_list(text) if self._splits else [text]
@@ -135,7 +138,7 @@ class Ids(Many):
 
     def read(self, value: Any) -> list[Any]:
         # Joined, because a shell splits "job 1317" into two arguments.
-        ids = parse_ids(" ".join(str(_as_text(item)) for item in _items_of(value)))
+        ids = parse_ids(" ".join(str(_as_text(element)) for element in _as_list(value)))
         if not (ids or self._may_be_empty):
             raise ArgumentTypeError(f"needs a job id, not {short_repr(value)}")
         return ids
@@ -157,7 +160,7 @@ def own_actions(parser: ArgumentParser) -> list[Action]:
 
 
 def watch_repeats(parser: ArgumentParser, single: type[Single]) -> None:
-    """Turn each of a command's plain arguments into a ``single``, so that none is forgotten."""
+    """Change a command's plain arguments to the action ``single``, which notices repeats."""
     plain = type(ArgumentParser().add_argument("plain"))
     for action in own_actions(parser):
         if type(action) is plain:
@@ -165,25 +168,26 @@ def watch_repeats(parser: ArgumentParser, single: type[Single]) -> None:
 
 
 def read_keywords(parser: ArgumentParser, options: dict[str, Any]) -> dict[str, Any]:
-    """Return the options with the keyword arguments of ``call_command`` read.
+    """Return the options, with the keyword arguments of ``call_command`` converted and checked.
 
     Raises:
         CommandError: a value is invalid.
     """
-    parsed, read = options.get(_PARSED, {}), {}
+    parsed = options.get(_PARSED, {})
+    converted = {}
     for action in own_actions(parser):
         value = options.get(action.dest)
         try:
             if value is None:
-                read[action.dest] = action.default
+                converted[action.dest] = action.default
             elif action.nargs == 0 and isinstance(value, str):
-                read[action.dest] = parse_boolean(value)
+                converted[action.dest] = parse_boolean(value)
             elif isinstance(action, Single | Many):
                 is_read = value is parsed.get(action.dest) or value is action.default
-                read[action.dest] = value if is_read else action.read(value)
+                converted[action.dest] = value if is_read else action.read(value)
         except _INVALID as error:
             raise CommandError(f"Error: {ArgumentError(action, str(error))}") from None
-    return options | read
+    return options | converted
 
 
 def _store(namespace: Namespace, dest: str, value: Any) -> None:
@@ -191,7 +195,7 @@ def _store(namespace: Namespace, dest: str, value: Any) -> None:
     vars(namespace).setdefault(_PARSED, {})[dest] = value
 
 
-def _items_of(value: Any) -> Sequence[Any]:
+def _as_list(value: Any) -> Sequence[Any]:
     is_list = isinstance(value, Iterable) and not isinstance(value, str | Mapping)
     return list(value) if is_list else [value]
 

@@ -22,7 +22,7 @@ def as_json(data: Any) -> str:
 def printable(value: object, *, keep: str = "\n\t") -> str:
     """Escape terminal control characters, because an error may quote untrusted input."""
     return _CONTROLS.sub(
-        lambda found: found[0] if found[0] in keep else ascii(found[0])[1:-1], str(value)
+        lambda match: match[0] if match[0] in keep else ascii(match[0])[1:-1], str(value)
     )
 
 

@@ -84,7 +84,8 @@ def wait_for_schemas(
     Raises:
         CommandError: also if no shard was reached within ``timeout`` seconds.
     """
-    is_over, deadline = Event(), monotonic() + timeout
+    is_over = Event()
+    deadline = monotonic() + timeout
     delayed_at = monotonic() + _DELAYED_AFTER
     wait_for = partial(
         wait_for_schema, is_stopped=lambda: is_over.is_set() or is_stopped(), is_worker=is_worker

@@ -37,8 +37,8 @@ class QueueCommand(ShardCommand):
             raise CommandError("Specify a queue name or --job.")
         check_reason(options["reason"])
         # Not an error: a queue can be paused before its first job.
-        for name, known in find_unknown_queues(options["queue"]).items():
-            self.note_unknown(options, explain_queue(name, known))
+        for name, known_queues in find_unknown_queues(options["queue"]).items():
+            self.note_unknown(options, explain_queue(name, known_queues))
         return options | {"job": resolve_jobs(options["job"], partial(self.note_unknown, options))}
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -49,8 +49,11 @@ class QueueCommand(ShardCommand):
             self.participle: [name for name, is_changed in outcomes if is_changed],
             "unchanged": [name for name, is_changed in outcomes if not is_changed],
         }
-        words = {True: self.participle, False: self.unchanged}
-        self.write(data, (f"{name}: {words[c]}" for name, c in outcomes), options)
+        lines = (
+            f"{name}: {self.participle if is_changed else self.unchanged}"
+            for name, is_changed in outcomes
+        )
+        self.write(data, lines, options)
 
     def note_unknown(self, options: dict[str, Any], message: str) -> None:
         """Warn of a name that nothing uses."""

@@ -56,16 +56,20 @@ def role_script(
     owner = read_schema_owner(connection)
     if owner is None:
         raise CommandError("The table jobs_active is missing, or not in the search_path.")
-    lists = {role: [given] if isinstance(given, str) else given for role, given in names.items()}
+    lists = {
+        role: [role_names] if isinstance(role_names, str) else role_names
+        for role, role_names in names.items()
+    }
     _check_names(lists, owner, has_row_security=has_row_security)
-    quoted = {role: ", ".join(map(quote, given)) for role, given in lists.items()}
+    quoted = {role: ", ".join(map(quote, role_names)) for role, role_names in lists.items()}
     # Our schema comes first. Workers also read django_migrations, which may be in another one.
-    both = dict.fromkeys([owner.schema, owner.migrations_schema or owner.schema])
-    schemas = ", ".join(map(quote, both))
+    schema_names = dict.fromkeys([owner.schema, owner.migrations_schema or owner.schema])
+    schemas = ", ".join(map(quote, schema_names))
     note = "-- Run as a superuser, or as an administrator who is a member of the tables' owner."
     lines = ["BEGIN;", note, f"SET LOCAL search_path = {schemas};"]
     lines += [f"GRANT USAGE ON SCHEMA {schemas} TO {name};" for name in quoted.values()]
-    # The server may have revoked EXECUTE from PUBLIC. They all run with the caller's privileges.
+    # The server may have revoked EXECUTE from PUBLIC. Granting it is safe, because every function
+    # runs with the caller's privileges.
     functions = ", ".join(callable_functions())
     lines += [f"GRANT EXECUTE ON FUNCTION {functions} TO {name};" for name in quoted.values()]
     lines += _grants(quoted)
@@ -80,14 +84,14 @@ def explain_dropped_roles(
     connection: BaseDatabaseWrapper, names: Mapping[str, Sequence[str]]
 ) -> Iterator[str]:
     """Yield a warning for each policy that the script would take away from some of its roles."""
-    for role, given in names.items():
+    for role, role_names in names.items():
         policy = _policy_name(role)
         current = list_policy_roles(connection, policy, ROW_RULES)
-        if dropped := [name for name in current if name not in given]:
+        if dropped := [name for name in current if name not in role_names]:
             yield (
                 f"This script removes {', '.join(dropped)} from the policy {policy}, and a role "
                 "without a policy can't see or enqueue jobs. Unless you are replacing a role, "
-                f"pass --{role} {','.join([*given, *dropped])}."
+                f"pass --{role} {','.join([*role_names, *dropped])}."
             )
 
 
@@ -104,7 +108,7 @@ def _check_names(
             f"The tables are owned by the superuser {owner.owner}, so the maintenance role would "
             "become a superuser too. Transfer them to a regular role: ALTER TABLE … OWNER TO …"
         )
-    pairs = [(role, name) for role, given in names.items() for name in given]
+    pairs = [(role, name) for role, role_names in names.items() for name in role_names]
     unrestricted = {name for role, name in pairs if role not in _TENANT_ROLES}
     for role, name in pairs:
         if name == "public":
@@ -140,14 +144,14 @@ def _policy_name(role: str) -> str:
 def _policies(quoted: Mapping[str, str]) -> list[str]:
     """Return policies that show one tenant's rows to the tenant roles, and all rows to others."""
     lines = []
-    for table, of_tenant in ROW_RULES.items():
+    for table, tenant_rule in ROW_RULES.items():
         lines.append(f"ALTER TABLE {table} ENABLE ROW LEVEL SECURITY;")
         for role, name in quoted.items():
             if role == "maintenance":
                 # It is a member of the owner role, to which no policy applies.
                 continue
             policy = quote(_policy_name(role))
-            rule = of_tenant if role in _TENANT_ROLES else "true"
+            rule = tenant_rule if role in _TENANT_ROLES else "true"
             lines.append(f"DROP POLICY IF EXISTS {policy} ON {table};")
             lines.append(f"CREATE POLICY {policy} ON {table} TO {name} USING ({rule});")
     return lines

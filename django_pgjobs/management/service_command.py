@@ -11,19 +11,22 @@ from .stop_signals import Exit, restoring_stop_signals
 
 
 class ServiceCommand(ParsingCommand):
-    """A command that ends its own process, but leaves that of ``call_command()`` as it was."""
+    """A command that exits the process when it ends, unless ``call_command()`` has called it.
+
+    In that case, it restores the caller's signal handlers and other process-wide state.
+    """
 
     single_action = Overridable
 
     def serve(self, options: dict[str, Any]) -> Exit | None:
-        """Do the work. Return None if it can't have left anything that blocks an exit."""
+        """Do the work. Return how to exit, or None if nothing is left that could block an exit."""
         raise NotImplementedError
 
     def handle(self, *args: Any, **options: Any) -> None:
         if self.owns_process:
-            if end := self.serve(options):
-                end.exit_process()
+            if exit_status := self.serve(options):
+                exit_status.exit_process()
             return
         with restoring_stop_signals(), temporary_changes():
-            if end := self.serve(options):
-                end.report_to_caller()
+            if exit_status := self.serve(options):
+                exit_status.report_to_caller()

@@ -215,26 +215,31 @@ class ShardCommand(PrintingCommand):
         chosen_shards(options)
         with _as_command_errors():
             options = self.prepare(options)
-            if parts := self.divide(options) if get_settings().shards else {}:
+            parts = self.divide(options) if get_settings().shards else {}
+            if parts:
                 return self._execute_each(parts, options)
             return super().execute_parsed(*args, **options)
 
     def _execute_each(self, parts: dict[str, dict[str, Any]], options: dict[str, Any]) -> None:
-        out, is_json = options.get("stdout") or sys.stdout, options.get("json")
+        out = options.get("stdout") or sys.stdout
+        is_json = options.get("json")
         failures: dict[str, CommandError] = {}
         buffers: dict[str, StringIO] = {}
         try:
-            for alias, own in parts.items():
+            for alias, shard_options in parts.items():
                 if not is_json:
                     # The heading is an SQL comment, because pgjobs_roles prints SQL.
                     out.write(f"-- {alias}\n")
                 stdout = buffers.setdefault(alias, StringIO()) if is_json else out
-                if failure := self._execute_on(alias, own | {"stdout": stdout}):
+                if failure := self._execute_on(alias, shard_options | {"stdout": stdout}):
                     failures[alias] = failure
         finally:
-            # Also after Ctrl-C, to say what was done.
+            # Print the results even after Ctrl-C, to say what was done.
             if is_json:
-                results = {name: json.loads(b.getvalue() or "null") for name, b in buffers.items()}
+                results = {
+                    name: json.loads(buffer.getvalue() or "null")
+                    for name, buffer in buffers.items()
+                }
                 out.write(as_json(results) + "\n")
         if failures:
             raise CommandError(

@@ -128,7 +128,8 @@ def run_in_thread(
         future = executor.submit(work)
         while not wait([future], _POLL_EVERY).done:
             # Count polls instead of reading the clock, because the process may be suspended.
-            polls_left -= is_stopping()
+            if is_stopping():
+                polls_left -= 1
             if polls_left < 0:
                 os._exit(SHUTDOWN_HUNG)
     return future.result()
@@ -150,7 +151,7 @@ class Exit:
 
     def exit_process(self) -> NoReturn:
         """Exit even if the project's threads or atexit functions hang."""
-        # First, because a handler may hold the lock of a stream.
+        # Start the timer before flushing, because a job's handler may hold the lock of a stream.
         _limit_exit(self.code)
         for stream in (sys.stdout, sys.stderr):
             # A stream may be closed, or None.
@@ -195,6 +196,6 @@ def _set_handlers(handler: Callable[[int, object], None] | signal.Handlers) -> N
 
 
 def _set_handler(number: int, handler: Callable[..., object] | int) -> None:
-    # Only the main thread may set one.
+    # Only the main thread may set a handler. In other threads, this raises ValueError.
     with suppress(ValueError):
         signal.signal(number, handler)

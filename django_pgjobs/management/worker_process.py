@@ -122,7 +122,7 @@ def run_worker(
     reloader = Reloader(worker.stop) if reloads else None
     if reloader:
         reloader.start()
-    # A timer starts burst workers, which would pile up during an outage.
+    # A timer starts --until-empty workers. Without a timeout, they would pile up in an outage.
     timeout = options.settings.lease_duration.total_seconds() if options.until_empty else inf
     with alerts_on_demand(options.served, maintains=maintains) as start_alerts:
         reached = wait_for_schemas(
@@ -143,7 +143,7 @@ def run_worker(
             may_sync=reloads or (maintains and lifeline is None and not options.until_empty),
         )
         checks.run(reached)
-        # A burst worker may be gone before the reaper's grace period is over.
+        # An --until-empty worker may exit before the reaper's grace period is over.
         is_maintained = _maintain_once(
             reached if maintains and options.until_empty else [], stopper
         )
@@ -227,7 +227,7 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
         # If no worker can start, only this process is left to send an alert.
         on_failures=lambda: start_alerts(),  # noqa: PLW0108 - it is defined below
     )
-    # The release's files may be deleted before the first alert.
+    # Read the SQL files now, because a deploy may delete them before the first alert.
     read_statements()
     received: list[int] = []
 

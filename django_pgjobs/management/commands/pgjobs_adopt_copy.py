@@ -28,7 +28,7 @@ class Command(DatabaseCommand):
         aliases = chosen_shards(options)
         for alias in aliases:
             require_schema(alias)
-        # Even without a terminal, because an idle production database can look like a copy.
+        # Ask even without a terminal, because an idle production database can look like a copy.
         if not options["no_input"] and options.get("interactive", True):
             self._confirm(aliases)
         with showing_progress(self.stderr, "Run the command again."):

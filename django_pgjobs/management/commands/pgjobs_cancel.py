@@ -84,31 +84,33 @@ class Command(MatchingCommand[Cancellation]):
 
     def apply(self, ids: list[JobId], options: dict[str, Any]) -> Cancellation:
         if options["children"]:
-            done = cancel_with_children(self.actor, ids, reason=options["reason"])
+            result = cancel_with_children(self.actor, ids, reason=options["reason"])
         else:
-            done = super().apply(ids, options)
+            result = super().apply(ids, options)
+        if not options["force"]:
+            return result
         # A job is also skipped if its own handler has locked its row.
-        for left in (done.requested, done.skipped) if options["force"] else ():
-            for job_id in left.copy():
+        for job_ids in (result.requested, result.skipped):
+            for job_id in job_ids.copy():
                 try:
                     if force_stop(self.actor, job_id, reason=options["reason"]):
-                        left.remove(job_id)
-                        done.cancelled.append(job_id)
+                        job_ids.remove(job_id)
+                        result.cancelled.append(job_id)
                         self._forced.append(job_id)
                 except OperationError as error:
                     self._errors.append(str(error))
-        return done
+        return result
 
     def report(self, results: list[Cancellation], options: dict[str, Any]) -> None:
-        done = Cancellation.sum(results)
-        lines = [f"cancelled: {len(done.cancelled)}", f"asked to stop: {len(done.requested)}"]
+        total = Cancellation.sum(results)
+        lines = [f"cancelled: {len(total.cancelled)}", f"asked to stop: {len(total.requested)}"]
         if self._forced:
             lines.append(
                 f"of these force stopped: {len(self._forced)} (a thread can't be killed, so a "
                 "handler in one may still be running)"
             )
-        if done.skipped:
-            lines.append(f"skipped (finished, not found or locked): {len(done.skipped)}")
-        self.write(done, lines, options)
-        if locked := ActiveJob.objects.filter(pk__in=done.skipped).values_list("pk", flat=True):
+        if total.skipped:
+            lines.append(f"skipped (finished, not found or locked): {len(total.skipped)}")
+        self.write(total, lines, options)
+        if locked := ActiveJob.objects.filter(pk__in=total.skipped).values_list("pk", flat=True):
             self.warn(f"Locked jobs were not cancelled. Try again: {list_ids(sorted(locked))}")

@@ -70,14 +70,14 @@ def estimate(*, rate: float, seconds: float, size: int, retries: float) -> Estim
         _RENEWAL: running / settings.heartbeat_interval.total_seconds(),
     }.items()
     history = sum(cost.history * count for cost, count in per_second)
-    kept = settings.history_retention
+    retention = settings.history_retention
     slots = ceil(running / _UTILIZATION)
     return Estimate(
         rows_per_second=sum(cost.rows * count for cost, count in per_second),
         wal_bytes_per_second=sum(cost.wal * count for cost, count in per_second),
         history_bytes_per_day=history * _DAY,
         # A partition is dropped when its last row is old enough.
-        history_bytes=None if kept is None else history * (kept.total_seconds() + _DAY),
+        history_bytes=None if retention is None else history * (retention.total_seconds() + _DAY),
         slots=slots,
         workers=ceil(slots / settings.concurrency),
     )
@@ -105,11 +105,12 @@ class Command(PrintingCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         load = {name: options[name] for name in ("rate", "seconds", "size", "retries")}
         needed = estimate(**load)
-        self.write(needed, _lines_of(needed), options)
+        self.write(needed, _format_estimate(needed), options)
 
 
-def _lines_of(needed: Estimate) -> Iterator[str]:
-    wal, total = needed.wal_bytes_per_second, needed.history_bytes
+def _format_estimate(needed: Estimate) -> Iterator[str]:
+    wal = needed.wal_bytes_per_second
+    total = needed.history_bytes
     kept = "kept forever" if total is None else f"{filesizeformat(total)} in total"
     yield f"rows written: {needed.rows_per_second:,.0f} per second"
     yield f"WAL: {filesizeformat(wal)} per second, {filesizeformat(wal * _DAY)} per day"

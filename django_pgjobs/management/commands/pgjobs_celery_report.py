@@ -35,7 +35,7 @@ _HISTORY: Final = (
 class Command(PrintingCommand):
     help = "Report, task by task, what behaves differently when Celery tasks run as jobs."
 
-    # The report is for a project that may not pass them yet.
+    # Skip the system checks: the report is for a project that may not pass them yet.
     requires_system_checks: Any = []  # noqa: RUF012
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -57,23 +57,28 @@ class Command(PrintingCommand):
 
         try:
             app = _load_app(options["app"] or get_settings().celery_app)
-            tasks, general = compare_tasks(app), list(compare_app(app))
+            tasks = compare_tasks(app)
+            general = list(compare_app(app))
         except ImproperlyConfigured as error:
             raise CommandError(str(error)) from None
-        kinds = {one.kind for task in tasks for one in task.differences}
-        kinds |= {one.kind for one in general}
+        kinds = {difference.kind for task in tasks for difference in task.differences}
+        kinds |= {difference.kind for difference in general}
         explained = {kind: text for kind, text in EXPLANATIONS.items() if kind in kinds}
         if options["json"]:
-            found = {"tasks": [*map(asdict, tasks)], "all_tasks": [*map(asdict, general)]}
-            self.stdout.write(as_json(found | {"explanations": explained, "history": _HISTORY}))
+            report = {"tasks": [*map(asdict, tasks)], "all_tasks": [*map(asdict, general)]}
+            self.stdout.write(as_json(report | {"explanations": explained, "history": _HISTORY}))
             return
         rows = [(task.name, task.queue, _describe(task.differences)) for task in tasks]
         write_table(self.stdout, ("TASK", "QUEUE", "DIFFERENCES"), rows)
         self.stdout.write(f"\n{fill(_HISTORY, width=100)}")
-        for heading, is_ours in _SECTIONS.items():
-            section = [kind for kind in explained if (kind in OF_PGJOBS_WORKER) == is_ours]
+        for heading, is_pgjobs_worker_only in _SECTIONS.items():
+            section = [
+                kind for kind in explained if (kind in OF_PGJOBS_WORKER) == is_pgjobs_worker_only
+            ]
             self.stdout.write(f"\n{heading}\n\n")
-            shared = _describe([one for one in general if one.kind in section])
+            shared = _describe(
+                [difference for difference in general if difference.kind in section]
+            )
             lines = [f"All tasks: {one_line(shared)}"] if shared else []
             lines += [f"{kind}: {explained[kind]}" for kind in section]
             for line in lines or ["No differences were found."]:
@@ -90,7 +95,9 @@ def _load_app(name: str | None) -> Any:
     except (AttributeError, ImportError, ValueError) as error:
         raise CommandError(f"Could not load the Celery app {name!r}: {error}") from None
     # Celery creates an app named "default" if it is asked for one before the project has any.
-    app = app or next((one for one in internals.list_apps() if one.main != "default"), None)
+    app = app or next(
+        (candidate for candidate in internals.list_apps() if candidate.main != "default"), None
+    )
     if not hasattr(app, "send_task"):
         raise CommandError("No Celery app was found. Name it with --app, such as shop.celery.")
     internals.import_tasks(app)
@@ -98,5 +105,8 @@ def _load_app(name: str | None) -> Any:
 
 
 def _describe(differences: list[Difference]) -> str | None:
-    texts = (f"{one.kind} ({one.cause})" if one.cause else one.kind for one in differences)
+    texts = (
+        f"{difference.kind} ({difference.cause})" if difference.cause else difference.kind
+        for difference in differences
+    )
     return ", ".join(texts) or None

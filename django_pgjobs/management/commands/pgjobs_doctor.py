@@ -68,8 +68,9 @@ class Command(ShardCommand):
             hint = suggest(min(unknown), [check.id for check in checks])
             raise CommandError(f"Unknown check {min(unknown)!r}. {hint}", returncode=NOT_EXAMINED)
         checks = [check for check in checks if check.id not in options["skip"]]
-        # Not findings, because a healthy site's exit code must stay 0 after an upgrade.
-        tips += [] if get_settings().defaults == NEWEST else [_USE_NEWEST_DEFAULTS]
+        # Tips are not findings, because a healthy site's exit code must stay 0 after an upgrade.
+        if get_settings().defaults != NEWEST:
+            tips.append(_USE_NEWEST_DEFAULTS)
         if options["json"]:
             self.stdout.write(json.dumps(as_dict(checks) | {"tips": tips}, indent=2))
         else:
@@ -84,7 +85,7 @@ class Command(ShardCommand):
             mark = self.style.ERROR("bad ") if check.findings else self.style.SUCCESS("ok  ")
             self.stdout.write(f"{mark} {check.name} [{check.id}]: {check.now}")
             for finding in check.findings:
-                self.stdout.write(indent(_text_of(finding), "     "))
+                self.stdout.write(indent(_format_finding(finding), "     "))
 
 
 def _examine(settings: PgJobsSettings) -> tuple[list[Check], list[str]]:
@@ -114,7 +115,7 @@ def _run_checks(connection: psycopg.Connection[Any], settings: PgJobsSettings) -
         return examine_server(ServerState.from_facts(server), first_line(error))
 
 
-def _text_of(finding: Finding) -> str:
+def _format_finding(finding: Finding) -> str:
     lines = [f"{finding.text} {finding.detail}".rstrip()]
     for step in finding.steps:
         lines += [f"{step.title}: {step.text}".strip(), indent(step.sql, "    ")]

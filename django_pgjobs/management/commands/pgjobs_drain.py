@@ -28,7 +28,7 @@ _MAX_WORKERS: Final = 10_000
 #: Seconds between polls of the worker list.
 _POLL_EVERY: Final = 1.0
 
-_WORDS: Final = {
+_STATE_LABELS: Final = {
     "draining": "is draining",
     "claiming": "is claiming jobs again",
     "ended": "has exited",
@@ -55,16 +55,16 @@ class Command(ShardCommand):
         require_schema()
         ids = [worker_id for name in options["worker"] for worker_id in self._find(name)]
         state = "claiming" if options["undo"] else "draining"
-        done: dict[str, list[str]] = {state: [], "ended": []}
+        ids_by_state: dict[str, list[str]] = {state: [], "ended": []}
         for worker_id in dict.fromkeys(ids):
-            done[state if _apply(worker_id, options) else "ended"].append(worker_id)
+            ids_by_state[state if _apply(worker_id, options) else "ended"].append(worker_id)
         if not options["json"]:
-            self._print(done)
+            self._print(ids_by_state)
         if options["wait"]:
             with showing_progress(self.stderr, "They keep draining. To stop that, use --undo."):
                 _wait_for(ids)
         if options["json"]:
-            self.stdout.write(as_json(done))
+            self.stdout.write(as_json(ids_by_state))
         elif options["wait"]:
             self.stdout.write("drained: no jobs are in flight")
 
@@ -72,15 +72,15 @@ class Command(ShardCommand):
         workers = JobWorker.objects.filter(
             models.Q(pk=name) | models.Q(pk__startswith=f"{name.rstrip(':')}:")
         )
-        found = list(workers.order_by("pk").values_list("pk", flat=True))
-        if not found:
+        worker_ids = list(workers.order_by("pk").values_list("pk", flat=True))
+        if not worker_ids:
             raise CommandError(f"No worker matches {name!r}. {_suggest_worker(name)}")
-        return found
+        return worker_ids
 
-    def _print(self, done: dict[str, list[str]]) -> None:
-        for state, ids in done.items():
+    def _print(self, ids_by_state: dict[str, list[str]]) -> None:
+        for state, ids in ids_by_state.items():
             for worker_id in ids:
-                self.stdout.write(f"{worker_id} {_WORDS[state]}")
+                self.stdout.write(f"{worker_id} {_STATE_LABELS[state]}")
 
 
 def _apply(worker_id: str, options: dict[str, Any]) -> bool:
@@ -95,10 +95,10 @@ def _apply(worker_id: str, options: dict[str, Any]) -> bool:
 
 def _wait_for(ids: list[str]) -> None:
     """Wait until each worker has exited, or has noticed the drain and is idle."""
-    before = {worker.worker_id: worker.heartbeat_at for worker in _workers()}
-    watched = before.keys() & ids
+    first_heartbeats = {worker.worker_id: worker.heartbeat_at for worker in _workers()}
+    watched = first_heartbeats.keys() & ids
     while busy := sum(
-        bool(worker.running) or worker.heartbeat_at == before[worker.worker_id]
+        bool(worker.running) or worker.heartbeat_at == first_heartbeats[worker.worker_id]
         for worker in _workers()
         if worker.worker_id in watched
     ):
@@ -114,5 +114,7 @@ def _workers() -> list[WorkerRow]:
 
 def _suggest_worker(name: str) -> str:
     column = "pk" if ":" in name else "hostname"
-    known = list(JobWorker.objects.order_by(column).values_list(column, flat=True).distinct())
-    return suggest(name, known) if known else "No workers are running."
+    known_names = list(
+        JobWorker.objects.order_by(column).values_list(column, flat=True).distinct()
+    )
+    return suggest(name, known_names) if known_names else "No workers are running."

@@ -59,21 +59,21 @@ class Command(ShardCommand):
             )
         require_schema(settings.database)
         with showing_progress(self.stderr, "Keep the old keys, and run the command again."):
-            done = reencrypt()
+            result = reencrypt()
         counts = {
-            name: getattr(done, name) for name in ("changed", "unreadable", "busy", "lost_files")
+            name: getattr(result, name) for name in ("changed", "unreadable", "busy", "lost_files")
         }
-        self.write(counts, [f"re-encrypted: {done.changed}"], options)
-        for problem in done.lost_files:
+        self.write(counts, [f"re-encrypted: {result.changed}"], options)
+        for problem in result.lost_files:
             self.warn(f"{problem} If you restore it, run this command again with the old key.")
-        if done.readable:
-            jobs = {argument.job for argument in done.readable}
+        if result.readable:
+            jobs = {argument.job for argument in result.readable}
             self.warn(f"{len(jobs)} job name(s) have readable arguments. --dry-run lists them.")
-        _check_readable(done.unreadable, done.missing_keys)
-        if done.busy:
+        _check_readable(result.unreadable, result.missing_keys)
+        if result.busy:
             raise CommandError(
-                f"Other keys are still needed: {done.busy} jobs and schedules were locked or new. "
-                "Run this command again."
+                f"Other keys are still needed: {result.busy} jobs and schedules were locked or "
+                "new. Run this command again."
             )
 
 
@@ -98,8 +98,11 @@ def _describe(survey: EncryptionSurvey) -> Iterator[str]:
         yield f"key {key_id}: missing"
     for job, rows in survey.plain.items():
         yield f"{job}: {rows} plain row(s) to encrypt"
-    for item in survey.readable:
-        yield f"{item.job}: {item.argument} stays readable in {item.rows} row(s): {item.reason}"
+    for readable in survey.readable:
+        yield (
+            f"{readable.job}: {readable.argument} stays readable in {readable.rows} row(s): "
+            f"{readable.reason}"
+        )
     yield "Errors, progress, meta, tags and keys are never encrypted."
     if not get_settings().encrypt_results:
         yield "Results, output, cursors and logs stay readable, because ENCRYPT_RESULTS is off."

@@ -68,39 +68,41 @@ class Command(DatabaseCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         definition = load_job(resolve_job(options["job"]))
-        items = [one for item in options["arguments"] for one in _expand(item)]
-        arguments = _read_all(definition, items)
+        entries = [entry for argument in options["arguments"] for entry in _expand(argument)]
+        arguments = _read_all(definition, entries)
         _check_task_call(definition, arguments)
         queues = [] if options["queue"] is None else [options["queue"]]
-        for name, known in find_unknown_queues(queues).items():
-            self.warn(explain_queue(name, known))
-        given = {name: options[name] for name in _OPTIONS if options[name] is not None}
-        for warning in warn_of_options(definition, given):
+        for name, known_queues in find_unknown_queues(queues).items():
+            self.warn(explain_queue(name, known_queues))
+        enqueue_options = {name: options[name] for name in _OPTIONS if options[name] is not None}
+        for warning in warn_of_options(definition, enqueue_options):
             self.warn(warning)
-        made = enqueue_job(
-            shell_user(), definition.name, arguments, reason=options["reason"], **given
+        enqueued = enqueue_job(
+            shell_user(), definition.name, arguments, reason=options["reason"], **enqueue_options
         )
-        line = f"enqueued: {made.id}" if made.created else f"already enqueued: {made.id}"
-        data = {"id": made.id, "job": definition.name, "created": made.created}
+        line = (
+            f"enqueued: {enqueued.id}" if enqueued.created else f"already enqueued: {enqueued.id}"
+        )
+        data = {"id": enqueued.id, "job": definition.name, "created": enqueued.created}
         self.write(data, [line], options)
-        if made.created and options["verbosity"]:
+        if enqueued.created and options["verbosity"]:
             is_private = "-" in options["arguments"]
             note = describe_input(definition, arguments, options["at"], is_private=is_private)
             # Scripts read the id from standard output.
             self.stderr.write(note, style_func=str)
 
 
-def _tenant_with_key(given: object) -> int:
+def _tenant_with_key(value: object) -> int:
     """Like ``tenant``, but keep a UUID, a string or an instance's primary key for the job."""
-    if not isinstance(given, str) and isinstance(keyed := keyed_tenant(given), HashedTenant):
+    if not isinstance(value, str) and isinstance(keyed := keyed_tenant(value), HashedTenant):
         return keyed
-    return with_entered_key(tenant(given), str(given))
+    return with_entered_key(tenant(value), str(value))
 
 
-def _expand(item: Any) -> list[Any]:
+def _expand(argument: Any) -> list[Any]:
     """Replace ``-`` with standard input: a JSON object, or one ``name=value`` per line."""
-    if item != "-":
-        return [item]
+    if argument != "-":
+        return [argument]
     lines = read_lines("Arguments, one NAME=VALUE per line. End with Ctrl-D:")
     text = "\n".join(lines)
     if not text.strip():
@@ -117,21 +119,25 @@ def _read_value(function: Callable[..., Any], name: str, text: str) -> Any:
     return read_argument(function, name, text)
 
 
-def _read_all(definition: JobDefinition, given: list[Any]) -> dict[str, Any]:
+def _read_all(definition: JobDefinition, entries: list[Any]) -> dict[str, Any]:
     arguments: dict[str, Any] = {}
-    for item in given:
+    for entry in entries:
         try:
-            read = definition.from_person(_read(definition, item), {})
+            parsed = definition.from_person(_read(definition, entry), {})
         except (InvalidPayload, ParseError, UndecodablePayload) as error:
             raise CommandError(f"Invalid arguments for {definition.name}: {error}") from None
-        for name in read.keys() & arguments.keys():
+        if repeated := parsed.keys() & arguments.keys():
+            name = next(iter(repeated))
             raise CommandError(f"The argument {name!r} was given more than once.")
-        arguments |= read
+        arguments |= parsed
     return arguments
 
 
 def _check_task_call(definition: JobDefinition, arguments: dict[str, Any]) -> None:
-    """Refuse a task that can only fail. The enqueue checks only arguments that have names."""
+    """Refuse a Django task whose arguments don't fit its function, because it can only fail.
+
+    ``enqueue_job`` checks only arguments that have names.
+    """
     is_stored_form = not arguments or is_wrapped(arguments)
     if not (isinstance(definition, DjangoTaskDefinition) and is_stored_form):
         return
@@ -139,21 +145,21 @@ def _check_task_call(definition: JobDefinition, arguments: dict[str, Any]) -> No
         raise CommandError(str(error))
 
 
-def _read(definition: JobDefinition, item: Any) -> dict[str, Any]:
+def _read(definition: JobDefinition, entry: Any) -> dict[str, Any]:
     """Read ``name=value``, a JSON object, or the dict that ``call_command`` was given."""
-    if isinstance(item, str) and (pair := _PAIR.fullmatch(item)):
+    if isinstance(entry, str) and (pair := _PAIR.fullmatch(entry)):
         try:
             return {pair[1]: _read_value(definition.receiver_of(pair[1]), *pair.groups())}
         except ParseError as error:
             raise CommandError(f"Invalid argument {pair[1]}: {error}") from None
-    if isinstance(item, str) and item.lstrip().startswith("{"):
-        item = decode_stored(read_json(item))
-    if not isinstance(item, dict):
+    if isinstance(entry, str) and entry.lstrip().startswith("{"):
+        entry = decode_stored(read_json(entry))
+    if not isinstance(entry, dict):
         raise CommandError(
-            f"Expected NAME=VALUE or a JSON object, not {short_repr(item)}. "
+            f"Expected NAME=VALUE or a JSON object, not {short_repr(entry)}. "
             f"The job is {definition.name}{definition.call_signature}."
         )
     arguments: dict[str, Any] = {}
-    for name, value in item.items():
+    for name, value in entry.items():
         arguments |= read_arguments(definition.receiver_of(name), {name: value})
     return arguments

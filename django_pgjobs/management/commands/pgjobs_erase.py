@@ -28,10 +28,10 @@ from ..options import Many
 from ..shard_command import ShardCommand, chosen_shards
 from ..standard_input import read_lines
 
-#: An id or an email address, unlike the parts of a name or a postal address.
+#: Matches an id or an email address, but not the parts of a name or a postal address.
 _IDENTIFIER: Final = re.compile(r"(?=.*[\d@])\S+")
 
-_NOTHING: Final = (
+_NOTHING_MATCHED: Final = (
     "Nothing matched. Tags, argument names and most argument values are case-sensitive: compare "
     "them with a job in pgjobs_show, or try --text, which ignores case and also finds the "
     "unnamed arguments of Celery tasks. The jobs may also be erased already, or past the "
@@ -91,38 +91,38 @@ class Command(ShardCommand):
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         persons, skipped = _read_persons(options)
-        listed = _read_list(options, may_be_empty=bool(persons))
-        if listed and not listed.entries:
+        erasure_list = _read_list(options, may_be_empty=bool(persons))
+        if erasure_list and not erasure_list.entries:
             skipped.append("text")
         for name in skipped:
             self.warn(f"A value of --{name} is blank or null, and is skipped.")
         with showing_progress(self.stderr, "Nothing was changed."):
-            for doubt in _find_misspellings(persons):
-                self.warn(doubt)
-            if listed:
-                persons += self._review(listed, persons, chosen_shards(options))
+            for warning in _find_misspellings(persons):
+                self.warn(warning)
+            if erasure_list:
+                persons += self._review(erasure_list, persons, chosen_shards(options))
             persons = _split_lists(persons or [Person()])
         return options | {"persons": persons, "skipped_values": tuple(skipped)}
 
     def _review(
-        self, listed: ErasureList, others: list[Person], aliases: list[str]
+        self, erasure_list: ErasureList, others: list[Person], aliases: list[str]
     ) -> list[Person]:
         """Show the matches of each line of a list, and return the persons to erase."""
-        persons = listed.entries
+        persons = erasure_list.entries
         try:
-            review = ListReview(listed, others, aliases)
+            review = ListReview(erasure_list, others, aliases)
         except (DatabaseError, OperationError, ShardUnavailable):
-            if unchecked := listed.titles + find_lines_to_check(listed):
+            if unchecked := erasure_list.titles + find_lines_to_check(erasure_list):
                 numbers = ", ".join(map(str, unchecked))
                 self.warn(
                     f"Nothing was changed, because these lines can't be checked: {numbers}. "
                     "If they name people, pass them to --confirm-line."
                 )
                 raise
-            # The erasure reports this, after it has done what it can.
+            # The erasure itself reports the error, after it has erased what it can reach.
             return list(persons.values())
         review.check_titles()
-        for number in sorted(listed.skipped + listed.titles):
+        for number in sorted(erasure_list.skipped + erasure_list.titles):
             self.warn(f"Line {number} is a title, a heading or a placeholder, and is skipped.")
         for number in persons:
             self.stderr.write(f"Matches of line {number}: {len(review.matches[number]):,}", str)
@@ -138,70 +138,74 @@ class Command(ShardCommand):
         persons = options["persons"]
         if options["dry_run"] or self.is_interactive(options):
             with showing_progress(self.stderr, "Nothing was changed."):
-                seen = preview(*persons)
-            self._warn_of_preview(seen)
+                forecast = preview(*persons)
+            self._warn_of_preview(forecast)
             if options["dry_run"]:
-                self.write({"matching": seen.jobs}, [f"would erase: {seen.jobs}"], options)
+                self.write({"matching": forecast.jobs}, [f"would erase: {forecast.jobs}"], options)
                 return
-            self.ask(f"Matching jobs and schedules: {seen.jobs:,}. Permanently erase the data?")
+            self.ask(
+                f"Matching jobs and schedules: {forecast.jobs:,}. Permanently erase the data?"
+            )
         with showing_progress(self.stderr, "The erasure is incomplete. Run the command again."):
-            done = erase(
+            erasure = erase(
                 shell_user(), *persons, reason=options["reason"], all_files=options["all_files"]
             )
-        result = replace(done, skipped_values=options["skipped_values"])
-        self.write(result, _lines_of(done), options)
-        found = replace(done, undecoded=[], unreached=[])
-        if found == Erasure() and not self.is_interactive(options):
-            self.warn(_NOTHING)
-        self._warn_of_rest(done)
-        self._require_complete(done)
+        result = replace(erasure, skipped_values=options["skipped_values"])
+        self.write(result, _format_erasure(erasure), options)
+        matches = replace(erasure, undecoded=[], unreached=[])
+        if matches == Erasure() and not self.is_interactive(options):
+            self.warn(_NOTHING_MATCHED)
+        self._warn_of_leftovers(erasure)
+        self._require_complete(erasure)
 
-    def _warn_of_preview(self, seen: Erasure) -> None:
-        if seen.tenant_keys:
-            self.warn(f"Jobs that would lose only their tenant's key: {seen.tenant_keys:,}.")
-        if doubts := seen.uncertain + seen.uncertain_records:
+    def _warn_of_preview(self, forecast: Erasure) -> None:
+        if forecast.tenant_keys:
+            self.warn(f"Jobs that would lose only their tenant's key: {forecast.tenant_keys:,}.")
+        if doubts := forecast.uncertain + forecast.uncertain_records:
             self.warn(_describe_doubts(doubts))
-        elif not (seen.jobs or seen.tenant_keys):
-            self.warn(_NOTHING)
+        elif not (forecast.jobs or forecast.tenant_keys):
+            self.warn(_NOTHING_MATCHED)
 
-    def _warn_of_rest(self, done: Erasure) -> None:
-        if done.tenant_keys:
-            self.warn(f"Jobs that lost only their tenant's key: {done.tenant_keys:,}.")
-        if done.unreached:
-            self.warn(f"Not searched: {', '.join(done.unreached)}. Erase the data there yourself.")
-        if done.undecoded:
+    def _warn_of_leftovers(self, result: Erasure) -> None:
+        if result.tenant_keys:
+            self.warn(f"Jobs that lost only their tenant's key: {result.tenant_keys:,}.")
+        if result.unreached:
             self.warn(
-                f"{len(done.undecoded)} Celery tasks, such as {done.undecoded[0]}, can't be "
+                f"Not searched: {', '.join(result.unreached)}. Erase the data there yourself."
+            )
+        if result.undecoded:
+            self.warn(
+                f"{len(result.undecoded)} Celery tasks, such as {result.undecoded[0]}, can't be "
                 "decoded and were searched only as raw text. Run this command again with their "
                 "serializer, or delete them with pgjobs_purge. --json lists them all."
             )
 
-    def _require_complete(self, done: Erasure) -> None:
-        if done.lost_files:
-            for other in done.lost_files[1:]:
-                self.warn(other)
+    def _require_complete(self, result: Erasure) -> None:
+        if result.lost_files:
+            for problem in result.lost_files[1:]:
+                self.warn(problem)
             raise CommandError(
-                f"{done.lost_files[0]} A lost file can't be searched. Restore it, or delete its "
+                f"{result.lost_files[0]} A lost file can't be searched. Restore it, or delete its "
                 "job with pgjobs_purge, and run this command again."
             )
-        if done.unreadable:
+        if result.unreadable:
             raise CommandError(
-                f"{len(done.unreadable)} jobs and schedules, such as {done.unreadable[0]}, can't "
-                "be decrypted and were not searched. Run this command again with their key."
+                f"{len(result.unreadable)} jobs and schedules, such as {result.unreadable[0]}, "
+                "can't be decrypted and were not searched. Run this command again with their key."
             )
-        if done.running:
-            ids = ", ".join(map(str, done.running))
+        if result.running:
+            ids = ", ".join(map(str, result.running))
             raise CommandError(
                 f"These jobs were not erased: {ids}. Each is running and was asked to stop, or is "
                 "locked by another transaction and may still run. Run this command again."
             )
-        if done.kept_files:
+        if result.kept_files:
             raise CommandError(
-                f"The jobs were erased, but not files such as {done.kept_files[0]}, which may be "
-                "another installation's. In a copy of the database, leave them. After a restore "
-                "or a move, run this command again with --all-files."
+                f"The jobs were erased, but not files such as {result.kept_files[0]}, which may "
+                "be another installation's. In a copy of the database, leave them. After a "
+                "restore or a move, run this command again with --all-files."
             )
-        if doubts := done.uncertain + done.uncertain_records:
+        if doubts := result.uncertain + result.uncertain_records:
             raise CommandError(_describe_doubts(doubts))
 
 
@@ -217,8 +221,8 @@ def _describe_doubts(names: list[str]) -> str:
 
 
 def _read_persons(options: dict[str, Any]) -> tuple[list[Person], list[str]]:
-    """Return a person for each value of the options, and the names of those that are blank."""
-    arguments = [pair for given in options["argument"] for pair in given.items()]
+    """Return a person for each option value, and the names of the options with blank values."""
+    arguments = [pair for mapping in options["argument"] for pair in mapping.items()]
     values: list[dict[str, Any]] = [
         *({"tag": "" if tag is None else tag} for tag in options["tag"]),
         *({"arguments": {name: value}} for name, value in arguments),
@@ -256,22 +260,24 @@ def _read_list(options: dict[str, Any], *, may_be_empty: bool) -> ErasureList | 
 
 def _find_misspellings(persons: list[Person]) -> Iterator[str]:
     """Yield a warning for each likely mistake, which the matches of other options would hide."""
-    known = {name for job in registry for name in job.call_signature.parameters}
-    known |= {name for job in registry for name in parameters_of(job.name)}
+    parameters = {name for job in registry for name in job.call_signature.parameters}
+    parameters |= {name for job in registry for name in parameters_of(job.name)}
     for person in persons:
-        for name in person.arguments.keys() - known:
+        for name in person.arguments.keys() - parameters:
             # It may be the field of a typed argument.
-            if (close := nearest(name, known)) and not preview(person).jobs:
-                yield f"No job declares the argument {name!r}. Did you mean {close!r}?"
+            if (suggestion := nearest(name, parameters)) and not preview(person).jobs:
+                yield f"No job declares the argument {name!r}. Did you mean {suggestion!r}?"
         if (tag := person.tag) and tag != tag.lower() and not preview(person).jobs:
             kind, colon, value = tag.partition(":")
-            others = dict.fromkeys([kind.lower() + colon + value, tag.lower()])
-            if close := next((one for one in others if preview(Person(tag=one)).jobs), None):
-                yield f"No job has the tag {tag!r}. Did you mean {close!r}?"
+            spellings = dict.fromkeys([kind.lower() + colon + value, tag.lower()])
+            if suggestion := next(
+                (spelling for spelling in spellings if preview(Person(tag=spelling)).jobs), None
+            ):
+                yield f"No job has the tag {tag!r}. Did you mean {suggestion!r}?"
 
 
 def _split_lists(persons: list[Person]) -> list[Person]:
-    """Read values with commas as lists of tags, unless a job has them as they are.
+    """Split a tag with commas into several tags, unless a job has the whole tag.
 
     Raises:
         CommandError: an argument or a text is a list. Splitting ``1,317`` on a guess could
@@ -280,7 +286,7 @@ def _split_lists(persons: list[Person]) -> list[Person]:
     result = []
     for person in persons:
         result.append(person)
-        parts = _parts_of(person)
+        parts = _split_person(person)
         if not parts or preview(person).jobs:
             continue
         if person.tag:
@@ -294,14 +300,18 @@ def _split_lists(persons: list[Person]) -> list[Person]:
     return result
 
 
-def _parts_of(person: Person) -> list[Person]:
+def _split_person(person: Person) -> list[Person]:
     """Return a person for each comma-separated part of the only attribute, if it has several."""
-    ((name, value),) = person.arguments.items() or [("", person.tag or person.text)]
-    items = parse_list(value) if isinstance(value, str) and "," in value else []
-    if not (person.tag or all(map(_IDENTIFIER.fullmatch, items))):
+    if person.arguments:
+        ((name, value),) = person.arguments.items()
+    else:
+        name = ""
+        value = person.tag or person.text
+    pieces = parse_list(value) if isinstance(value, str) and "," in value else []
+    if not (person.tag or all(map(_IDENTIFIER.fullmatch, pieces))):
         return []
     parts = []
-    for part in items:
+    for part in pieces:
         with suppress(OperationError):
             if name:
                 parts.append(
@@ -314,14 +324,14 @@ def _parts_of(person: Person) -> list[Person]:
     return parts
 
 
-def _lines_of(done: Erasure) -> Iterator[str]:
-    yield f"jobs erased: {done.jobs}"
-    yield f"attempts erased: {done.attempts}"
-    yield f"schedules deleted: {done.schedules}"
-    yield f"audit log entries erased: {done.entries}"
-    yield from (f"file kept: {name}" for name in done.kept_files)
-    if done.declared:
-        yield f"schedules to change in the code that declares them: {', '.join(done.declared)}"
+def _format_erasure(erasure: Erasure) -> Iterator[str]:
+    yield f"jobs erased: {erasure.jobs}"
+    yield f"attempts erased: {erasure.attempts}"
+    yield f"schedules deleted: {erasure.schedules}"
+    yield f"audit log entries erased: {erasure.entries}"
+    yield from (f"file kept: {name}" for name in erasure.kept_files)
+    if erasure.declared:
+        yield f"schedules to change in the code that declares them: {', '.join(erasure.declared)}"
 
 
 def argument(value: str | tuple[str, Any] | Mapping[str, Any]) -> dict[str, Any]:

@@ -19,7 +19,7 @@ from ..names import check_queues
 from ..output import as_json
 from ..shard_command import ShardCommand
 
-#: Statements by the names that they had in a release.
+#: The current name of each statement that had another name in an earlier release.
 _RENAMED: Final = {"list_fronts": "list_next_jobs"}
 
 
@@ -54,8 +54,8 @@ class Command(ShardCommand):
         if options["json"]:
             self.stdout.write(as_json([asdict(verdict) for verdict in verdicts]))
         else:
-            # Not write(), which would escape the color codes.
-            self.stdout.write("\n".join(self._lines_of(verdicts)))
+            # self.write() would escape the color codes.
+            self.stdout.write("\n".join(self._format_verdicts(verdicts)))
         if bad:
             raise CommandError(
                 f"{len(bad)} of {len(verdicts)} statements read too many rows. Compare the "
@@ -70,7 +70,7 @@ class Command(ShardCommand):
             raise CommandError(f"There is no statement {name!r}. {suggest(name, statements)}")
         self.stdout.write(statements[name])
 
-    def _lines_of(self, verdicts: Iterable[Verdict]) -> Iterator[str]:
+    def _format_verdicts(self, verdicts: Iterable[Verdict]) -> Iterator[str]:
         for verdict in verdicts:
             mark = self.style.ERROR("bad") if verdict.problems else self.style.SUCCESS("ok ")
             yield f"{mark} {verdict.name}"

@@ -46,7 +46,8 @@ class Command(PrintingCommand):
         if not problems:
             self.stdout.write(self.style.SUCCESS("Healthy: no problems."))
             return
-        self.stdout.write(self.style.ERROR(f"{len(problems)} problem{'s' * (len(problems) > 1)}:"))
+        plural = "s" if len(problems) > 1 else ""
+        self.stdout.write(self.style.ERROR(f"{len(problems)} problem{plural}:"))
         for number, problem in enumerate(problems, 1):
             # Names and commands stay in one piece, so that they can be copied.
             text = fill(
@@ -65,17 +66,17 @@ class Command(PrintingCommand):
         if health["queues"]:
             self.stdout.write("")
             titles = ("QUEUE", "PENDING", "RUNNING", "OLDEST", "WORKERS", "SLOTS", "PAUSED")
-            write_table(self.stdout, titles, map(_row_of, health["queues"]))
+            write_table(self.stdout, titles, map(_queue_row, health["queues"]))
 
 
-def _row_of(queue: dict[str, Any]) -> tuple[object, ...]:
+def _queue_row(queue: dict[str, Any]) -> tuple[object, ...]:
     age = queue["oldest_pending_age_seconds"]
     return (
         queue["queue"],
-        str(queue["pending"]) + "+" * queue["has_more_pending"],
+        str(queue["pending"]) + ("+" if queue["has_more_pending"] else ""),
         queue["running"],
         None if age is None else duration(timedelta(seconds=age)),
         queue["workers"],
         queue["slots"],
-        "yes" * queue["is_paused"],
+        "yes" if queue["is_paused"] else "",
     )

@@ -34,10 +34,10 @@ class Command(DatabaseCommand):
                 "There is nothing to import: 'django_celery_beat' is not in INSTALLED_APPS."
             ) from None
         facts = [asdict(task) for task in tasks]
-        self.write(facts, _lines_of(tasks, options), options)
+        self.write(facts, _format_tasks(tasks, options), options)
 
 
-def _lines_of(tasks: Sequence[ImportedTask], options: dict[str, Any]) -> Iterator[str]:
+def _format_tasks(tasks: Sequence[ImportedTask], options: dict[str, Any]) -> Iterator[str]:
     for task in tasks:
         yield f"{task.name}: {'' if task.is_taken else 'NOT IMPORTED. '}{task.text}"
     imported = sum(task.is_taken for task in tasks)

@@ -57,17 +57,17 @@ class Command(ShardCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()
-        jobs = _newest(options)
+        jobs = _read_newest_jobs(options)
         errors = _read_errors(jobs)
         if options["json"]:
             self.stdout.write(as_json([facts_of(job) | {"error": errors[job.pk]} for job in jobs]))
             return
         titles = ("ID", "STATUS", "TIME", "QUEUE", "TENANT", "JOB", "ERROR")
         names = names_of_jobs(jobs, shows_payloads=True)
-        write_table(self.stdout, titles, (_row_of(job, errors[job.pk], names) for job in jobs))
+        write_table(self.stdout, titles, (_job_row(job, errors[job.pk], names) for job in jobs))
 
 
-def _row_of(job: ActiveJob | CompletedJob, error: str | None, names: dict[int, str]) -> Any:
+def _job_row(job: ActiveJob | CompletedJob, error: str | None, names: dict[int, str]) -> Any:
     event, time = time_of(job)
     return (
         job.pk,
@@ -80,32 +80,47 @@ def _row_of(job: ActiveJob | CompletedJob, error: str | None, names: dict[int, s
     )
 
 
-def _newest(options: dict[str, Any]) -> list[ActiveJob | CompletedJob]:
-    wanted = {f"{column}__in": options[name] for name, column in _FILTERS.items() if options[name]}
+def _read_newest_jobs(options: dict[str, Any]) -> list[ActiveJob | CompletedJob]:
+    filters = {
+        f"{column}__in": options[name] for name, column in _FILTERS.items() if options[name]
+    }
     statuses = options["status"] or list(JobStatus)
-    found = []
-    for model, time in ((ActiveJob, "created_at"), (CompletedJob, "completed_at")):
+    querysets = []
+    for model, time_column in ((ActiveJob, "created_at"), (CompletedJob, "completed_at")):
         if any((status in FINAL) == (model is CompletedJob) for status in statuses):
-            period = {f"{time}__gte": options["since"], f"{time}__lt": options["until"]}
-            jobs = model.objects.filter(**wanted, **{k: v for k, v in period.items() if v})
+            period = {
+                f"{time_column}__gte": options["since"],
+                f"{time_column}__lt": options["until"],
+            }
+            jobs = model.objects.filter(
+                **filters, **{lookup: bound for lookup, bound in period.items() if bound}
+            )
             if task_ids := options["task_id"]:
                 jobs = jobs.filter(In(KT(f"meta__{TASK_ID}"), task_ids))
             large = (field.name for field in model._meta.fields if field.name in LARGE)
-            found.append(jobs.defer(*large).order_by("-pk")[: options["limit"]])
-    newest = merge(*found, key=lambda job: job.pk, reverse=True)
+            querysets.append(jobs.defer(*large).order_by("-pk")[: options["limit"]])
+    newest = merge(*querysets, key=lambda job: job.pk, reverse=True)
     # A job that finished between the two queries is in both. The later row wins.
     return list(islice({job.pk: job for job in newest}.values(), options["limit"]))
 
 
 def _read_errors(jobs: list[ActiveJob | CompletedJob]) -> dict[int, str | None]:
     """Return each job's latest error since its last redrive, by id."""
-    tried = {job.pk: job.generation for job in jobs if isinstance(job, ActiveJob) and job.claims}
-    attempts = JobAttempt.objects.filter(job_id__in=tried, error_class__isnull=False)
-    last = attempts.defer("traceback", "log").order_by("job_id", "-claim").distinct("job_id")
+    generations = {
+        job.pk: job.generation for job in jobs if isinstance(job, ActiveJob) and job.claims
+    }
+    attempts = JobAttempt.objects.filter(job_id__in=generations, error_class__isnull=False)
+    last_attempts = (
+        attempts.defer("traceback", "log").order_by("job_id", "-claim").distinct("job_id")
+    )
     rows: dict[int, Any] = {job.pk: job for job in jobs if isinstance(job, CompletedJob)}
-    rows |= {one.job_id: one for one in last if one.generation == tried[one.job_id]}
-    return {job.pk: _error_of(rows[job.pk]) if job.pk in rows else None for job in jobs}
+    rows |= {
+        attempt.job_id: attempt
+        for attempt in last_attempts
+        if attempt.generation == generations[attempt.job_id]
+    }
+    return {job.pk: _format_error(rows[job.pk]) if job.pk in rows else None for job in jobs}
 
 
-def _error_of(row: CompletedJob | JobAttempt) -> str | None:
+def _format_error(row: CompletedJob | JobAttempt) -> str | None:
     return ": ".join(filter(None, (row.error_class, row.error_message))) or None

@@ -30,18 +30,20 @@ class Command(MatchingCommand[JobMove]):
         super().add_arguments(parser)
         parser.add_argument("--to-queue", metavar="QUEUE", help="The new queue.")
         parser.add_argument("--to-job", metavar="JOB", help="The new job name.")
-        ended = {*FINAL, JobStatus.RUNNING}
-        add_status_option(parser, (status for status in JobStatus if status not in ended))
+        unmovable = {*FINAL, JobStatus.RUNNING}
+        add_status_option(parser, (status for status in JobStatus if status not in unmovable))
         add_period_options(parser, "enqueued")
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
-        queue, job = options["to_queue"], options["to_job"]
+        queue = options["to_queue"]
+        job = options["to_job"]
         if queue is None and job is None:
             raise CommandError("Specify where to move the jobs: --to-queue, --to-job or both.")
-        queue, job = queue and queue.strip(", "), job and resolve_job(job)
+        queue = queue and queue.strip(", ")
+        job = job and resolve_job(job)
         check_destination(queue, job)
-        for name, known in find_unknown_queues([queue] if queue else []).items():
-            self.warn(explain_queue(name, known))
+        for name, known_queues in find_unknown_queues([queue] if queue else []).items():
+            self.warn(explain_queue(name, known_queues))
         return super().prepare(options) | {"to_queue": queue, "to_job": job}
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -54,12 +56,12 @@ class Command(MatchingCommand[JobMove]):
         return {name: options[f"to_{name}"] for name in ("queue", "job") if options[f"to_{name}"]}
 
     def report(self, results: list[JobMove], options: dict[str, Any]) -> None:
-        done = JobMove.sum(results)
-        self._refused = len(done.refused)
-        lines = [f"moved: {len(done.moved)}", *list_reasons("refused", done.refused)]
-        if done.skipped:
-            lines.append(f"skipped (already there, running or finished): {len(done.skipped)}")
-        self.write(done, lines, options)
+        total = JobMove.sum(results)
+        self._refused = len(total.refused)
+        lines = [f"moved: {len(total.moved)}", *list_reasons("refused", total.refused)]
+        if total.skipped:
+            lines.append(f"skipped (already there, running or finished): {len(total.skipped)}")
+        self.write(total, lines, options)
 
     def summarize_skips(self, skips: list[tuple[JobId, str]]) -> dict[str, Any]:
         refused = [(pk, why) for pk, why in skips if why not in {ALREADY_THERE, FINISHED, RUNNING}]

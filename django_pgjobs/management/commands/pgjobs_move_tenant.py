@@ -34,11 +34,13 @@ class Command(PrintingCommand):
         parser.add_argument("tenant", type=tenant, help="The tenant's id, UUID or name.")
         parser.add_argument("--from", required=True, metavar="ALIAS", help="The old shard.")
         parser.add_argument("--to", required=True, metavar="ALIAS", help="The new shard.")
-        only = parser.add_mutually_exclusive_group()
-        only.add_argument(
+        exclusive = parser.add_mutually_exclusive_group()
+        exclusive.add_argument(
             "--hold", action="store_true", help="Don't move; only hold its jobs on both shards."
         )
-        only.add_argument("--release", action="store_true", help="Don't move; only end the hold.")
+        exclusive.add_argument(
+            "--release", action="store_true", help="Don't move; only end the hold."
+        )
         parser.add_argument(
             "--timeout",
             type=in_seconds,
@@ -81,10 +83,10 @@ class Command(PrintingCommand):
         else:
             with showing_progress(self.stderr, _IF_INTERRUPTED):
                 moved = move.run()
-            self.write(moved, _lines_of(moved), options)
+            self.write(moved, _format_move(moved), options)
 
 
-def _lines_of(moved: Moved) -> Iterator[str]:
+def _format_move(moved: Moved) -> Iterator[str]:
     yield f"unfinished jobs moved: {moved.unfinished}"
     yield f"finished jobs moved: {moved.finished}"
     yield f"schedules moved: {moved.schedules}"

@@ -27,12 +27,12 @@ class Command(MatchingCommand[Purge]):
     def needs_confirmation(self, options: dict[str, Any]) -> bool:
         if options["id"]:
             return self.is_interactive(options)
-        # Even without a terminal, because a filter can delete any number of jobs.
+        # Ask even without a terminal, because a filter can delete any number of jobs.
         return not options["no_input"] and options.get("interactive", True)
 
     def report(self, results: list[Purge], options: dict[str, Any]) -> None:
-        done = Purge.sum(results)
-        lines = [f"purged: {len(done.purged)}"]
-        if done.skipped:
-            lines.append(f"skipped (running, not found or locked): {len(done.skipped)}")
-        self.write(done, lines, options)
+        total = Purge.sum(results)
+        lines = [f"purged: {len(total.purged)}"]
+        if total.skipped:
+            lines.append(f"skipped (running, not found or locked): {len(total.skipped)}")
+        self.write(total, lines, options)

@@ -31,14 +31,14 @@ class Command(MatchingCommand[Rescheduling]):
         return {"at": options["at"].isoformat()} if options["at"] else {}
 
     def report(self, results: list[Rescheduling], options: dict[str, Any]) -> None:
-        done = Rescheduling.sum(results)
+        total = Rescheduling.sum(results)
         # Rescheduling changes a job's status, so it can match two of the listed statuses in turn.
-        done.rescheduled[:] = dict.fromkeys(done.rescheduled)
-        lines = [f"rescheduled: {len(done.rescheduled)}"]
+        total.rescheduled[:] = dict.fromkeys(total.rescheduled)
+        lines = [f"rescheduled: {len(total.rescheduled)}"]
         for label, ids in (
-            ("would have expired by then", done.expiring),
-            ("skipped (running, suspended, finished, not found or locked)", done.skipped),
+            ("would have expired by then", total.expiring),
+            ("skipped (running, suspended, finished, not found or locked)", total.skipped),
         ):
             if ids:
                 lines.append(f"{label}: {len(ids)}: {list_ids(ids)}")
-        self.write(done, lines, options)
+        self.write(total, lines, options)

@@ -41,7 +41,9 @@ class Command(ShardCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         names = {role: options[role] for role in ROLES if options[role]}
         if not names:
-            raise CommandError(f"Specify at least one of {', '.join(f'--{r}' for r in ROLES)}.")
+            raise CommandError(
+                f"Specify at least one of {', '.join(f'--{role_name}' for role_name in ROLES)}."
+            )
         require_schema()
         connection = get_connection()
         script = role_script(connection, names, has_row_security=options["row_security"])

@@ -43,7 +43,7 @@ _ACTIONS: Final[dict[str, Callable[..., object]]] = {
 }
 
 #: How many ids of a schedule's waiting runs are printed.
-_LISTED: Final = 20
+_MAX_LISTED_RUNS: Final = 20
 
 
 class Command(ShardCommand):
@@ -60,18 +60,20 @@ class Command(ShardCommand):
         parser.add_argument("--timezone", help="For --cron. Defaults to TIME_ZONE.")
         parser.add_argument("--start-at", help="For --cron: leave out earlier times.")
         parser.add_argument("--end-at", help="For --cron: leave out later times.")
-        only = parser.add_mutually_exclusive_group()
-        only.add_argument(
+        exclusive = parser.add_mutually_exclusive_group()
+        exclusive.add_argument(
             "--cron",
             help="Only preview this cron expression, or an interval such as '@every 90m'.",
         )
-        only.add_argument("--pause", action="store_true", help="Pause the named schedules.")
-        only.add_argument("--resume", action="store_true", help="Resume the named schedules.")
-        only.add_argument("--run", action="store_true", help="Run the named schedules now.")
-        only.add_argument(
+        exclusive.add_argument("--pause", action="store_true", help="Pause the named schedules.")
+        exclusive.add_argument("--resume", action="store_true", help="Resume the named schedules.")
+        exclusive.add_argument("--run", action="store_true", help="Run the named schedules now.")
+        exclusive.add_argument(
             "--sync", action="store_true", help="Write the declared schedules to the database."
         )
-        only.add_argument("--diff", action="store_true", help="Show what --sync would change.")
+        exclusive.add_argument(
+            "--diff", action="store_true", help="Show what --sync would change."
+        )
         add_reason_option(parser)
         add_no_input_option(parser)
 
@@ -127,31 +129,32 @@ class Command(ShardCommand):
             times = _preview(options)
             for warning in warn_of_past_end(_read_end(options)):
                 self.warn(warning)
-            warnings = _lines_of_warnings(find_mistakes(options["cron"]))
-            self.write(times, chain(warnings, _lines_of_times(times)), options)
+            warnings = _format_warnings(find_mistakes(options["cron"]))
+            self.write(times, chain(warnings, _format_times(times)), options)
             return
         require_schema()
         if options["sync"] or options["diff"]:
             changes = synchronize(registry) if options["sync"] else compare(registry)
             self.write(changes, [str(changes)], options)
             return
-        chosen = [action for name, action in _ACTIONS.items() if options[name]]
-        if chosen and not options["name"]:
+        actions = [action for name, action in _ACTIONS.items() if options[name]]
+        if actions and not options["name"]:
             raise CommandError("--pause, --resume and --run require at least one schedule name.")
         schedules = self._find(_with_full_names(options))
-        facts = []
+        all_facts = []
         for schedule in schedules:
             enqueued = {}
-            for action in chosen:
+            for action in actions:
                 result = action(shell_user(), schedule.pk, reason=options["reason"])
                 enqueued = {"enqueued": result} if options["run"] else {}
                 schedule.refresh_from_db()
-            facts.append(_facts_of(schedule, options["next"]) | enqueued)
+            all_facts.append(_schedule_facts(schedule, options["next"]) | enqueued)
         if options["pause"]:
-            _add_waiting_runs(schedules, facts)
-        tenants = [] if options["json"] else [one.tenant_id for one in schedules]
+            _add_waiting_runs(schedules, all_facts)
+        tenants = [] if options["json"] else [schedule.tenant_id for schedule in schedules]
         names = names_or_keys(tenants, shows_payloads=True)
-        self.write(facts, (line for one in facts for line in _lines_of(one, names)), options)
+        lines = (line for facts in all_facts for line in _format_schedule(facts, names))
+        self.write(all_facts, lines, options)
 
     def _warn_of_unused(self, options: dict[str, Any]) -> None:
         for name in ("timezone", "start_at", "end_at"):
@@ -163,52 +166,62 @@ class Command(ShardCommand):
             self.stderr.write("Names and --tenant are ignored by --cron, --sync and --diff.")
 
     def _find(self, options: dict[str, Any]) -> list[CronSchedule]:
-        found = _of_tenants(options).order_by("name", "tenant_id")
+        schedules = _filter_by_tenant(options).order_by("name", "tenant_id")
         if not options["name"]:
-            return list(found)
-        rows = list(found.filter(name__in=options["name"]))
+            return list(schedules)
+        rows = list(schedules.filter(name__in=options["name"]))
         missing = set(options["name"]) - {row.name for row in rows}
         if missing:
             raise CommandError(f"No such schedule: {', '.join(sorted(missing))}.")
         return rows
 
 
-def _of_tenants(options: dict[str, Any]) -> QuerySet[CronSchedule]:
+def _filter_by_tenant(options: dict[str, Any]) -> QuerySet[CronSchedule]:
     rows = CronSchedule.objects.all()
     return rows.filter(tenant_id__in=options["tenant"]) if options["tenant"] else rows
 
 
 def _with_full_names(options: dict[str, Any]) -> dict[str, Any]:
-    """Resolve the names among those of all shards, so that each stands for one schedule name."""
+    """Replace short schedule names with full ones, looking at the schedules of all shards."""
     if not options["name"]:
         return options
     try:
-        known = ask_each(
-            lambda: set(_of_tenants(options).values_list("name", flat=True).distinct()),
+        names_by_shard = ask_each(
+            lambda: set(_filter_by_tenant(options).values_list("name", flat=True).distinct()),
             chosen_shards(options),
         )
     except ShardUnavailable:
         # The shard that is down may have a better match, so only exact names are safe.
         return options
-    return options | {"name": _resolve(options["name"], set().union(*known.values()))}
+    return options | {"name": _resolve(options["name"], set().union(*names_by_shard.values()))}
 
 
 def _count(text: str) -> int:
     return 0 if text == "0" else positive(text)
 
 
-def _resolve(texts: list[str], known: set[str]) -> list[str]:
-    """Return the names that were meant, in any case, and without the module of a job's name."""
-    names, problems = [], []
-    # A name may contain a comma.
-    for name in (one for text in texts for one in ([text] if text in known else parse_list(text))):
-        close = sorted(one for one in known if f".{one}".lower().endswith(f".{name}".lower()))
-        if name in known or len(close) == 1:
-            names.append(name if name in known else close[0])
+def _resolve(texts: list[str], known_names: set[str]) -> list[str]:
+    """Return the full name for each typed one, which may differ in case or omit the module."""
+    names = []
+    problems = []
+    typed_names = []
+    for text in texts:
+        # A name may contain a comma.
+        typed_names += [text] if text in known_names else parse_list(text)
+    for name in typed_names:
+        close = sorted(
+            full_name
+            for full_name in known_names
+            if f".{full_name}".lower().endswith(f".{name}".lower())
+        )
+        if name in known_names or len(close) == 1:
+            names.append(name if name in known_names else close[0])
         elif close:
             problems.append(f"{name!r} matches several schedules: {', '.join(close)}.")
         else:
-            guess = nearest(name, known | {one.rpartition(".")[2] for one in known})
+            guess = nearest(
+                name, known_names | {full_name.rpartition(".")[2] for full_name in known_names}
+            )
             problems.append(
                 f"No such schedule: {name!r}." + (f" Did you mean {guess!r}?" if guess else "")
             )
@@ -217,11 +230,12 @@ def _resolve(texts: list[str], known: set[str]) -> list[str]:
     return names
 
 
-def _facts_of(schedule: CronSchedule, count: int) -> dict[str, Any]:
+def _schedule_facts(schedule: CronSchedule, count: int) -> dict[str, Any]:
     """Return a schedule's fields, with its next scheduled times if it is going to fire."""
     fires = is_active(schedule) and not schedule.problem
     start_at, end_at = local_dates(schedule)
-    problem, times = schedule.problem, []
+    problem = schedule.problem
+    times = []
     try:
         if fires:
             # After the clock was set back, times that have been handled don't fire again.
@@ -250,9 +264,9 @@ def _facts_of(schedule: CronSchedule, count: int) -> dict[str, Any]:
 
 def _add_waiting_runs(schedules: list[CronSchedule], facts: list[dict[str, Any]]) -> None:
     waiting = list_waiting_runs(schedules)
-    for schedule, its_facts in zip(schedules, facts, strict=True):
+    for schedule, schedule_facts in zip(schedules, facts, strict=True):
         if waiting[schedule.pk]:
-            its_facts["waiting"] = waiting[schedule.pk]
+            schedule_facts["waiting"] = waiting[schedule.pk]
 
 
 def _preview(options: dict[str, Any]) -> list[dict[str, Any]]:
@@ -266,7 +280,7 @@ def _read_end(options: dict[str, Any]) -> datetime | None:
     return in_utc(read_date("end_at", options["end_at"], zone), zone)
 
 
-def _lines_of(facts: dict[str, Any], names: dict[int, str]) -> Iterator[str]:
+def _format_schedule(facts: dict[str, Any], names: dict[int, str]) -> Iterator[str]:
     whose = f" of tenant {label_of(facts['tenant'], names)}" if facts["tenant"] else ""
     dates = (("from", facts["start_at"]), ("until", facts["end_at"]))
     when = f"{facts['cron']} ({facts['timezone']})"
@@ -283,23 +297,23 @@ def _lines_of(facts: dict[str, Any], names: dict[int, str]) -> Iterator[str]:
     elif facts["problem"]:
         yield f"  {facts['problem']}"
     if "waiting" in facts:
-        yield from _lines_of_waiting(facts["waiting"])
-    yield from _lines_of_warnings(facts["warnings"])
-    yield from _lines_of_times(facts["next"])
+        yield from _format_waiting_runs(facts["waiting"])
+    yield from _format_warnings(facts["warnings"])
+    yield from _format_times(facts["next"])
 
 
-def _lines_of_waiting(ids: list[int]) -> Iterator[str]:
+def _format_waiting_runs(ids: list[int]) -> Iterator[str]:
     runs = "1 run is" if len(ids) == 1 else f"{len(ids):,} runs are"
     yield f"  {runs} still waiting, and will start unless cancelled:"
-    yield f"  manage.py pgjobs_cancel {' '.join(map(str, ids[:_LISTED]))}"
-    if len(ids) > _LISTED:
-        yield f"  Those are the first {_LISTED}. Add --json to list all."
+    yield f"  manage.py pgjobs_cancel {' '.join(map(str, ids[:_MAX_LISTED_RUNS]))}"
+    if len(ids) > _MAX_LISTED_RUNS:
+        yield f"  Those are the first {_MAX_LISTED_RUNS}. Add --json to list all."
 
 
-def _lines_of_warnings(warnings: list[str]) -> list[str]:
+def _format_warnings(warnings: list[str]) -> list[str]:
     return [f"  Warning: {warning}" for warning in warnings]
 
 
-def _lines_of_times(times: list[dict[str, Any]]) -> Iterator[str]:
+def _format_times(times: list[dict[str, Any]]) -> Iterator[str]:
     for due in times:
         yield f"  {due['at']:%a %Y-%m-%d %H:%M:%S %Z %z}  {due['note']}".rstrip()

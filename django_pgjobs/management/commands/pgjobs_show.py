@@ -50,22 +50,25 @@ class Command(ShardCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()
         histories = {job_id: ActiveJob.objects.history_of(job_id) for job_id in options["id"]}
-        found = {job_id: _facts_of_history(one) for job_id, one in histories.items() if one}
+        facts_by_id = {
+            job_id: _history_facts(history) for job_id, history in histories.items() if history
+        }
         errors = []
-        for job_id in found if options["stack"] else ():
-            try:
-                inspection = inspect_job(shell_user(), job_id)
-                found[job_id] |= {"stack": inspection.stack, "log": inspection.log}
-            except OperationError as error:
-                errors.append(str(error))
-        jobs = list(found.values())
+        if options["stack"]:
+            for job_id in facts_by_id:
+                try:
+                    inspection = inspect_job(shell_user(), job_id)
+                    facts_by_id[job_id] |= {"stack": inspection.stack, "log": inspection.log}
+                except OperationError as error:
+                    errors.append(str(error))
+        jobs = list(facts_by_id.values())
         if not options["json"]:
             for index, facts in enumerate(jobs):
-                self.stdout.write("\n" * bool(index), ending="")
-                self._print(_for_people(facts))
+                self.stdout.write("\n" if index else "", ending="")
+                self._print(_prepare_for_display(facts))
         elif options["is_list"] or jobs:
             self.stdout.write(as_json(jobs if options["is_list"] else jobs[0]))
-        refuse_unknown_ids([job_id for job_id in histories if job_id not in found])
+        refuse_unknown_ids([job_id for job_id in histories if job_id not in facts_by_id])
         if errors:
             raise CommandError(" ".join(errors))
 
@@ -73,7 +76,7 @@ class Command(ShardCommand):
         for name, value in facts.items():
             # A Celery task's arguments are the readable part of its payload.
             if value is not None and not (name == "payload" and "arguments" in facts):
-                text = shown_status(value) if name == "status" else _text_of(value)
+                text = shown_status(value) if name == "status" else _format_value(value)
                 self.stdout.write(f"{name}: {printable(text)}")
 
     def _print_table(self, rows: list[dict[str, Any]]) -> None:
@@ -83,8 +86,10 @@ class Command(ShardCommand):
             write_table(self.stdout, titles, (row.values() for row in rows))
 
     def _print(self, facts: dict[str, Any]) -> None:
-        attempts, log = facts.pop("attempts"), facts.pop("log", None)
-        stack, steps = facts.pop("stack", None), facts.pop("steps", [])
+        attempts = facts.pop("attempts")
+        log = facts.pop("log", None)
+        stack = facts.pop("stack", None)
+        steps = facts.pop("steps", [])
         output = facts.pop("output", None)
         self._print_fields(facts)
         self._print_table(steps)
@@ -94,7 +99,9 @@ class Command(ShardCommand):
         if output:
             title = "output (cut at its size limit)" if output.get("is_cut") else "output"
             self.stdout.write(f"\n{title}:\n{printable(output['text'])}")
-        for title, text in (logs | ({} if log in logs.values() else {"log": log})).items():
+        if log not in logs.values():
+            logs["log"] = log
+        for title, text in logs.items():
             if text:
                 self.stdout.write(f"\n{title}:\n{printable(text)}")
         if tracebacks:
@@ -103,7 +110,7 @@ class Command(ShardCommand):
             self.stdout.write(f"\nstack:\n{printable(stack)}")
 
 
-def _for_people(facts: dict[str, Any]) -> dict[str, Any]:
+def _prepare_for_display(facts: dict[str, Any]) -> dict[str, Any]:
     """Mask secrets and name the tenant. JSON output keeps the values, which scripts may need."""
     if "payload" not in facts:
         return facts
@@ -117,13 +124,14 @@ def _for_people(facts: dict[str, Any]) -> dict[str, Any]:
     return facts | masked
 
 
-def _facts_of_history(history: JobHistory) -> dict[str, Any]:
-    facts = {} if history.job is None else facts_of(history.job) | _details_of(history.job)
-    facts |= {} if history.job is None else _facts_of_steps(history.job)
-    return facts | {"attempts": [_facts_of_attempt(attempt) for attempt in history.attempts]}
+def _history_facts(history: JobHistory) -> dict[str, Any]:
+    facts: dict[str, Any] = {}
+    if history.job is not None:
+        facts = facts_of(history.job) | _job_details(history.job) | _step_facts(history.job)
+    return facts | {"attempts": [_attempt_facts(attempt) for attempt in history.attempts]}
 
 
-def _details_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+def _job_details(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     names = ("payload", "result", "progress", "meta", "held_by", "error_class", "error_message")
     causes = ("end_reason", "cause_id", "cause_gate")
     details = {name: getattr(job, name, None) for name in (*names, *causes, "log")}
@@ -140,7 +148,7 @@ def _details_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     return {"task_id": task_id, **readable, **details}
 
 
-def _facts_of_steps(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+def _step_facts(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     wait = find_wait(job)
     names = (
         "name",
@@ -153,19 +161,14 @@ def _facts_of_steps(job: ActiveJob | CompletedJob) -> dict[str, Any]:
         "result",
     )
     # Like the payload, an encrypted result stays encrypted.
-    steps = [
-        step
-        | {
-            "result": None
-            if step["status"] == "failed"
-            else unguard_value(step["result"] or "null")
-        }
-        for step in steps_with_status(job.pk).values(*names)
-    ]
+    steps = []
+    for step in steps_with_status(job.pk).values(*names):
+        result = None if step["status"] == "failed" else unguard_value(step["result"] or "null")
+        steps.append(step | {"result": result})
     return {"wait": wait and describe_wait(wait), "steps": steps}
 
 
-def _facts_of_attempt(attempt: JobAttempt) -> dict[str, Any]:
+def _attempt_facts(attempt: JobAttempt) -> dict[str, Any]:
     return {
         "claim": attempt.claim,
         "outcome": str(attempt.outcome),
@@ -178,5 +181,5 @@ def _facts_of_attempt(attempt: JobAttempt) -> dict[str, Any]:
     }
 
 
-def _text_of(value: Any) -> str:
+def _format_value(value: Any) -> str:
     return as_json(value) if isinstance(value, (dict, list)) else one_line(value)

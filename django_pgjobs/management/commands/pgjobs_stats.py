@@ -28,15 +28,17 @@ class Command(ShardCommand):
         connection = get_connection()
         histories = {history.queue_name: history for history in read_history(connection)}
         queues = read_queue_states(connection, unresponsive_after=settings.unresponsive_after)
-        held = ActiveJob.objects.filter(held_by__isnull=False)
-        blocked = dict(held.values_list("queue_name").annotate(Count("pk")))
-        others = blocked.keys() - {queue.queue_name for queue in queues}
-        queues += map(QueueState, sorted(others))
-        wanted = wanted_slots(queues, histories.values(), read_statistics(connection))
+        blocked_jobs = ActiveJob.objects.filter(held_by__isnull=False)
+        blocked = dict(blocked_jobs.values_list("queue_name").annotate(Count("pk")))
+        unlisted_queues = blocked.keys() - {queue.queue_name for queue in queues}
+        queues += map(QueueState, sorted(unlisted_queues))
+        slots_wanted = wanted_slots(queues, histories.values(), read_statistics(connection))
         rows = []
         for queue in queues:
             history = histories.get(queue.queue_name)
-            age, has_more = queue.oldest_pending_age, queue.pending >= COUNT_AT_MOST
+            age = queue.oldest_pending_age
+            has_more = queue.pending >= COUNT_AT_MOST
+            paused_text = "yes" if queue.is_paused else ""
             rows.append(
                 {
                     "queue": queue.queue_name,
@@ -46,14 +48,16 @@ class Command(ShardCommand):
                     "oldest": age and (age.total_seconds() if options["json"] else duration(age)),
                     "workers": queue.workers,
                     "slots": queue.slots,
-                    "wanted_slots": wanted[queue.queue_name],
+                    "wanted_slots": slots_wanted[queue.queue_name],
                     "per_minute": history.completed_per_minute if history else 0.0,
                     "dead_this_hour": sum(history.dead) if history else 0,
-                    "paused": queue.is_paused if options["json"] else "yes" * queue.is_paused,
+                    "paused": queue.is_paused if options["json"] else paused_text,
                 }
             )
-            shown = {"pending": str(queue.pending) + "+" * has_more}
-            rows[-1] |= {"has_more_pending": has_more} if options["json"] else shown
+            if options["json"]:
+                rows[-1]["has_more_pending"] = has_more
+            else:
+                rows[-1]["pending"] = str(queue.pending) + ("+" if has_more else "")
         if options["json"]:
             self.stdout.write(as_json(rows))
         elif rows:

@@ -30,13 +30,13 @@ class Command(DatabaseCommand):
             if unused:
                 self.ask(f"Permanently delete the files that no job uses ({unused:,})?")
         with showing_progress(self.stderr, "Run the command again for the rest."):
-            done = sweep(dry_run=options["dry_run"], all_files=options["all_files"])
+            result = sweep(dry_run=options["dry_run"], all_files=options["all_files"])
         verb = "would delete" if options["dry_run"] else "deleted"
-        lines = [f"files from before yesterday in use: {done.used}", f"{verb}: {done.unused}"]
-        self.write({"used": done.used, "unused": done.unused}, lines, options)
-        if done.foreign:
+        lines = [f"files from before yesterday in use: {result.used}", f"{verb}: {result.unused}"]
+        self.write({"used": result.used, "unused": result.unused}, lines, options)
+        if result.foreign:
             self.warn(
-                f"Files that another installation may need were kept ({done.foreign:,}). They "
+                f"Files that another installation may need were kept ({result.foreign:,}). They "
                 "were written for another database or address, or before version 0.4. If nothing "
                 "else uses this storage, delete them with --all-files."
             )

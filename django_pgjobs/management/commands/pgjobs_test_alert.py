@@ -56,18 +56,18 @@ class Command(PrintingCommand):
             self.stderr.write("Alerts have no link to the admin. Set PGJOBS['ALERT_ADMIN_URL'].")
         failures: list[str] = []
         reporters = reporters_among(channels)
-        is_heard = not reporters
+        reaches_anyone = not reporters
         for name, channel in channels.items():
             with _noting_failure(name, failures):
                 is_delivered, has_enqueued = _send(channel, alert)
-                is_heard = is_heard or is_delivered
+                reaches_anyone = reaches_anyone or is_delivered
                 result = _email_result(has_enqueued=has_enqueued) if name == "email" else "sent"
                 if name in reporters and not is_delivered:
                     result = "not delivered, because every receiver raised an exception."
                 self.stdout.write(f"{name}: {result}")
         if heartbeat_url:
             with _noting_failure("heartbeat", failures):
-                result = _send_heartbeat(heartbeat_url, settings.database, is_heard=is_heard)
+                result = _send_heartbeat(heartbeat_url, settings.database, is_heard=reaches_anyone)
                 self.stdout.write(f"heartbeat: {result}")
         if failures:
             raise CommandError("The test alert was not delivered. " + "; ".join(failures))
@@ -102,7 +102,7 @@ def _send(channel: Channel, alert: Alert) -> tuple[bool, bool]:
 
 
 def _send_heartbeat(url: str, database: str, *, is_heard: bool) -> str:
-    """Request the heartbeat URL unless alerts reach no one, as the watcher does. Say which."""
+    """Request the heartbeat URL unless alerts reach no one, like the watcher. Return a status."""
     if not is_heard:
         return (
             "not requested, because no channel has delivered the alert. "

@@ -24,10 +24,16 @@ class Command(ShardCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()
-        found = [diagnose(job_id) for job_id in options["id"]]
+        diagnoses = [diagnose(job_id) for job_id in options["id"]]
         if options["is_list"]:
-            lines = (f"{one.job_id}: {reason}" for one in found for reason in one.reasons)
-            self.write([asdict(one) for one in found], lines, options)
+            lines = (
+                f"{diagnosis.job_id}: {reason}"
+                for diagnosis in diagnoses
+                for reason in diagnosis.reasons
+            )
+            self.write([asdict(diagnosis) for diagnosis in diagnoses], lines, options)
         else:
-            self.write(found[0], found[0].reasons, options)
-        refuse_unknown_ids([one.job_id for one in found if one.status is None])
+            self.write(diagnoses[0], diagnoses[0].reasons, options)
+        refuse_unknown_ids(
+            [diagnosis.job_id for diagnosis in diagnoses if diagnosis.status is None]
+        )

@@ -161,11 +161,11 @@ class Command(ServiceCommand):
 
 
 def _read_excluded_queues(options: dict[str, Any]) -> list[str]:
-    given = options.get("exclude_queues")
-    if given and options["queues"]:
+    excluded = options.get("exclude_queues")
+    if excluded and options["queues"]:
         raise CommandError("--exclude-queues can't be combined with --queues.")
     try:
-        return parse_queue_names(given)
+        return parse_queue_names(excluded)
     except ValueError as error:
         raise CommandError(f"--exclude-queues: {error}") from None
 
@@ -199,8 +199,8 @@ def queue(value: str | Mapping[str, int]) -> str:
     return text
 
 
-def _join_weights(items: list[str]) -> dict[str, int] | None:
+def _join_weights(entries: list[str]) -> dict[str, int] | None:
     try:
-        return parse_queues(",".join(items)) if items else None
+        return parse_queues(",".join(entries)) if entries else None
     except ValueError as error:
         raise CommandError(f"--queues: {error}") from None
