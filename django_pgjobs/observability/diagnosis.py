@@ -49,7 +49,7 @@ from .tenant_names import with_labels
 #: A job can wait for a job that waits for another. Follow such a chain for this many jobs.
 _JOBS_AT_MOST: Final = 10
 
-_LARGE: Final = ("payload", "meta")
+_LARGE_COLUMNS: Final = ("payload", "meta")
 
 #: A due job normally becomes pending within a second, if a worker or maintenance is running.
 _STAGED_WITHIN: Final = timedelta(seconds=10)
@@ -103,7 +103,7 @@ def diagnose(job_id: int, *, shows_errors: bool = True) -> Diagnosis:
         shows_errors: include error messages, which may contain private data.
     """
     with on_shard_of(job_id):
-        job = find_job(job_id, without=_LARGE)
+        job = find_job(job_id, without=_LARGE_COLUMNS)
         if job is None:
             return Diagnosis(job_id, None, [_explain_missing(job_id)], [])
         return diagnose_row(job, shows_errors=shows_errors)
@@ -122,7 +122,7 @@ def diagnose_row(
     reasons = [*_explain(snapshot, job, conditions)]
     seen = {job.pk}
     while next_id is not None and next_id not in seen and len(seen) < _JOBS_AT_MOST:
-        other = find_job(next_id, without=_LARGE)
+        other = find_job(next_id, without=_LARGE_COLUMNS)
         if other is None:
             reasons.append(_explain_missing(next_id))
             break
@@ -136,20 +136,23 @@ def diagnose_row(
         text = _("These jobs wait for each other (a deadlock). Cancel one, such as job #%(job)d.")
         reasons.append(text % {"job": next_id})
     # A reason that applies to several jobs in the chain is reported once.
-    found = Diagnosis(job.pk, str(job.status), list(dict.fromkeys(reasons)), conditions)
+    diagnosis = Diagnosis(job.pk, str(job.status), list(dict.fromkeys(reasons)), conditions)
     if isinstance(job, ActiveJob) and may_be_hash(job.tenant_id):
-        return _with_names(found, names_of_jobs([job], shows_payloads=shows_errors))
-    return found
+        return _with_names(diagnosis, names_of_jobs([job], shows_payloads=shows_errors))
+    return diagnosis
 
 
-def _with_names(found: Diagnosis, names: dict[int, str]) -> Diagnosis:
+def _with_names(diagnosis: Diagnosis, names: dict[int, str]) -> Diagnosis:
     """Replace a tenant's hashed id, which is also part of the names of its limits and breakers."""
 
     def rewrite(reasons: list[str]) -> list[str]:
         return [with_labels(reason, names) for reason in reasons]
 
-    conditions = [replace(one, reasons=rewrite(one.reasons)) for one in found.conditions]
-    return replace(found, reasons=rewrite(found.reasons), conditions=conditions)
+    conditions = [
+        replace(condition, reasons=rewrite(condition.reasons))
+        for condition in diagnosis.conditions
+    ]
+    return replace(diagnosis, reasons=rewrite(diagnosis.reasons), conditions=conditions)
 
 
 def _explain_missing(job_id: int) -> str:
@@ -172,7 +175,12 @@ def _explain(
         return [_explain_finished(snapshot, job)]
     if job.status == JobStatus.RUNNING:
         return list(_explain_running(snapshot, job))
-    unmet = [reason for one in conditions if one.is_met is False for reason in one.reasons]
+    unmet = [
+        reason
+        for condition in conditions
+        if condition.is_met is False
+        for reason in condition.reasons
+    ]
     return unmet or conditions[-1].reasons
 
 
@@ -182,25 +190,26 @@ def _check(
     """Return a job's conditions, and the id of another job that has to finish first."""
     if isinstance(job, CompletedJob) or job.status == JobStatus.RUNNING:
         return [], find_failed_parent(job)
-    time = [*find_expiry(snapshot, job)]
-    held, next_id = _find_blocker(snapshot, job)
+    time_reasons = [*find_expiry(snapshot, job)]
+    hold_reasons, next_id = _find_blocker(snapshot, job)
     if job.scheduled_at > snapshot.now and (wait := find_wait(job)):
         hold = explain_wait(job, wait, snapshot.now)
-        time += [hold.reason, *_find_lack_of_maintenance(snapshot, hold)]
+        time_reasons += [hold.reason, *_find_lack_of_maintenance(snapshot, hold)]
         next_id = hold.job_id
-    elif not time:
-        time += _explain_waiting(snapshot, job)
+    elif not time_reasons:
+        time_reasons += _explain_waiting(snapshot, job)
     is_pending = job.status == JobStatus.PENDING
     breakers = list(find_breakers(snapshot, job)) if is_pending else None
     if (job.held_by or "").startswith(BREAKER):
-        held, breakers = [], held
+        breakers = hold_reasons
+        hold_reasons = []
     pause = explain_job_pause(snapshot.connection, job)
     if pause and (job.held_by or "").startswith(PAUSE):
-        held = []
-    since = _("Since %(time)s.") % {"time": _local(job.scheduled_at)}
+        hold_reasons = []
+    since = _("Since %(time)s.") % {"time": _format_time(job.scheduled_at)}
     conditions = [
-        _condition(_("Job is due"), time, since),
-        _condition(_("Not blocked by a limit, group or dependency"), held),
+        _condition(_("Job is due"), time_reasons, since),
+        _condition(_("Not blocked by a limit, group or dependency"), hold_reasons),
         _condition(_("Queue is active"), find_pause(snapshot, job), f"{job.queue_name}."),
         _condition(
             _("Queue has a worker"),
@@ -217,11 +226,11 @@ def _check(
         _condition(_("Breaker is closed"), breakers),
         _condition(_("Tenant is below its cap"), find_cap(snapshot, job) if is_pending else None),
     ]
-    is_next = is_pending and all(one.is_met for one in conditions)
+    is_next = is_pending and all(condition.is_met for condition in conditions)
     return [*conditions, _check_turn(snapshot, job, applies=is_next)], next_id
 
 
-def _local(instant: datetime) -> str:
+def _format_time(instant: datetime) -> str:
     return f"{local_time(instant):%Y-%m-%d %H:%M:%S %Z}"
 
 
@@ -229,7 +238,9 @@ def _condition(need: str, problems: Iterable[str] | None, fact: str = "") -> Con
     if problems is None:
         return Condition(need, None, [])
     reasons = list(problems)
-    return Condition(need, not reasons, reasons or [fact] * bool(fact))
+    if reasons:
+        return Condition(need, False, reasons)
+    return Condition(need, True, [fact] if fact else [])
 
 
 def _check_turn(snapshot: Snapshot, job: ActiveJob, *, applies: bool) -> Condition:
@@ -262,7 +273,7 @@ def _explain_finished(snapshot: Snapshot, job: CompletedJob) -> str:
     error = ": ".join(filter(None, (job.error_class, message))) or _("No reason was recorded")
     values = {
         "job": job.pk,
-        "time": _local(job.completed_at),
+        "time": _format_time(job.completed_at),
         "error": error.rstrip("."),
     }
     if job.status == JobStatus.COMPLETED:
@@ -300,21 +311,23 @@ def _explain_running(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 
 
 def _explain_waiting(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
-    left = job.scheduled_at - snapshot.now
+    due_in = job.scheduled_at - snapshot.now
     if job.status not in WAITING:
-        if job.held_by and left > timedelta(0):
+        if job.held_by and due_in > timedelta(0):
             yield _("Job #%(job)d is scheduled for later.") % {"job": job.pk}
         return
-    if left < -_STAGED_WITHIN:
+    if due_in < -_STAGED_WITHIN:
         text = _("Job #%(job)d has been due for %(time)s but has not become pending.")
-        yield text % {"job": job.pk, "time": span(-left)}
+        yield text % {"job": job.pk, "time": span(-due_in)}
         if snapshot.vitals.leader_id is None:
             yield str(_NO_MAINTENANCE)
         return
-    then = _("It is due in %(time)s. To run it now: manage.py pgjobs_reschedule %(job)d")
+    advice = _("It is due in %(time)s. To run it now: manage.py pgjobs_reschedule %(job)d")
     if find_expiring_jobs(snapshot.connection, [JobId(job.pk)], at=job.scheduled_at):
-        then = _("It expires before it is due. To run it now: manage.py pgjobs_reschedule %(job)d")
-    yield f"{_cause_of_delay(snapshot, job)} {then % {'job': job.pk, 'time': span(left)}}"
+        advice = _(
+            "It expires before it is due. To run it now: manage.py pgjobs_reschedule %(job)d"
+        )
+    yield f"{_cause_of_delay(snapshot, job)} {advice % {'job': job.pk, 'time': span(due_in)}}"
 
 
 def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:

@@ -38,10 +38,10 @@ def duration(time: timedelta) -> str:
         return _("%(seconds)d s") % {"seconds": rest}
     if minutes < _EXACT_BELOW and rest:
         return _("%(minutes)d min %(seconds)d s") % {"minutes": minutes, "seconds": rest}
-    return _of_minutes(minutes)
+    return _format_minutes(minutes)
 
 
-def _of_minutes(minutes: int) -> str:
+def _format_minutes(minutes: int) -> str:
     hours, rest = divmod(minutes, 60)
     if not hours:
         return _("%(minutes)d min") % {"minutes": minutes}

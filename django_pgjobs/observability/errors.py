@@ -60,10 +60,12 @@ def is_muted(fingerprint: str | None, dead: int, muted: Mapping[str, int]) -> bo
     ``dead`` is the group's current count of recently dead jobs. ``muted`` maps each fingerprint
     that was muted in this release to its count at that time.
     """
-    before = next((muted[one] for one in families_of(fingerprint or "") if one in muted), None)
+    before = next(
+        (muted[family] for family in families_of(fingerprint or "") if family in muted), None
+    )
     return before is not None and dead < escalation_threshold(before)
 
 
 def escalation_threshold(size: int) -> int:
-    """Return the size at which a problem that was muted or alerted at ``size`` is news again."""
+    """Return the size at which a problem that was muted or alerted at ``size`` alerts again."""
     return 10 * max(size, 1)

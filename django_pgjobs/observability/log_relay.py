@@ -15,7 +15,8 @@ from django.db import connections
 #: The loggers that maintenance and alerts use.
 _LOGGERS: Final = ("django_pgjobs", "django_pgjobs.alerts", "django_pgjobs.maintenance")
 
-#: Seconds to wait for a line. Later lines don't wait until the log has caught up.
+#: Seconds that a thread waits for its line to be written. After a timeout, it doesn't wait again
+#: until the log has caught up.
 _PATIENCE: Final = 1.0
 
 #: Further lines are dropped while this many are waiting.
@@ -23,7 +24,7 @@ _MOST_WAITING: Final = 1_000
 
 
 class _Relay:
-    """The lines of one thread. Each is written with that thread's context variables."""
+    """Passes one thread's log records to a writer thread, with their context variables."""
 
     def __init__(self) -> None:
         self._lines: SimpleQueue[tuple[logging.LogRecord, Context, threading.Event] | None] = (
@@ -69,7 +70,7 @@ _thread: Final = _Thread()
 
 
 def _divert(record: logging.LogRecord) -> bool:
-    """Filter out the record if this thread has a relay, which then handles it in its own."""
+    """A log filter that hands the record to this thread's relay, if it has one."""
     if _thread.relay is None:
         return True
     _thread.relay.put(record)
@@ -82,7 +83,7 @@ def relayed_logging() -> Iterator[None]:
     for name in _LOGGERS:
         filters = logging.getLogger(name).filters
         if _divert not in filters:
-            # First, so that the project's filters see each record once.
+            # Put this filter first, so that the project's filters see each record only once.
             filters.insert(0, _divert)
     relay = _Relay()
     threading.Thread(target=relay.write, name="pgjobs-log", daemon=True).start()

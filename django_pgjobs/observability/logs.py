@@ -35,9 +35,9 @@ def _enable_loggers() -> None:
     They exist before Django configures logging if the settings or wsgi.py import this package.
     The app config imports this module right after that.
     """
-    for name, one in list(logging.root.manager.loggerDict.items()):
-        if name.partition(".")[0] == logger.name and isinstance(one, logging.Logger):
-            one.disabled = False
+    for name, package_logger in list(logging.root.manager.loggerDict.items()):
+        if name.partition(".")[0] == logger.name and isinstance(package_logger, logging.Logger):
+            package_logger.disabled = False
 
 
 _enable_loggers()
@@ -62,9 +62,12 @@ def log_lease_lost(*, job_id: int, fence_token: int, **kwargs: Any) -> None:
 
 @receiver(signals.attempt_lost, dispatch_uid="django_pgjobs.observability.logs")
 def log_death(*, sender: object, attempt: ReapedAttempt, **kwargs: Any) -> None:
-    """Log a job that maintenance has found dead. A worker, which is no sender, logs its own."""
+    """Log a job that maintenance has found dead.
+
+    A worker sends this signal without a sender, and logs its dead jobs itself.
+    """
     if getattr(attempt, "is_customers_fault", False):
-        # An error would alert, through Sentry or Django's mail to the admins.
+        # Only a warning: an error would alert, through Sentry or Django's mail to the admins.
         message = "job dead: a customer's receiver did not accept it in time. id=%s name=%s"
         extra = {"job_id": attempt.id, "job_name": attempt.job_name}
         maintenance_logger.warning(message, attempt.id, attempt.job_name, extra=extra)
@@ -114,7 +117,8 @@ def log_maintenance(*, service: str, report: _Report, **kwargs: Any) -> None:
 @receiver(post_save, sender=TenantConfig, dispatch_uid="django_pgjobs.observability.logs")
 def log_misplaced_setting(*, instance: Quota | TenantConfig, using: str, **kwargs: Any) -> None:
     """Warn if a tenant's cap or quota is saved on a shard that never gets its jobs."""
-    shard, tenant = get_shards().get(using), instance.tenant_id
+    shard = get_shards().get(using)
+    tenant = instance.tenant_id
     if tenant and shard and not shard.queues and (home := shard_of_tenant(tenant)) != using:
         logger.warning(
             "%s has no effect on this shard; save it inside on_shard(%r): tenant=%s shard=%s",

@@ -39,15 +39,17 @@ def register(provider: MeterProvider | None = None) -> None:
     reading = _Reading()
     for name, metric in METRICS.items():
         if metric.kind is MetricType.COUNTER:
-            meter.create_observable_counter(name, [reading.of(name)], description=metric.text)
+            meter.create_observable_counter(
+                name, [reading.callback(name)], description=metric.text
+            )
         elif metric.kind is MetricType.GAUGE:
-            meter.create_observable_gauge(name, [reading.of(name)], description=metric.text)
+            meter.create_observable_gauge(name, [reading.callback(name)], description=metric.text)
         else:
             # Use gauges, because an exporter would append "_total" to a counter's name.
             for part in ("bucket", "sum", "count"):
                 full_name = f"{name}_{part}"
                 meter.create_observable_gauge(
-                    full_name, [reading.of(full_name)], description=metric.text
+                    full_name, [reading.callback(full_name)], description=metric.text
                 )
 
 
@@ -58,7 +60,7 @@ class _Reading:
         self._observations: dict[str, list[Observation]] = {}
         self._read_at = -_KEPT_FOR
 
-    def of(self, name: str) -> Callback:
+    def callback(self, name: str) -> Callback:
         """Return the callback of an instrument."""
 
         def observe(_options: CallbackOptions) -> Iterable[Observation]:
@@ -72,12 +74,12 @@ class _Reading:
         samples = read_samples()
         self._observations = {}
         for sample in samples:
-            for name, observation in _observations_of(sample):
+            for name, observation in _to_observations(sample):
                 self._observations.setdefault(name, []).append(observation)
         self._read_at = monotonic()
 
 
-def _observations_of(sample: Sample) -> Iterator[tuple[str, Observation]]:
+def _to_observations(sample: Sample) -> Iterator[tuple[str, Observation]]:
     name, values, value = sample
     labels = dict(zip(labels_of(name), values, strict=True))
     if not isinstance(value, Histogram):

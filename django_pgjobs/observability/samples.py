@@ -179,19 +179,19 @@ def read_samples() -> list[Sample]:
     """Return the current metrics of all databases. An unreachable one reports only ``UP``."""
     shards = [shard.settings for shard in get_shards().values()]
     if not get_settings().shards:
-        return _read_samples_of(shards[0])
+        return _read_shard_samples(shards[0])
     # Read in parallel, so that one hung shard does not use up the scrape timeout.
     with ThreadPoolExecutor(len(shards), "pgjobs-metrics") as executor:
         return [
             (name, (*labels, settings.database), value)
             for settings, samples in zip(
-                shards, executor.map(_read_samples_of, shards), strict=True
+                shards, executor.map(_read_shard_samples, shards), strict=True
             )
             for name, labels, value in samples
         ]
 
 
-def _read_samples_of(settings: PgJobsSettings) -> list[Sample]:
+def _read_shard_samples(settings: PgJobsSettings) -> list[Sample]:
     try:
         with connect(settings.database, "pgjobs metrics", _options(settings)) as connection:
             return read_samples_from(connection, settings)
@@ -204,30 +204,32 @@ def read_samples_from(
     connection: psycopg.Connection[tuple[object, ...]], settings: PgJobsSettings
 ) -> list[Sample]:
     """Return the metrics of one database, using an existing connection."""
-    health, statistics = read_health(connection, settings), read_statistics(connection)
+    health = read_health(connection, settings)
+    statistics = read_statistics(connection)
     histories = read_history(connection)
-    wanted = wanted_slots(health.queues, histories, statistics)
+    by_queue = wanted_slots(health.queues, histories, statistics)
     by_pool = read_slots_by_pool(connection, health.queues, histories, statistics)
     return [
         (UP, (), 1),
-        *_samples_of_health(health),
-        *(("pgjobs_queue_wanted_slots", (queue,), slots) for queue, slots in wanted.items()),
+        *_health_samples(health),
+        *(("pgjobs_queue_wanted_slots", (queue,), slots) for queue, slots in by_queue.items()),
         *(("pgjobs_pool_wanted_slots", labels, slots) for labels, slots in by_pool.items()),
-        *_samples_of_waiting(
+        *_waiting_samples(
             count_unfinished(connection, waiting=COUNT_AT_MOST, blocked=COUNT_AT_MOST)
         ),
-        *_samples_of_tenants(list_tenants(connection, settings)),
+        *_tenant_samples(list_tenants(connection, settings)),
         *samples_of_statistics(statistics),
     ]
 
 
-def _samples_of_health(health: Health) -> Iterator[Sample]:
-    vitals, epochs = health.vitals, health.epochs
+def _health_samples(health: Health) -> Iterator[Sample]:
+    vitals = health.vitals
+    epochs = health.epochs
     errors = sum(problem.is_error for problem in health.causes)
     yield "pgjobs_problems", ("error",), errors
     yield "pgjobs_problems", ("warning",), len(health.causes) - errors
-    # Schedules of different tenants, for example, share their labels.
-    for labels in dict.fromkeys(map(_labels_of_problem, health.problems)):
+    # Several problems can have the same labels, such as the schedules of different tenants.
+    for labels in dict.fromkeys(map(_problem_labels, health.problems)):
         yield "pgjobs_problem", labels, 1
     for queue_name, age in health.blocked_for.items():
         yield "pgjobs_queue_oldest_blocked_seconds", (queue_name,), age.total_seconds()
@@ -240,18 +242,18 @@ def _samples_of_health(health: Health) -> Iterator[Sample]:
     yield "pgjobs_vacuum_held_back_transactions", (), epochs.next_xid - epochs.oldest_xid
     yield from samples_of_database(health.database)
     for queue in health.queues:
-        yield from _samples_of_queue(queue)
+        yield from _queue_samples(queue)
     for breaker in health.breakers:
-        yield from _samples_of_breaker(breaker, health.held_by(breaker).jobs)
+        yield from _breaker_samples(breaker, health.held_by(breaker).jobs)
     for limit, jobs in health.waiting.items():
         yield "pgjobs_limit_waiting_jobs", (limit,), jobs
 
 
-def _labels_of_problem(problem: Problem) -> tuple[str, ...]:
+def _problem_labels(problem: Problem) -> tuple[str, ...]:
     return problem.kind.value, problem.name, "error" if problem.is_error else "warning"
 
 
-def _samples_of_tenants(rows: Iterable[TenantRow]) -> Iterator[Sample]:
+def _tenant_samples(rows: Iterable[TenantRow]) -> Iterator[Sample]:
     now = datetime.now(UTC)
     for row in rows:
         if not row.tenant_id:
@@ -267,7 +269,7 @@ def _samples_of_tenants(rows: Iterable[TenantRow]) -> Iterator[Sample]:
             yield "pgjobs_tenant_median_run_seconds", name, row.usual_run.total_seconds()
 
 
-def _samples_of_queue(queue: QueueState) -> Iterator[Sample]:
+def _queue_samples(queue: QueueState) -> Iterator[Sample]:
     name = (queue.queue_name,)
     age = queue.oldest_pending_age or timedelta(0)
     yield "pgjobs_queue_pending_jobs", name, queue.pending
@@ -280,15 +282,15 @@ def _samples_of_queue(queue: QueueState) -> Iterator[Sample]:
     yield "pgjobs_queue_paused", name, queue.is_paused
 
 
-def _samples_of_breaker(breaker: BreakerState, held: int) -> Iterator[Sample]:
+def _breaker_samples(breaker: BreakerState, blocked_jobs: int) -> Iterator[Sample]:
     for state in _STATES:
         yield "pgjobs_breaker_state", (breaker.name, state), breaker.state == state
     # A separate metric, because each new reason would start a new series of the state.
     yield "pgjobs_breaker_info", (breaker.name, breaker.reason), 1
-    yield "pgjobs_breaker_held_jobs", (breaker.name,), held
+    yield "pgjobs_breaker_held_jobs", (breaker.name,), blocked_jobs
 
 
-def _samples_of_waiting(counts: Iterable[UnfinishedJobs]) -> Iterator[Sample]:
+def _waiting_samples(counts: Iterable[UnfinishedJobs]) -> Iterator[Sample]:
     for count in counts:
         yield "pgjobs_queue_waiting_jobs", (count.queue_name, count.status), count.jobs
 
@@ -296,23 +298,23 @@ def _samples_of_waiting(counts: Iterable[UnfinishedJobs]) -> Iterator[Sample]:
 def samples_of_statistics(statistics: Iterable[Statistic]) -> Iterator[Sample]:
     """Yield counters and histograms."""
     histograms: defaultdict[tuple[str, tuple[str, ...]], list[Statistic]] = defaultdict(list)
-    for one in statistics:
-        job = (one.queue_name, one.job_name)
-        if one.kind == DEAD:
-            yield "pgjobs_dead_jobs_total", job, one.count
-        elif one.kind == LOST:
-            yield "pgjobs_lost_attempts_total", job, one.count
-        elif one.kind == WAIT:
-            histograms["pgjobs_job_wait_seconds", job].append(one)
-        elif one.kind == CLAIM:
-            histograms["pgjobs_claim_seconds", (one.queue_name,)].append(one)
-        elif one.kind in Outcome or one.kind == SUSPENDED:
-            histograms["pgjobs_job_run_seconds", (*job, one.kind)].append(one)
+    for statistic in statistics:
+        job = (statistic.queue_name, statistic.job_name)
+        if statistic.kind == DEAD:
+            yield "pgjobs_dead_jobs_total", job, statistic.count
+        elif statistic.kind == LOST:
+            yield "pgjobs_lost_attempts_total", job, statistic.count
+        elif statistic.kind == WAIT:
+            histograms["pgjobs_job_wait_seconds", job].append(statistic)
+        elif statistic.kind == CLAIM:
+            histograms["pgjobs_claim_seconds", (statistic.queue_name,)].append(statistic)
+        elif statistic.kind in Outcome or statistic.kind == SUSPENDED:
+            histograms["pgjobs_job_run_seconds", (*job, statistic.kind)].append(statistic)
     for (name, labels), buckets in histograms.items():
-        yield name, labels, _histogram_of(buckets)
+        yield name, labels, _build_histogram(buckets)
 
 
-def _histogram_of(buckets: Sequence[Statistic]) -> Histogram:
+def _build_histogram(buckets: Sequence[Statistic]) -> Histogram:
     # Match buckets by bound, because another release may have used different bounds.
     counts = [0] * len(BOUNDS)
     for bucket in buckets:

@@ -29,13 +29,13 @@ from .status.problems import COUNT_AT_MOST
 _HEADROOM: Final = 1.25
 
 #: Plan to clear a backlog within this fraction of the target, because workers take time to start.
-_PLANNED: Final = 0.5
+_PLANNED_FRACTION: Final = 0.5
 
 #: However late the jobs are, allow at least this fraction of the target to clear them.
-_LEAST: Final = 0.1
+_MIN_FRACTION: Final = 0.1
 
 #: The assumed run time, in seconds, in a queue that has no finished attempts yet.
-_UNKNOWN: Final = 1.0
+_ASSUMED_RUN_TIME: Final = 1.0
 
 _POOLS: Final = (*POOLS, COMMANDS)
 
@@ -53,18 +53,18 @@ def read_wanted_slots(*queues: str, pools: str | Collection[str] = ()) -> int:
         DatabaseError: the database does not respond.
         OperationError: a pool is unknown.
     """
-    chosen = {pools} if isinstance(pools, str) else set(pools)
-    if not chosen.issubset(_POOLS):
+    chosen_pools = {pools} if isinstance(pools, str) else set(pools)
+    if not chosen_pools.issubset(_POOLS):
         raise OperationError(f"pools must be among {', '.join(_POOLS)}, not {pools!r}.")
     connection = get_connection()
     states = read_queue_states(connection, unresponsive_after=get_settings().unresponsive_after)
     states = [state for state in states if not queues or state.queue_name in queues]
     histories = read_history(connection)
     statistics = read_statistics(connection)
-    if not chosen:
+    if not chosen_pools:
         return sum(wanted_slots(states, histories, statistics).values())
-    wanted = read_slots_by_pool(connection, states, histories, statistics)
-    return sum(slots for (_, pool), slots in wanted.items() if pool in chosen)
+    slots_by_pool = read_slots_by_pool(connection, states, histories, statistics)
+    return sum(slots for (_, pool), slots in slots_by_pool.items() if pool in chosen_pools)
 
 
 def wanted_slots(
@@ -76,10 +76,10 @@ def wanted_slots(
     arrivals = _arrivals_per_second(histories)
     seconds = _mean_run_times(statistics)
     return {
-        queue.queue_name: _slots_of(
+        queue.queue_name: _estimate_slots(
             queue,
             per_second=arrivals.get(queue.queue_name, 0.0),
-            seconds=seconds.get(queue.queue_name, _UNKNOWN),
+            seconds=seconds.get(queue.queue_name, _ASSUMED_RUN_TIME),
             is_counted=queue.pending < COUNT_AT_MOST,
         )
         for queue in queues
@@ -96,31 +96,33 @@ def read_slots_by_pool(
 
     Arrivals are only recorded by queue, so each pool gets its share of the past attempts.
     """
-    pool_of = {name: choose_pool(job) for job in registry for name in job.names}
+    pool_by_job = {name: choose_pool(job) for job in registry for name in job.names}
     backlogged = [queue.queue_name for queue in queues if queue.pending]
     demand = defaultdict[tuple[str, str], list[Demand]](list)
     for jobs in read_demand(connection, backlogged, most=COUNT_AT_MOST):
-        demand[jobs.queue_name, pool_of.get(jobs.job_name, THREADS)].append(jobs)
+        demand[jobs.queue_name, pool_by_job.get(jobs.job_name, THREADS)].append(jobs)
     arrivals = _arrivals_per_second(histories)
     all_attempts = _count_attempts(statistics)
-    wanted = {}
-    for pool in sorted({THREADS, *pool_of.values()}):
-        own = [row for row in statistics if pool_of.get(row.job_name, THREADS) == pool]
-        attempts = _count_attempts(own)
-        seconds = _mean_run_times(own)
+    slots = {}
+    for pool in sorted({THREADS, *pool_by_job.values()}):
+        pool_statistics = [
+            row for row in statistics if pool_by_job.get(row.job_name, THREADS) == pool
+        ]
+        attempts = _count_attempts(pool_statistics)
+        seconds = _mean_run_times(pool_statistics)
         for queue in queues:
             name = queue.queue_name
             share = attempts[name] / max(1, all_attempts[name])
-            wanted[name, pool] = _slots_of(
-                _part_of(queue, demand[name, pool]),
+            slots[name, pool] = _estimate_slots(
+                _narrow_to_demand(queue, demand[name, pool]),
                 per_second=share * arrivals.get(name, 0.0),
-                seconds=seconds.get(name, _UNKNOWN),
+                seconds=seconds.get(name, _ASSUMED_RUN_TIME),
                 is_counted=queue.pending < COUNT_AT_MOST,
             )
-    return wanted
+    return slots
 
 
-def _part_of(queue: QueueState, demand: Sequence[Demand]) -> QueueState:
+def _narrow_to_demand(queue: QueueState, demand: Sequence[Demand]) -> QueueState:
     """Return the state that a queue would have with only these jobs."""
     ages = [jobs.oldest_pending_age for jobs in demand if jobs.oldest_pending_age]
     return replace(
@@ -131,13 +133,16 @@ def _part_of(queue: QueueState, demand: Sequence[Demand]) -> QueueState:
     )
 
 
-def _slots_of(queue: QueueState, *, per_second: float, seconds: float, is_counted: bool) -> int:
+def _estimate_slots(
+    queue: QueueState, *, per_second: float, seconds: float, is_counted: bool
+) -> int:
     if queue.is_paused:
         return queue.running
     target = queue.target.total_seconds()
     age = queue.oldest_pending_age.total_seconds() if queue.oldest_pending_age else 0.0
-    # If the count hit its bound, the real backlog could be any size.
-    time_left = max(is_counted * (_PLANNED * target - age), _LEAST * target)
+    # If the count hit its bound, the real backlog could be any size, so allow the least time.
+    planned = _PLANNED_FRACTION * target - age if is_counted else 0.0
+    time_left = max(planned, _MIN_FRACTION * target)
     steady = per_second * seconds * _HEADROOM
     backlog = queue.pending * seconds / time_left
     # Never scale below the running jobs, which would be interrupted.

@@ -1,7 +1,8 @@
 """Names of tenants for display, with the key in place of a hashed id that has no name.
 
 Each function sends at most one query besides that for the names, and none unless it needs a key.
-A string key may be personal, such as an email address, so it takes ``shows_payloads``.
+A string key may be personal, such as an email address, so it is shown only with
+``shows_payloads``.
 """
 
 from __future__ import annotations
@@ -72,22 +73,24 @@ def keys_of_jobs(jobs: Sequence[BaseJob], *, shows_payloads: bool) -> dict[int, 
         if hasattr(job, _STORED):
             setattr(job, _CACHE, [StoredKey(job.tenant_id, getattr(job, _STORED))])
     if unread := [job for job in hashed if not hasattr(job, _CACHE)]:
-        found = _read(lambda: read_keys_of_jobs(get_connection(), [job.pk for job in unread]))
+        stored_keys = _read(
+            lambda: read_keys_of_jobs(get_connection(), [job.pk for job in unread])
+        )
         for job in unread:
-            setattr(job, _CACHE, [key for key in found if key.tenant_id == job.tenant_id])
+            setattr(job, _CACHE, [key for key in stored_keys if key.tenant_id == job.tenant_id])
     keys = [key for job in hashed for key in getattr(job, _CACHE)]
     return shown_keys(keys, shows_payloads=shows_payloads)
 
 
 def shown_keys(keys: Iterable[StoredKey], *, shows_payloads: bool) -> dict[int, str]:
     """Return the stored keys that may be shown, without their types."""
-    shown: dict[int, str] = {}
+    visible: dict[int, str] = {}
     for row in keys:
         tenant = with_stored_key(row.tenant_id, row.stored)
         key = tenant.key if isinstance(tenant, HashedTenant) else None
         if isinstance(key, UUID) or (key and shows_payloads):
-            shown[row.tenant_id] = str(key)
-    return shown
+            visible[row.tenant_id] = str(key)
+    return visible
 
 
 def _read(read: Callable[[], list[StoredKey]]) -> list[StoredKey]:

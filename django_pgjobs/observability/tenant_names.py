@@ -68,28 +68,34 @@ def find_tenant(text: str, among: Collection[int] | None = None) -> int:
     bounds = _BIGINT.start, SEARCHED_AT_MOST + 1
     ids = ids_of_model(*bounds) if among is None else among
     if ids is None:
-        known = _ask_project(lambda _: ask_each(lambda: read_known_ids(*bounds), get_shards()))
-        ids = set[int]().union(*(known or {}).values())
+        ids_by_shard = _ask_project(
+            lambda _: ask_each(lambda: read_known_ids(*bounds), get_shards())
+        )
+        ids = set[int]().union(*(ids_by_shard or {}).values())
     if not (ids and get_settings().tenant_names) or len(ids) > SEARCHED_AT_MOST:
         problem = gettext_noop("%(value)s is not an id or a UUID, and names can't be looked up.")
         raise ParseError(problem, text)
-    found = [pk for pk, name in names_of(ids).items() if _words(name) == _words(text)]
-    if found[1:]:
+    matches = [
+        pk
+        for pk, name in names_of(ids).items()
+        if _normalized_words(name) == _normalized_words(text)
+    ]
+    if len(matches) > 1:
         problem = gettext_noop("Several tenants are named %(value)s. Use one of the ids %(ids)s.")
-        raise AmbiguousName(problem, text, ids=found[:10])
-    if not found:
+        raise AmbiguousName(problem, text, ids=matches[:10])
+    if not matches:
         raise ParseError(gettext_noop("No tenant is named %(value)s. Use its id or UUID."), text)
-    return found[0]
+    return matches[0]
 
 
 def find_named(tenant_ids: Iterable[int], text: str) -> list[int]:
     """Return the tenants whose names contain every word of ``text``, ignoring case and accents."""
-    words = _words(text)
-    names = ((pk, " ".join(_words(name))) for pk, name in names_of(tenant_ids).items())
+    words = _normalized_words(text)
+    names = ((pk, " ".join(_normalized_words(name))) for pk, name in names_of(tenant_ids).items())
     return sorted(pk for pk, name in names if all(word in name for word in words))
 
 
-def _words(text: str) -> list[str]:
+def _normalized_words(text: str) -> list[str]:
     return unicodedata.normalize("NFD", text.casefold()).translate(_PLAIN).split()
 
 
@@ -121,8 +127,8 @@ def names_of(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[int, str]:
     ids = sorted(set(tenant_ids) - {0})
 
     def read(source: Any) -> dict[int, str]:
-        found = _rows_of(source, ids) if is_model(source) else dict(source(ids))
-        return {tenant: str(found[tenant]) for tenant in ids if found.get(tenant)}
+        by_tenant = _read_tenant_rows(source, ids) if is_model(source) else dict(source(ids))
+        return {tenant: str(by_tenant[tenant]) for tenant in ids if by_tenant.get(tenant)}
 
     def read_timed(source: Any) -> dict[int, str] | None:
         # The admin imports this module at startup, which must stay fast.
@@ -133,7 +139,7 @@ def names_of(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[int, str]:
     return (_ask_project(read_timed if timeout else read) if ids else None) or {}
 
 
-def _rows_of(model: Any, ids: list[int]) -> dict[int, Any]:
+def _read_tenant_rows(model: Any, ids: list[int]) -> dict[int, Any]:
     keys = find_keys(model, ids, now=monotonic())
     rows = model._default_manager.in_bulk(list(keys.values()))
     return {tenant: rows.get(key) for tenant, key in keys.items()}
@@ -188,7 +194,7 @@ def _ask_project(read: Callable[[Any], T]) -> T | None:
                     # With ATOMIC_REQUESTS, a database error would abort the request's transaction.
                     stack.enter_context(transaction.atomic(using=connection.alias))
                 elif connection.connection is None:
-                    # The thread that sends alerts would never close it, even once it is broken.
+                    # Close it afterward: the alert thread never would, even once it is broken.
                     stack.callback(connection.close)
             return read(find_name_source(path))
     except Exception:

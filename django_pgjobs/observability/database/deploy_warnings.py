@@ -36,12 +36,12 @@ _TIMEOUT: Final = "5s"
 _EXAMINED: Final = 100
 
 #: How many rows a warning names.
-_NAMED: Final = 3
+_MAX_NAMED_ROWS: Final = 3
 
 #: The period of a limit that declares no rate.
 _DEFAULT_PERIOD: Final = timedelta(minutes=1)
 
-#: Matches the rows of job_keys that are no ``unique_for`` period.
+#: Matches the rows of job_keys that belong to a gate, and not to a ``unique_for`` period.
 _GATE: Final = f"^({KEY}|{DEBOUNCE})-?[0-9]+/[0-9a-f]{{32}}"
 
 
@@ -70,34 +70,44 @@ def list_deploy_warnings(alias: str) -> list[str]:
 
 
 def _read(rows: QuerySet[Any, Any]) -> list[Any]:
-    found: list[Any] | None = read_in_time(
+    result: list[Any] | None = read_in_time(
         connections[rows.db], partial(list, rows), timeout=_TIMEOUT, may_scan=True
     )
-    if found is None:
+    if result is None:
         raise TimeoutError(f"a query took over {_TIMEOUT}.")
-    return found
+    return result
 
 
 def _name_some(labels: Sequence[str]) -> str:
-    return ", ".join(labels[:_NAMED]) + (" and more" if len(labels) > _NAMED else "")
+    return ", ".join(labels[:_MAX_NAMED_ROWS]) + (
+        " and more" if len(labels) > _MAX_NAMED_ROWS else ""
+    )
 
 
 # A new tenant_by.
 
 
 def _warn_of_tenants(alias: str) -> Iterator[str]:
-    definitions = {name: one for one in registry if one.tenant_by for name in one.names}
+    definitions = {
+        name: definition
+        for definition in registry
+        if definition.tenant_by
+        for name in definition.names
+    }
     if not definitions:
         return
     detached: dict[str, list[_Holding]] = defaultdict(list)
-    for held in _list_unfinished(alias, list(definitions)):
-        definition = definitions[held.job.job_name]
-        if _new_tenant(definition, held) != held.tenant_id:
-            detached[definition.name].append(held)
-    for held in _list_detached_periods(alias, definitions):
-        detached[definitions[held.job.job_name].name].append(held)
+    for holding in _list_unfinished(alias, list(definitions)):
+        definition = definitions[holding.job.job_name]
+        if _new_tenant(definition, holding) != holding.tenant_id:
+            detached[definition.name].append(holding)
+    for holding in _list_detached_periods(alias, definitions):
+        detached[definitions[holding.job.job_name].name].append(holding)
     for name, holdings in detached.items():
-        labels = [f"#{one.job.id} ({one.key!r} in tenant {one.tenant_id})" for one in holdings]
+        labels = [
+            f"#{holding.job.id} ({holding.key!r} in tenant {holding.tenant_id})"
+            for holding in holdings
+        ]
         yield (
             f"{name} has tenant_by={definitions[name].tenant_by!r}, but stored jobs hold their "
             f"key or group in another tenant: {_name_some(labels)}. New jobs don't find, replace "
@@ -106,13 +116,13 @@ def _warn_of_tenants(alias: str) -> Iterator[str]:
         )
 
 
-def _new_tenant(definition: JobDefinition, held: _Holding) -> int | None:
+def _new_tenant(definition: JobDefinition, holding: _Holding) -> int | None:
     """Return the tenant that a job would get today. None stands for an unknown one."""
     try:
-        return tenant_of_arguments(definition, upcast_arguments(held.job, with_files=False))
+        return tenant_of_arguments(definition, upcast_arguments(holding.job, with_files=False))
     except Exception:
         # An older payload may lack the argument, and migrate may lack the encryption keys.
-        return held.tenant_id or None
+        return holding.tenant_id or None
 
 
 def _oldest(rows: QuerySet[Any, Any], order: str) -> QuerySet[Any, Any]:
@@ -143,7 +153,7 @@ def _list_detached_periods(
     keys = JobKey.objects.using(alias).filter(
         job_name__in=list(definitions), expires_at__gt=read_now(connections[alias])
     )
-    # A key that was copied to another tenant must not take the place of one that wasn't.
+    # Leave out keys that were copied to another tenant, or they could fill the sample.
     copies = keys.filter(job_id=OuterRef("job_id")).exclude(tenant_id=OuterRef("tenant_id"))
     uncopied = keys.filter(~Exists(copies)).exclude(idempotency_key__regex=_GATE)
     periods = _read(_oldest(uncopied, "job_id"))
@@ -154,20 +164,20 @@ def _list_detached_periods(
     for period in periods:
         if (holder := holders.get(period.job_id)) is None:
             continue
-        held = _Holding(holder, period.tenant_id, period.idempotency_key)
+        holding = _Holding(holder, period.tenant_id, period.idempotency_key)
         definition = definitions[period.job_name]
-        tenant = _new_tenant(definition, held)
-        if tenant == held.tenant_id:
+        tenant = _new_tenant(definition, holding)
+        if tenant == holding.tenant_id:
             continue
-        if tenant is None or not _read(keys.filter(pk=(tenant, definition.name, held.key))):
-            yield held
+        if tenant is None or not _read(keys.filter(pk=(tenant, definition.name, holding.key))):
+            yield holding
 
 
 # A new period.
 
 
 def _warn_of_periods(alias: str) -> Iterator[str]:
-    """Compare with the stored periods, which only a starting worker replaces."""
+    """Compare the declared periods with the stored ones, which only a starting worker replaces."""
     periods = {limit.name: limit.period or _DEFAULT_PERIOD for limit in registry.limits()}
     if not periods:
         return
@@ -188,6 +198,6 @@ def _list_overrides(alias: str, limit: Limit) -> list[str]:
     prefix = f"{LIMIT}{limit.name}/"
     keyed = LimitOverride.objects.using(alias).filter(gate__startswith=prefix, per_period__gt=0)
     labels = [f"{limit.per_period_override} for all jobs"] if limit.per_period_override else []
-    for override in _read(keyed.order_by("gate")[: _NAMED + 1]):
+    for override in _read(keyed.order_by("gate")[: _MAX_NAMED_ROWS + 1]):
         labels.append(f"{override.per_period} for {override.gate.removeprefix(prefix)}")
     return labels

@@ -47,7 +47,8 @@ def check_live(connection: psycopg.Connection[Any], settings: PgJobsSettings) ->
 
 def _check_wake_ups(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Check:
     """Listen the way a worker does, and notify the way a producer does."""
-    name, rule = _("LISTEN/NOTIFY"), _("a test notification does not arrive")
+    name = _("LISTEN/NOTIFY")
+    rule = _("a test notification does not arrive")
     if not settings.listen:
         return Check("listen", name, _("disabled; workers poll"), rule)
     alias = settings.listen_database or settings.database
@@ -101,7 +102,8 @@ def _check_clock(connection: psycopg.Connection[Any]) -> Check:
 
 
 def _check_schema(connection: psycopg.Connection[Any]) -> Check:
-    name, rule = _("Schema"), _("an index, column or parameter differs from the migrations")
+    name = _("Schema")
+    rule = _("an index, column or parameter differs from the migrations")
     try:
         drifts = find_drift(connection)
     except errors.InsufficientPrivilege:
@@ -118,23 +120,24 @@ def _difference(drift: Drift) -> Finding:
         if drift.found is None
         else _("The %(kind)s %(name)s differs from the migrations.")
     )
-    wanted = _("Expected: %(wanted)s") % {"wanted": drift.wanted.definition}
-    found = _("Found: %(found)s") % {"found": drift.found} if drift.found else ""
+    expected = _("Expected: %(wanted)s") % {"wanted": drift.wanted.definition}
+    actual = _("Found: %(found)s") % {"found": drift.found} if drift.found else ""
     steps = tuple(_correction(drift))
-    return Finding(text % values, "" if steps else f"{wanted} {found}".rstrip(), steps)
+    return Finding(text % values, "" if steps else f"{expected} {actual}".rstrip(), steps)
 
 
 def _correction(drift: Drift) -> list[Step]:
-    wanted = drift.wanted
-    title, text = _("Restore it"), _("This does not block reads or writes.")
-    if wanted.kind == "parameter":
-        table, parameter = wanted.name.split(".")
-        command = f"ALTER TABLE {table} SET ({parameter} = {wanted.definition});"
+    expected = drift.wanted
+    title = _("Restore it")
+    text = _("This does not block reads or writes.")
+    if expected.kind == "parameter":
+        table, parameter = expected.name.split(".")
+        command = f"ALTER TABLE {table} SET ({parameter} = {expected.definition});"
         return [Step(title, text, command)]
     # An index on a partitioned table cannot be created concurrently.
-    if wanted.kind == "index" and " ON ONLY " not in wanted.definition:
-        create = wanted.definition.replace(" INDEX ", " INDEX CONCURRENTLY ", 1)
-        drop = f"DROP INDEX CONCURRENTLY {wanted.name};\n" if drift.found else ""
+    if expected.kind == "index" and " ON ONLY " not in expected.definition:
+        create = expected.definition.replace(" INDEX ", " INDEX CONCURRENTLY ", 1)
+        drop = f"DROP INDEX CONCURRENTLY {expected.name};\n" if drift.found else ""
         return [Step(title, text, f"{drop}{create};")]
     return []
 
@@ -226,5 +229,8 @@ def _check_schedules(connection: psycopg.Connection[Any], settings: PgJobsSettin
         _("Schedules"),
         _("not in sync") if unsynced else _("no lasting difference"),
         _("they differ from the workers' code for longer than a deploy"),
-        tuple(Finding(one.text, one.detail) for one in map(unsynced_schedules_problem, unsynced)),
+        tuple(
+            Finding(problem.text, problem.detail)
+            for problem in map(unsynced_schedules_problem, unsynced)
+        ),
     )

@@ -48,12 +48,13 @@ def explain_misnumbered(alias: str) -> str | None:
     """Return why a shard's job ids could collide with another's, or None if they cannot."""
     if not get_settings().shards:
         return None
-    found, wanted = read_shard_number(connections[alias]), get_shards()[alias].number
-    if found is None:
+    actual = read_shard_number(connections[alias])
+    expected = get_shards()[alias].number
+    if actual is None:
         return f"Shard {alias!r} has no number yet. Run manage.py migrate --database {alias}."
-    if found != wanted:
+    if actual != expected:
         return (
-            f"Database {alias!r} is shard number {found}, but the settings say {wanted}. A "
+            f"Database {alias!r} is shard number {actual}, but the settings say {expected}. A "
             "shard's number never changes, and a copy of one shard cannot serve as another. "
             "Check DATABASES and PGJOBS['SHARDS']."
         )
@@ -77,7 +78,8 @@ def list_unapplied(connection: BaseDatabaseWrapper) -> list[str]:
         django.db.OperationalError: the server cannot be reached.
     """
     loader = ThreadSafeLoader(connection)
-    graph, applied = loader.graph, loader.applied_migrations
+    graph = loader.graph
+    applied = loader.applied_migrations
     leaves = (leaf for leaf in graph.leaf_nodes(_APP) if leaf not in applied)
     plan = dict.fromkeys(node for leaf in leaves for node in graph.forwards_plan(leaf))
     return [name for app, name in plan if app == _APP and (app, name) not in applied]

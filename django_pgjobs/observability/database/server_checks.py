@@ -29,7 +29,7 @@ LONGEST_IDLE: Final = timedelta(minutes=10)
 MOST_WAL: Final = 2**30
 _MOST_CONNECTIONS: Final = 0.8
 _LONGEST_LAG: Final = timedelta(minutes=1)
-_IDS: Final = 2**31
+_TRANSACTION_IDS: Final = 2**31
 _FEWEST_IDS: Final = 1_000_000_000
 _MOST_NOTIFICATIONS: Final = 0.5
 
@@ -52,82 +52,88 @@ def check_server(state: ServerState, *, names_all_locks: bool = False) -> list[C
 
 
 def _check_vacuum(state: ServerState) -> Check:
-    oldest = max((found.transactions for found in state.open), default=0)
-    held = ngettext("%(count)s transaction behind", "%(count)s transactions behind", oldest)
+    oldest = max((transaction.transactions for transaction in state.open), default=0)
+    behind = ngettext("%(count)s transaction behind", "%(count)s transactions behind", oldest)
     return Check(
         "vacuum",
         _("Vacuum held back"),
-        held % {"count": grouped(oldest)} if oldest else _("no"),
+        behind % {"count": grouped(oldest)} if oldest else _("no"),
         _("over 1,000,000 transactions behind, or a transaction is idle for 10 min"),
-        tuple(_holder(found) for found in state.open if _is_too_old(found, state.age)),
+        tuple(
+            _vacuum_finding(transaction)
+            for transaction in state.open
+            if _is_too_old(transaction, state.age)
+        ),
     )
 
 
-def _is_too_old(found: OpenTransaction, checked_ago: timedelta) -> bool:
-    # Its age at the time of the check, because it may have ended since.
-    is_abandoned = found.is_idle and age_of(found.since) - checked_ago > LONGEST_IDLE
-    return found.transactions > OLD_HORIZON or is_abandoned
+def _is_too_old(transaction: OpenTransaction, checked_ago: timedelta) -> bool:
+    # Use the transaction's age at the time of the check, because it may have ended since.
+    is_abandoned = transaction.is_idle and age_of(transaction.since) - checked_ago > LONGEST_IDLE
+    return transaction.transactions > OLD_HORIZON or is_abandoned
 
 
-def _holder(found: OpenTransaction) -> Finding:
+def _vacuum_finding(transaction: OpenTransaction) -> Finding:
     values = {
-        "name": found.name,
-        "time": duration(age_of(found.since)),
-        "application": found.application or _("Unnamed session"),
-        "owner": found.owner,
-        "client": found.client or _("the database host"),
+        "name": transaction.name,
+        "time": duration(age_of(transaction.since)),
+        "application": transaction.application or _("Unnamed session"),
+        "owner": transaction.owner,
+        "client": transaction.client or _("the database host"),
     }
-    text, detail = _holder_messages(found)
-    held = _("Vacuum cannot remove rows that the last %(count)s transactions deleted.")
+    text, detail = _vacuum_messages(transaction)
+    effect = _("Vacuum cannot remove rows that the last %(count)s transactions deleted.")
     return Finding(
         text % values,
-        f"{detail % values} {held % {'count': grouped(found.transactions)}}".strip(),
-        tuple(_steps_against(found)),
-        found.query,
+        f"{detail % values} {effect % {'count': grouped(transaction.transactions)}}".strip(),
+        tuple(_vacuum_steps(transaction)),
+        transaction.query,
     )
 
 
-def _holder_messages(found: OpenTransaction) -> tuple[str, str]:
+def _vacuum_messages(transaction: OpenTransaction) -> tuple[str, str]:
     session = _("%(application)s (role %(owner)s, from %(client)s, pid %(name)s).")
-    match found.kind:
+    match transaction.kind:
         case "prepared":
             return _("A prepared transaction has held back vacuum for %(time)s."), "%(name)s."
         case "slot":
             return _("Replication slot %(name)s is holding back vacuum."), ""
         case "standby":
             return _("A query on a standby is holding back vacuum."), session
-        case _ if found.is_idle:
+        case _ if transaction.is_idle:
             return _("An idle transaction has held back vacuum for %(time)s."), session
     return _("A query has held back vacuum for %(time)s."), session
 
 
-def _steps_against(found: OpenTransaction) -> Iterator[Step]:
+def _vacuum_steps(transaction: OpenTransaction) -> Iterator[Step]:
     prevent = _("Prevent this in the future")
     undone = _("Its uncommitted changes are rolled back.")
-    match found.kind:
-        case "prepared" if found.name.startswith(f"'{MOVE} "):
-            # Not by hand: a rollback could duplicate the tenant's jobs, and a commit lose them.
+    match transaction.kind:
+        case "prepared" if transaction.name.startswith(f"'{MOVE} "):
+            # Suggest no SQL: a rollback could duplicate the tenant's jobs, and a commit lose them.
             yield Step(_("Finish the tenant move"), _("Run manage.py pgjobs_move_tenant."), "")
         case "prepared":
-            yield Step(_("Roll it back"), undone, f"ROLLBACK PREPARED {found.name};")
-        case "slot" if found.is_idle:
-            yield _drop_slot(found.name)
+            yield Step(_("Roll it back"), undone, f"ROLLBACK PREPARED {transaction.name};")
+        case "slot" if transaction.is_idle:
+            yield _drop_slot(transaction.name)
         # A slot cannot be dropped while its standby is connected.
         case "standby" | "slot":
             text = _("Run this on the standby. Long queries there may then be cancelled.")
             yield configure_server(prevent, text, hot_standby_feedback="off")
-        case _ if found.is_idle:
-            yield _terminate(found.name)
+        case _ if transaction.is_idle:
+            yield _terminate(transaction.name)
             text = _("PostgreSQL will then terminate this role's idle transactions automatically.")
             setting = "idle_in_transaction_session_timeout = '10min'"
-            yield Step(prevent, text, f"ALTER ROLE {found.owner} SET {setting};")
+            yield Step(prevent, text, f"ALTER ROLE {transaction.owner} SET {setting};")
         case _:
-            yield Step(_("Cancel the query"), undone, f"SELECT pg_cancel_backend({found.name});")
+            yield Step(
+                _("Cancel the query"), undone, f"SELECT pg_cancel_backend({transaction.name});"
+            )
 
 
 def _terminate(pid: int | str) -> Step:
     undone = _("Its uncommitted changes are rolled back.")
-    # In the title, because some messages leave out a step's text.
+    # The caveat is in the title, because some messages leave out a step's text.
     title = _("Terminate the session (behind Pgpool-II, stop its client instead)")
     return Step(title, undone, f"SELECT pg_terminate_backend({pid});")
 
@@ -142,47 +148,52 @@ def check_locks(state: ServerState, *, names_all: bool) -> Check:
 
     With ``names_all``, also report locks that are recent or whose age is hidden from our role.
     """
-    waiting = sum(found.waiting for found in state.blockers)
+    waiting = sum(blocker.waiting for blocker in state.blockers)
     sessions = ngettext("%(count)s session waiting", "%(count)s sessions waiting", waiting)
     # Use the age at the time of the check: a lock that was new then has probably been released.
     ages = [
-        (found, max(age_of(found.since) - state.age, timedelta(0))) for found in state.blockers
+        (blocker, max(age_of(blocker.since) - state.age, timedelta(0)))
+        for blocker in state.blockers
     ]
     return Check(
         "locks",
         _("Locks on the job tables"),
         sessions % {"count": grouped(waiting)} if waiting else _("no sessions waiting"),
         _("a session has waited for 10 s, or a whole table has been locked for 10 s"),
-        tuple(_blocker(found, age) for found, age in ages if names_all or age >= LONGEST_BLOCK),
+        tuple(
+            _lock_finding(blocker, age)
+            for blocker, age in ages
+            if names_all or age >= LONGEST_BLOCK
+        ),
     )
 
 
-def _blocker(found: Blocker, age: timedelta) -> Finding:
+def _lock_finding(blocker: Blocker, age: timedelta) -> Finding:
     values = {
-        "name": found.pid,
+        "name": blocker.pid,
         "time": duration(age),
-        "table": found.table_name,
-        "application": found.application or _("Unnamed session"),
-        "owner": found.owner,
-        "client": found.client or _("the database host"),
-        "waiting": grouped(found.waiting),
+        "table": blocker.table_name,
+        "application": blocker.application or _("Unnamed session"),
+        "owner": blocker.owner,
+        "client": blocker.client or _("the database host"),
+        "waiting": grouped(blocker.waiting),
     }
     text = (
         _("Table %(table)s has been locked for %(time)s.")
-        if found.table_name
+        if blocker.table_name
         else _("A session has been blocking other sessions for %(time)s.")
     )
-    if found.table_name and age < LONGEST_BLOCK:
+    if blocker.table_name and age < LONGEST_BLOCK:
         text = _("Table %(table)s is locked.")
     detail = _("%(application)s (role %(owner)s, from %(client)s, pid %(name)s).")
     others = ngettext(
         "It is blocking %(waiting)s session.",
         "It is blocking %(waiting)s sessions.",
-        found.waiting,
+        blocker.waiting,
     )
-    waiting = others % values if found.waiting else ""
-    steps = (_terminate(found.pid),)
-    return Finding(text % values, f"{detail % values} {waiting}".rstrip(), steps, found.query)
+    waiting = others % values if blocker.waiting else ""
+    steps = (_terminate(blocker.pid),)
+    return Finding(text % values, f"{detail % values} {waiting}".rstrip(), steps, blocker.query)
 
 
 def _check_slots(state: ServerState) -> Check:
@@ -237,7 +248,8 @@ def _check_replication(state: ServerState) -> Check:
 
 
 def _check_connections(state: ServerState) -> Check:
-    used, allowed = state.connections.used, state.connections.allowed
+    used = state.connections.used
+    allowed = state.connections.allowed
     values = {"used": used, "allowed": allowed, "workers": state.connections.workers}
     finding = Finding(
         _("%(used)d of %(allowed)d connections are in use.") % values,
@@ -261,9 +273,9 @@ def _check_connections(state: ServerState) -> Check:
 
 
 def _check_ids(state: ServerState) -> Check:
-    left = {"left": grouped(_IDS - state.oldest_id)}
+    values = {"left": grouped(_TRANSACTION_IDS - state.oldest_id)}
     finding = Finding(
-        _("Only %(left)s transaction IDs are left before wraparound.") % left,
+        _("Only %(left)s transaction IDs are left before wraparound.") % values,
         _("When they run out, PostgreSQL rejects all writes."),
         (
             Step(
@@ -281,9 +293,9 @@ def _check_ids(state: ServerState) -> Check:
     return Check(
         "ids",
         _("Transaction IDs left"),
-        left["left"],
+        values["left"],
         _("under 1,000,000,000"),
-        (finding,) if _IDS - state.oldest_id < _FEWEST_IDS else (),
+        (finding,) if _TRANSACTION_IDS - state.oldest_id < _FEWEST_IDS else (),
     )
 
 

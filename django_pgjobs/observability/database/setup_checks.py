@@ -110,15 +110,15 @@ def _check_autovacuum(state: DatabaseState) -> Check:
 
 
 def _check_memory(state: DatabaseState) -> Check:
-    # autovacuum_work_mem is -1 unless it overrides the other one.
+    # autovacuum_work_mem is -1 unless it overrides maintenance_work_mem.
     sizes = {name: 1024 * size for name, size in sorted(state.memory.items()) if size > 0}
     needed = max(_LEAST_MEMORY, _BYTES_PER_DEAD_ROW * state.jobs.dead)
     advised = f"'{max(256, 2 * needed // 2**20)}MB'"
-    shown = ", ".join(f"{name}: {filesizeformat(size)}" for name, size in sizes.items())
+    summary = ", ".join(f"{name}: {filesizeformat(size)}" for name, size in sizes.items())
     return Check(
         "memory",
         _("Memory for vacuum"),
-        shown or _("not run"),
+        summary or _("not run"),
         _("under 64 MB, or too little for the dead rows of jobs_active"),
         tuple(
             Finding(

@@ -72,7 +72,7 @@ def find_hold(connection: Executor, job: ActiveJob, now: datetime) -> Hold:
 
 
 def behind_others(hold: Hold, job: ActiveJob) -> Hold:
-    """Amend the hold of a job that isn't first in line: a limit's free capacity isn't its own."""
+    """Amend the hold of a job that isn't first in line: the jobs ahead get any free capacity."""
     prefix, gate = split_gate(str(job.held_by))
     if prefix != LIMIT or str(job.held_by).startswith(SCHEDULE):
         return hold
@@ -89,31 +89,38 @@ def reason_of(breaker: Breaker | BreakerState) -> str:
     """Translate a breaker's stored reason, unless an operator wrote it."""
     if counts := _TOO_MANY_FAILURES.fullmatch(breaker.reason):
         return _("%(failures)s of %(seen)s attempts failed in %(seconds)s s.") % counts.groupdict()
-    known = {
+    translations = {
         "It lets probes through.": _("It lets probes through."),
         "Too many jobs failed in a row.": _("Too many jobs failed in a row."),
         "A probe failed.": _("A probe failed."),
         PACING: _("The receiver answered 429, so events are sent as fast as it accepts them."),
     }
-    return known.get(breaker.reason, str(breaker.reason))
+    return translations.get(breaker.reason, str(breaker.reason))
 
 
 def explain_breaker(job: ActiveJob, breaker: Breaker, now: datetime) -> Hold:
     """Explain that a job is blocked by an open or half-open circuit breaker."""
     text = _("Job #%(job)d is blocked by breaker '%(breaker)s', which is %(state)s.")
-    then = _("No probe is scheduled. You can close it in the admin, under Limits.")
+    advice = _("No probe is scheduled. You can close it in the admin, under Limits.")
     values = {"job": job.pk, "breaker": breaker.label, "state": breaker.get_state_display()}
     if breaker.retry_at is not None and breaker.retry_at <= now:
-        then = _("Its probes are due. They run only while the maintenance process is running.")
+        advice = _("Its probes are due. They run only while the maintenance process is running.")
     elif breaker.retry_at is not None:
-        then = _("The next probes run in %(time)s. You can close it in the admin, under Limits.")
+        advice = _("The next probes run in %(time)s. You can close it in the admin, under Limits.")
         values["time"] = span(breaker.retry_at - now)
-    return Hold(text % values, f"{reason_of(breaker)} {then % values}".lstrip())
+    return Hold(text % values, f"{reason_of(breaker)} {advice % values}".lstrip())
 
 
 def explain_job_pause(connection: Executor, job: ActiveJob) -> Hold | None:
     """Explain that all jobs with a job's name are paused; return None if they are not."""
-    pause = next((p for p in read_job_pauses(connection) if job.job_name in p.job_names), None)
+    pause = next(
+        (
+            job_pause
+            for job_pause in read_job_pauses(connection)
+            if job.job_name in job_pause.job_names
+        ),
+        None,
+    )
     if pause is None:
         return None
     values = {
@@ -135,13 +142,13 @@ def explain_job_pause(connection: Executor, job: ActiveJob) -> Hold | None:
 
 
 def _find_job_pause(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
-    return explain_job_pause(connection, job) or _over(job, _("the end of a pause"))
+    return explain_job_pause(connection, job) or _ended_hold(job, _("the end of a pause"))
 
 
 def _find_breaker(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
     breaker = Breaker.objects.filter(pk=name).exclude(state=Breaker.State.CLOSED).first()
     if breaker is None:
-        return _over(job, _("breaker '%(name)s'") % {"name": gate_label(name)})
+        return _ended_hold(job, _("breaker '%(name)s'") % {"name": gate_label(name)})
     return explain_breaker(job, breaker, now)
 
 
@@ -151,7 +158,7 @@ def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) 
         return _explain_earlier_run(connection, job, limit)
     spare = max(0, limit.per_period - (job.held_cost or 1)) if limit and limit.per_period else 0
     free = read_limit_capacity(connection, LIMIT + gate, spare=spare)
-    shortage = None if limit is None or free is None else _shortage(job, limit, free)
+    shortage = None if limit is None or free is None else _explain_shortage(job, limit, free)
     if free is not None and free.exhausted_for:
         hold = _explain_exhaustion(job, gate, now, free.exhausted_for)
         if shortage and free.opens_in and free.opens_in > free.exhausted_for:
@@ -159,14 +166,14 @@ def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) 
         return hold
     shortage = shortage or _explain_position(connection, job)
     if shortage is None:
-        return _over(job, _("limit '%(name)s'") % {"name": gate})
+        return _ended_hold(job, _("limit '%(name)s'") % {"name": gate})
     return Hold(_blocked_by_limit(job, gate), shortage)
 
 
 def _explain_earlier_run(connection: Executor, job: ActiveJob, limit: LimitRule) -> Hold:
     running = list_blockers(connection, [limit.gate], most=1)
     if not running:
-        return _over(job, _("another run of its schedule"))
+        return _ended_hold(job, _("another run of its schedule"))
     text = _("Job #%(job)d is waiting for job #%(other)d, another run of schedule '%(name)s'.")
     details = _('The runs of a schedule start one at a time, unless it has overlap="allow".')
     values = {"job": job.pk, "other": running[0].id, "name": limit.name}
@@ -187,18 +194,18 @@ def _blocked_by_limit(job: ActiveJob, gate: str) -> str:
     return _("Job #%(job)d is blocked by limit '%(limit)s'.") % {"job": job.pk, "limit": gate}
 
 
-def _explain_exhaustion(job: ActiveJob, gate: str, now: datetime, left: timedelta) -> Hold:
+def _explain_exhaustion(job: ActiveJob, gate: str, now: datetime, remaining: timedelta) -> Hold:
     text = _("Job #%(job)d is blocked by limit '%(limit)s', which is exhausted until %(time)s.")
     details = _(
         "A job raised LimitExhausted. The jobs resume in %(left)s, or when you resume the limit "
         "in the admin, under Limits."
     )
-    until = f"{local_time(now + left):%H:%M:%S %Z}"
-    values = {"job": job.pk, "limit": gate, "time": until, "left": span(left)}
+    until = f"{local_time(now + remaining):%H:%M:%S %Z}"
+    values = {"job": job.pk, "limit": gate, "time": until, "left": span(remaining)}
     return Hold(text % values, details % values)
 
 
-def _shortage(job: ActiveJob, limit: LimitRule, free: LimitCapacity) -> str | None:
+def _explain_shortage(job: ActiveJob, limit: LimitRule, free: LimitCapacity) -> str | None:
     """Explain why a limit has no capacity for a job; return None if it has enough."""
     cost = job.held_cost or 1
     if limit.is_key_paused:
@@ -225,7 +232,7 @@ def _find_group(connection: Executor, job: ActiveJob, gate: str, now: datetime) 
     key = gate.partition("/")[2]
     first = find_next_of_group(connection, GROUP + gate)
     if first in {None, job.pk}:
-        return _over(job, _("its turn in group '%(name)s'") % {"name": key})
+        return _ended_hold(job, _("its turn in group '%(name)s'") % {"name": key})
     text = _(
         "Job #%(job)d is waiting for job #%(first)d, because jobs in group '%(group)s' run one at "
         "a time. If that job is not needed, cancel it: manage.py pgjobs_cancel %(first)d"
@@ -236,7 +243,7 @@ def _find_group(connection: Executor, job: ActiveJob, gate: str, now: datetime) 
 def _find_job(connection: Executor, job: ActiveJob, parent: str, now: datetime) -> Hold:
     awaited = ActiveJob.objects.filter(pk=int(parent)).only("job_name").first()
     if awaited is None:
-        return _parent_is_over(job, _("job #%(id)s") % {"id": parent})
+        return _ended_dependency(job, _("job #%(id)s") % {"id": parent})
     # A hook is newer than the successor that waits for it, unlike most parents.
     if awaited.pk > job.pk and (reason := explain_wait_for_hook(job, awaited)):
         return Hold(reason, job_id=awaited.pk)
@@ -246,15 +253,20 @@ def _find_job(connection: Executor, job: ActiveJob, parent: str, now: datetime) 
 
 def _find_batch(connection: Executor, job: ActiveJob, batch: str, now: datetime) -> Hold:
     members = ActiveJob.objects.filter(batch_id=int(batch)).order_by("id")
-    left = list(members.values_list("id", flat=True)[:COUNT_AT_MOST])
-    if not left:
-        return _parent_is_over(job, _("batch #%(id)s") % {"id": batch})
+    unfinished_ids = list(members.values_list("id", flat=True)[:COUNT_AT_MOST])
+    if not unfinished_ids:
+        return _ended_dependency(job, _("batch #%(id)s") % {"id": batch})
     text = _(
         "Job #%(job)d depends on batch #%(batch)s, which has %(jobs)s left to finish, starting "
         "with job #%(first)d."
     )
-    values = {"job": job.pk, "batch": batch, "jobs": count_jobs(len(left)), "first": left[0]}
-    return Hold(text % values, job_id=left[0])
+    values = {
+        "job": job.pk,
+        "batch": batch,
+        "jobs": count_jobs(len(unfinished_ids)),
+        "first": unfinished_ids[0],
+    }
+    return Hold(text % values, job_id=unfinished_ids[0])
 
 
 def _find_successor(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
@@ -262,7 +274,7 @@ def _find_successor(connection: Executor, job: ActiveJob, name: str, now: dateti
     return Hold(text % {"job": job.pk}, is_over=True)
 
 
-def _parent_is_over(job: ActiveJob, what: str) -> Hold:
+def _ended_dependency(job: ActiveJob, what: str) -> Hold:
     text = _(
         "Job #%(job)d was waiting for %(what)s and will be unblocked within seconds, if all its "
         "dependencies are met. Otherwise it waits for the next one, or is cancelled."
@@ -270,7 +282,7 @@ def _parent_is_over(job: ActiveJob, what: str) -> Hold:
     return Hold(text % {"job": job.pk, "what": what}, is_over=True)
 
 
-def _over(job: ActiveJob, what: str) -> Hold:
+def _ended_hold(job: ActiveJob, what: str) -> Hold:
     text = _("Job #%(job)d was waiting for %(what)s and will be unblocked within seconds.")
     return Hold(text % {"job": job.pk, "what": what}, is_over=True)
 

@@ -1,4 +1,7 @@
-"""Name the session whose lock a running job is waiting for. No query is quoted: it has values."""
+"""Name the session whose lock a running job is waiting for.
+
+The session's query is never quoted, because it may contain private values.
+"""
 
 from __future__ import annotations
 

@@ -79,7 +79,9 @@ class Snapshot:
 
     def workers_of(self, queue: str) -> list[JobWorker]:
         """Return the workers that serve a queue and are not draining."""
-        return [one for one in self.workers if queue in one.queues and not one.is_draining]
+        return [
+            worker for worker in self.workers if queue in worker.queues and not worker.is_draining
+        ]
 
 
 def take_snapshot(
@@ -95,7 +97,7 @@ def take_snapshot(
         last = attempts.first()
         is_moved = last and (last.job_name, last.queue_name) != (job.job_name, job.queue_name)
         if last and is_moved and was_refused(last.fingerprint):
-            # That a worker couldn't run it before the move says nothing about it now.
+            # The job was moved after a worker refused it, so that refusal no longer applies.
             last = None
         now = read_clock(connection).now
         return Snapshot(
@@ -202,8 +204,8 @@ def find_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         return
     elif any(job.queue_name in worker.queues for worker in snapshot.workers):
         text = _("All workers for queue '%(queue)s' are draining.") % {"queue": job.queue_name}
-        then = _("Stop draining one of them, or start another worker.")
-        yield f"{text} {then}"
+        advice = _("Stop draining one of them, or start another worker.")
+        yield f"{text} {advice}"
     elif is_task:
         text = _("Queue '%(queue)s' has no workers. Start one: celery worker -Q %(queue)s")
         yield text % {"queue": job.queue_name}
@@ -220,9 +222,9 @@ def find_unknown(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     last = snapshot.last_attempt
     if last is not None and is_unknown_job(last.error_class):
         text = _("Worker %(worker)s could not run job #%(job)d.")
-        then = _("Deploy the code that defines the job, and restart the workers.")
+        fix = _("Deploy the code that defines the job, and restart the workers.")
         values = {"worker": snapshot.name_of(last.worker_id), "job": job.pk}
-        yield f"{text % values} {last.error_message} {then}"
+        yield f"{text % values} {last.error_message} {fix}"
     elif last is not None and was_refused(last.fingerprint):
         advice = advice_on_refusal(last.error_class)
         if advice is not None:
@@ -246,8 +248,8 @@ def find_cap(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     if cap.is_held:
         # Do not suggest raising the cap: the jobs would run while their data is being moved.
         text = _("Tenant %(tenant)s is on hold for a move between shards.")
-        then = _("Finish the move with manage.py pgjobs_move_tenant.")
-        yield f"{text % {'tenant': label_of(job.tenant_id)}} {then}"
+        advice = _("Finish the move with manage.py pgjobs_move_tenant.")
+        yield f"{text % {'tenant': label_of(job.tenant_id)}} {advice}"
     elif cap.running >= cap.cap:
         text = _(
             "Tenant %(tenant)s is at its concurrency cap of %(jobs)s, with %(running)d running. "
@@ -261,7 +263,8 @@ def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if other jobs will be claimed or unblocked first."""
     if not snapshot.ahead:
         return
-    jobs, tenant = count_jobs(snapshot.ahead), label_of(job.tenant_id)
+    jobs = count_jobs(snapshot.ahead)
+    tenant = label_of(job.tenant_id)
     if job.held_by and job.tenant_id:
         text = _("Job #%(job)d is in line behind %(jobs)s of tenant %(tenant)s.")
         tenant = tenant.removesuffix(".")
@@ -278,17 +281,21 @@ def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 
 def has_free_worker(snapshot: Snapshot, queue: str) -> bool:
     """Return whether a worker had a free slot at its last heartbeat, and may still have one."""
-    if not (workers := [one for one in snapshot.workers_of(queue) if one.free_for(queue)]):
+    if not (
+        free_workers := [worker for worker in snapshot.workers_of(queue) if worker.free_for(queue)]
+    ):
         return False
-    every = snapshot.workers_of(queue)
-    slots = sum(one.slots.get(queue, {}).get("all", one.concurrency) for one in every)
-    if snapshot.ahead and 2 * sum(one.free_for(queue) for one in workers) <= slots:
+    all_workers = snapshot.workers_of(queue)
+    slots = sum(
+        worker.slots.get(queue, {}).get("all", worker.concurrency) for worker in all_workers
+    )
+    if snapshot.ahead and 2 * sum(worker.free_for(queue) for worker in free_workers) <= slots:
         # With a backlog, a few free slots are only between two jobs.
         return False
-    full_at = sum(one.running + one.free_for(queue) for one in workers)
-    ids = [one.pk for one in workers]
+    full_at = sum(worker.running + worker.free_for(queue) for worker in free_workers)
+    ids = [worker.pk for worker in free_workers]
     counts = count_in_flight(snapshot.connection, ids, tenant_id=None, limit=full_at)
-    return sum(one.jobs for one in counts) < full_at
+    return sum(count.jobs for count in counts) < full_at
 
 
 def explain_free_slots(snapshot: Snapshot, job: ActiveJob, has_free_slot: bool) -> str:
@@ -308,7 +315,7 @@ def explain_free_slots(snapshot: Snapshot, job: ActiveJob, has_free_slot: bool) 
     counts = count_in_flight(
         snapshot.connection, workers, tenant_id=tenant_id, limit=_NAMES_LISTED
     )
-    names = ", ".join(f"{one.job_name} ({one.jobs})" for one in counts)
+    names = ", ".join(f"{count.job_name} ({count.jobs})" for count in counts)
     jobs = _("Their jobs in flight include: %(names)s.") % {"names": names}
     sentences = [busy, jobs] if counts else [busy]
     definition = registry.peek(job.job_name)

@@ -25,12 +25,12 @@ from .steps import find_failed_step
 
 
 def warn_of_work(error_class: str | None) -> str:
-    """Warn if a handler was interrupted by this error. Otherwise return nothing."""
+    """Return a warning if this error has interrupted a handler, or else an empty string."""
     return _(forecasts.INTERRUPTED) if error_class in forecasts.INTERRUPTIONS else ""
 
 
 def warn_of_order(*, is_grouped: bool) -> str:
-    """Warn that a job of a group would run out of order. Otherwise return nothing."""
+    """Return a warning that a job of a group would run out of order, or else an empty string."""
     return _(forecasts.OUT_OF_ORDER) if is_grouped else ""
 
 
@@ -89,7 +89,7 @@ def _is_interrupted_task(job: CompletedJob) -> bool:
 
 
 def explain_refusal(job: BaseJob) -> str:
-    """Say why a redrive would not run a dead or cancelled job. Otherwise return nothing."""
+    """Say why a redrive would not run a dead or cancelled job, or return an empty string."""
     connection = get_connection()
     check = next(iter(check_redrives(connection, [JobId(job.pk)], all_aliases())), None)
     if check is None:
@@ -99,13 +99,16 @@ def explain_refusal(job: BaseJob) -> str:
     if unmet := find_unmet(connection, [job.pk], manual=True):
         failed_id = unmet[check.id]
         parents = check_redrives(connection, [failed_id] if failed_id else [], all_aliases())
-        if not parents or any(one.is_erased or one.holder_id for one in (check, *parents)):
-            then = _("To run it anyway, enqueue it again.")
+        has_obstacle = any(
+            job_check.is_erased or job_check.holder_id for job_check in (check, *parents)
+        )
+        if not parents or has_obstacle:
+            advice = _("To run it anyway, enqueue it again.")
         elif find_unmet(connection, [job.pk]):
-            then = _("It comes back with job #%(job)d.")
+            advice = _("It comes back with job #%(job)d.")
         else:
-            then = _("Retry job #%(job)d first.")
-        return _(forecasts.UNMET) + " " + then % {"job": failed_id}
+            advice = _("Retry job #%(job)d first.")
+        return _(forecasts.UNMET) + " " + advice % {"job": failed_id}
     if check.holder_id:
         text = (
             _("A superseded job can't be retried. The latest job with its key is #%(job)d.")

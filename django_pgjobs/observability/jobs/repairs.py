@@ -24,7 +24,7 @@ from ..status.remedies import Action, Remedy, remedy
 from .steps import find_failed_step, steps_of
 
 #: A sentence names this many steps, and counts the others.
-_NAMED: Final = 20
+_MAX_NAMED_STEPS: Final = 20
 
 _HAS_FINISHED: Final = Q(kind="step", error=None) & ~is_unfinished()
 
@@ -38,7 +38,7 @@ def find_repeated_failure(job: BaseJob) -> JobStep | None:
 
 
 def _find_unmarked_failure(job: CompletedJob) -> JobStep | None:
-    """Go by the error's class, because a worker of an older release doesn't mark the step."""
+    """Match the step by its error's class, because a worker of an older release marks no step."""
     if job.status != JobStatus.DEAD or job.end_reason == EndReason.OUT_OF_ATTEMPTS:
         return None
     if (step := find_failed_step(job)) is None or step.result is None:
@@ -67,9 +67,9 @@ def explain_repeated_failure(job: BaseJob, step: JobStep) -> str:
             "Step '%(step)s' has saved an outdated failure. In the admin, retry from that step."
         )
         return text % {"step": step.name}
-    named = _("It failed in step '%(step)s'.") % {"step": step.name}
-    then = _("A plain retry would fail again. In the admin, retry from a step.")
-    return " ".join([named, then, *_describe_later(job, step)])
+    where = _("It failed in step '%(step)s'.") % {"step": step.name}
+    advice = _("A plain retry would fail again. In the admin, retry from a step.")
+    return " ".join([where, advice, *_describe_later(job, step)])
 
 
 def advice_on_recorded_failure(job_id: int | None) -> Remedy:
@@ -84,14 +84,14 @@ def advice_on_recorded_failure(job_id: int | None) -> Remedy:
 
 
 def describe_retry(job: BaseJob) -> list[str]:
-    """Say what a plain redrive does to a workflow. A job without steps has nothing to say."""
+    """Say what a plain redrive does to a workflow. The list is empty for a job without steps."""
     steps = steps_of(job)
     if not steps.exists():
         return []
     repeated = find_repeated_failure(job)
     return [
         *([explain_repeated_failure(job, repeated)] if repeated else []),
-        *_list(
+        *_describe_steps(
             _("Steps that will run again (%(count)s): %(names)s."), steps.filter(is_unfinished())
         ),
         *warn_of_repeats(job),
@@ -102,19 +102,19 @@ def describe_retry(job: BaseJob) -> list[str]:
 
 def describe_retry_from(job: BaseJob, step: JobStep) -> list[str]:
     """Say what a redrive from a step runs again, and what it keeps."""
-    again = steps_of(job).filter(position__gte=step.position)
+    later_steps = steps_of(job).filter(position__gte=step.position)
     repeated = find_repeated_failure(job)
-    failed_picks = _("This would fail again, because step '%(step)s' keeps its recorded failure.")
+    fails_again = _("This would fail again, because step '%(step)s' keeps its recorded failure.")
     is_futile = repeated is not None and repeated.position < step.position
     return [
-        *([failed_picks % {"step": repeated.name}] if repeated and is_futile else []),
-        *_list(
+        *([fails_again % {"step": repeated.name}] if repeated and is_futile else []),
+        *_describe_steps(
             _("Steps that will run again (%(count)s): %(names)s."),
             steps_of(job).filter(Q(position__gte=step.position) | is_unfinished()),
         ),
         *_describe_later(job, step),
         *warn_of_repeats(job),
-        *_describe_kept(steps_of(job).exclude(name__in=again.values("name"))),
+        *_describe_kept(steps_of(job).exclude(name__in=later_steps.values("name"))),
         *describe_hooks(job),
     ]
 
@@ -136,9 +136,9 @@ def warn_of_repeats(job: BaseJob) -> Iterator[str]:
         "Step %(names)s has stopped early for a cancellation. A retry runs it again from its "
         "start."
     )
-    yield from _list(unstorable, steps.filter(IS_UNSTORABLE))
-    yield from _list(unknown, steps.filter(HAS_NO_OUTCOME))
-    yield from _list(stopped, steps.filter(stopped_early=True))
+    yield from _describe_steps(unstorable, steps.filter(IS_UNSTORABLE))
+    yield from _describe_steps(unknown, steps.filter(HAS_NO_OUTCOME))
+    yield from _describe_steps(stopped, steps.filter(stopped_early=True))
 
 
 def describe_hooks(job: BaseJob) -> Iterator[str]:
@@ -160,7 +160,7 @@ def describe_unreached(job: BaseJob) -> Iterator[str]:
     """Name the unfinished steps that a job's handler has returned without reaching."""
     steps = unreached_steps().filter(job_id=job.pk).order_by("position")
     text = _("The handler returned without reaching the unfinished step %(names)s.")
-    for sentence in _list(text, steps):
+    for sentence in _describe_steps(text, steps):
         yield f"{sentence} {advise_on_unreached()}"
 
 
@@ -180,19 +180,21 @@ def _describe_later(job: BaseJob, step: JobStep) -> Iterator[str]:
         text += " " + _(
             "If one of them has undone an earlier step, retry from the first step that was undone."
         )
-    return _list(text, later)
+    return _describe_steps(text, later)
 
 
 def _describe_kept(steps: QuerySet[Any]) -> Iterator[str]:
     finished = _("Finished steps that will not run again (%(count)s): %(names)s.")
     failed = _("Failed steps that will raise their recorded error again (%(count)s): %(names)s.")
-    yield from _list(finished, steps.filter(_HAS_FINISHED))
-    yield from _list(failed, steps.filter(result=FAILED))
+    yield from _describe_steps(finished, steps.filter(_HAS_FINISHED))
+    yield from _describe_steps(failed, steps.filter(result=FAILED))
 
 
-def _list(text: str, steps: QuerySet[Any]) -> Iterator[str]:
+def _describe_steps(text: str, steps: QuerySet[Any]) -> Iterator[str]:
     """Yield the sentence with the steps' ``count`` and ``names``, unless there are none."""
     names: Sequence[str] = list(steps.values_list("name", flat=True))
     if names:
-        quoted = [f"'{name}'" for name in names[:_NAMED]] + ["…"] * (len(names) > _NAMED)
+        quoted = [f"'{name}'" for name in names[:_MAX_NAMED_STEPS]]
+        if len(names) > _MAX_NAMED_STEPS:
+            quoted.append("…")
         yield text % {"count": grouped(len(names)), "names": ", ".join(quoted)}

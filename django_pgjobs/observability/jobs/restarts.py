@@ -19,12 +19,12 @@ def describe_predecessor(job: BaseJob) -> list[str]:
 
 
 def explain_wait_for_hook(job: ActiveJob, awaited: ActiveJob) -> str:
-    """Explain that a job waits for the hook of its predecessor. Return nothing if it doesn't."""
+    """Explain that a job waits for its predecessor's hook, or return an empty string."""
     parents = JobDependency.objects.values_list("parent_id", flat=True)
-    own = set(parents.filter(job_id=job.pk))
-    if awaited.pk in own:
+    parent_ids = set(parents.filter(job_id=job.pk))
+    if awaited.pk in parent_ids:
         return ""
-    predecessor_id = parents.filter(job_id=awaited.pk, parent_id__in=own).first()
+    predecessor_id = parents.filter(job_id=awaited.pk, parent_id__in=parent_ids).first()
     if predecessor_id is None:
         return ""
     text = _(

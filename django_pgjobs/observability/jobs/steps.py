@@ -45,7 +45,10 @@ def find_wait(job: BaseJob) -> JobStep | None:
 
 
 def _current_retries(**lookups: Any) -> QuerySet[JobStep]:
-    """Return the matching steps whose backoff their jobs are in. See fragments/repairs.sql."""
+    """Return the matching steps that their jobs are waiting to retry.
+
+    See fragments/repairs.sql.
+    """
     job = ActiveJob.objects.filter(pk=OuterRef("job_id"), status=JobStatus.RETRYABLE)
     failed = JobStep.objects.filter(kind="step", result=None, error__isnull=False)
     claim = Subquery(job.values("claims")[:1])
@@ -104,19 +107,21 @@ def describe_deadline(wait: JobStep, now: datetime) -> str:
 def explain_wait(job: ActiveJob, wait: JobStep, now: datetime) -> Hold:
     """Explain why a job is suspended, and which job has to finish first."""
     text = _("Job #%(job)d: %(wait)s.") % {"job": job.pk, "wait": describe_wait(wait)}
-    first, is_over = None, False
+    first_id = None
+    is_over = False
     if wait.kind == "receive":
         is_over = unread_messages(job).filter(sent_as__in=topics_of(wait)).exists()
         names = unread_messages(job).values_list("sent_as", flat=True).distinct()
-        for name in () if is_over else names[:20]:
-            if meant := find_misspelled(name, topics_of(wait)):
-                text += f" {describe_misnamed(name, meant)}"
+        if not is_over:
+            for name in names[:20]:
+                if meant := find_misspelled(name, topics_of(wait)):
+                    text += f" {describe_misnamed(name, meant)}"
     elif wait.is_watched:
-        # What it waits for is on this shard.
+        # A watched wait is for a job or batch on this shard.
         awaited = {"batch_id" if wait.kind == "batch" else "id": wait.awaited_id}
         jobs = ActiveJob.objects.filter(**awaited).order_by("id")
-        first = jobs.values_list("id", flat=True).first()
-        is_over = first is None
-    then = _("The wait is over, and it will continue within seconds.")
-    then = then if is_over else describe_deadline(wait, now)
-    return Hold(f"{text} {then}", job_id=first, is_over=is_over)
+        first_id = jobs.values_list("id", flat=True).first()
+        is_over = first_id is None
+    outlook = _("The wait is over, and it will continue within seconds.")
+    outlook = outlook if is_over else describe_deadline(wait, now)
+    return Hold(f"{text} {outlook}", job_id=first_id, is_over=is_over)

@@ -51,13 +51,16 @@ def own_frames(traceback: str) -> list[Frame]:
     They come from the final exception or, if it has no such frames, from the rest of the chain.
     """
     last = traceback[traceback.rfind(_CHAIN) + 1 :] if _CHAIN in traceback else traceback
-    return _own(last) or _own(traceback)
+    return _find_own_frames(last) or _find_own_frames(traceback)
 
 
-def _own(text: str) -> list[Frame]:
+def _find_own_frames(text: str) -> list[Frame]:
     return [
         Frame(
-            _shortened(match["path"]), int(match["line"]), match["function"], match["source"] or ""
+            _relative_path(match["path"]),
+            int(match["line"]),
+            match["function"],
+            match["source"] or "",
         )
         for match in _FRAME.finditer(text)
         if _is_own(match["path"])
@@ -70,6 +73,6 @@ def _is_own(path: str) -> bool:
     return not path.startswith((*BETWEEN, sysconfig.get_paths()["stdlib"]))
 
 
-def _shortened(path: str) -> str:
+def _relative_path(path: str) -> str:
     root = getattr(settings, "BASE_DIR", None) or os.getcwd()
     return path.removeprefix(os.path.join(root, ""))

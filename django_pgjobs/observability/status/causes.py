@@ -24,45 +24,47 @@ def fold(problems: Iterable[Problem]) -> list[Problem]:
     A problem whose cause is not among ``problems`` is a cause itself, so nothing is ever hidden.
     Of several problems with one key, the first stands for the others.
     """
-    every = list(problems)
-    by_key = {problem.key: problem for problem in reversed(every)}
+    all_problems = list(problems)
+    by_key = {problem.key: problem for problem in reversed(all_problems)}
     symptoms: defaultdict[str, list[Problem]] = defaultdict(list)
     roots = []
-    for problem in every:
-        root = _root_of(by_key[problem.key], by_key)
+    for problem in all_problems:
+        root = _find_root(by_key[problem.key], by_key)
         if root is problem:
             roots.append(problem)
         else:
             symptoms[root.key].append(problem)
-    return sorted((_with(root, symptoms[root.key]) for root in roots), key=rank)
+    return sorted((_with_symptoms(root, symptoms[root.key]) for root in roots), key=rank)
 
 
 def capped(problems: Iterable[Problem], most: int = 10) -> list[Problem]:
     """Keep ``most`` problems of each numerous kind, followed by one that counts the others."""
     kept = list(problems)
     for kind in _NUMEROUS:
-        positions = [at for at, one in enumerate(kept) if one.kind is kind][most:]
+        positions = [index for index, problem in enumerate(kept) if problem.kind is kind][most:]
         if positions:
-            others = [kept.pop(at) for at in reversed(positions)][::-1]
+            others = [kept.pop(index) for index in reversed(positions)][::-1]
             kept.insert(positions[0], _summary(others, most))
     return kept
 
 
-def _summary(others: list[Problem], named: int) -> Problem:
+def _summary(others: list[Problem], most_named: int) -> Problem:
     text = ngettext(
         "And %(count)s more problem of this kind.",
         "And %(count)s more problems of this kind.",
         len(others),
     )
-    texts = [one.text for one in others[:named]] + ["…"] * (len(others) > named)
+    texts = [problem.text for problem in others[:most_named]]
+    if len(others) > most_named:
+        texts.append("…")
     return Problem(
         text % {"count": grouped(len(others))},
         " ".join(texts),
         subject=others[0].subject,
-        is_error=any(one.is_error for one in others),
+        is_error=any(problem.is_error for problem in others),
         kind=others[0].kind,
         key=key_of(MORE, others[0].kind),
-        size=sum(one.size for one in others),
+        size=sum(problem.size for problem in others),
     )
 
 
@@ -71,7 +73,7 @@ def rank(problem: Problem) -> tuple[bool, int]:
     return not problem.is_error, list(Kind).index(problem.kind)
 
 
-def _root_of(problem: Problem, by_key: Mapping[str, Problem]) -> Problem:
+def _find_root(problem: Problem, by_key: Mapping[str, Problem]) -> Problem:
     path = [problem.key]
     while problem.cause in by_key:
         if problem.cause in path:
@@ -82,6 +84,6 @@ def _root_of(problem: Problem, by_key: Mapping[str, Problem]) -> Problem:
     return problem
 
 
-def _with(cause: Problem, symptoms: list[Problem]) -> Problem:
+def _with_symptoms(cause: Problem, symptoms: list[Problem]) -> Problem:
     is_error = any(problem.is_error for problem in (cause, *symptoms))
     return replace(cause, is_error=is_error, consequences=tuple(sorted(symptoms, key=rank)))

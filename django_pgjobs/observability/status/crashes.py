@@ -1,6 +1,7 @@
 """Workers that keep crashing. One crash needs no operator, because its jobs are retried.
 
-Jobs that only exceed the memory together all succeed in the end, so nothing else reports them.
+If jobs run out of memory only when they run together, each succeeds on a retry. So no other check
+reports them.
 """
 
 from __future__ import annotations
@@ -23,11 +24,11 @@ from .problems import COUNT_AT_MOST, Kind, Problem, describe
 from .remedies import Remedy, remedy
 from .site_problems import first_of
 
-#: How long a crash counts.
+#: How long a crash is reported.
 _CRASHED_WITHIN: Final = timedelta(hours=1)
 
-#: A poison pill takes two workers with it. From this many on, the alert doesn't wait, because
-#: the process that would send it may be the next to crash.
+#: A poison pill crashes two workers before it runs alone. From this many crashes on, the alert is
+#: sent at once, because the process that would send it may be the next to crash.
 _URGENT_FROM: Final = 3
 
 _LEASE_LOST: Final = f"{LeaseLost.__module__}.{LeaseLost.__qualname__}"
@@ -43,14 +44,14 @@ def read_repeated_crashes(
     muted: Mapping[str, int],
 ) -> list[CrashedWorker]:
     """Return the workers that crashed recently, or none if they all went down together."""
-    losses = [one for one in failures if _is_crash(one)]
-    recent = {one.fingerprint for one in losses if one.last_age < _CRASHED_WITHIN}
+    losses = [failure for failure in failures if _is_crash(failure)]
+    recent = {loss.fingerprint for loss in losses if loss.last_age < _CRASHED_WITHIN}
     if not recent and not silent:
         return []
     workers = list_crashed_workers(
         connection,
         fingerprints=recent,
-        muted_names={one.job_name for one in losses if is_muted(one.fingerprint, 0, muted)},
+        muted_names={loss.job_name for loss in losses if is_muted(loss.fingerprint, 0, muted)},
         since=now - _CRASHED_WITHIN,
         unresponsive_after=settings.unresponsive_after,
         most=COUNT_AT_MOST,
@@ -66,13 +67,13 @@ def _is_crash(failures: Failures) -> bool:
 def _is_repeated(workers: Sequence[CrashedWorker], lease: timedelta) -> bool:
     """Return whether one worker crashed after another. Losing a whole host is one crash."""
     # The leases of workers that die together expire within a heartbeat of each other.
-    recoveries = [one.recovered_at for one in workers if one.recovered_at]
+    recoveries = [worker.recovered_at for worker in workers if worker.recovered_at]
     if recoveries and max(recoveries) - min(recoveries) >= lease:
         return True
     # In a fast loop, the next crash comes sooner, and maintenance may never get to run.
-    starts = [one.started_at for one in workers if one.started_at]
-    last_signs = [one.seen_at for one in workers if one.seen_at]
-    return bool(starts) and max(starts) > min(last_signs)
+    starts = [worker.started_at for worker in workers if worker.started_at]
+    last_seen = [worker.seen_at for worker in workers if worker.seen_at]
+    return bool(starts) and max(starts) > min(last_seen)
 
 
 def problems_of_crashes(workers: Sequence[CrashedWorker], lease: timedelta) -> Iterator[Problem]:

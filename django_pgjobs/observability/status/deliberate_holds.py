@@ -60,7 +60,11 @@ class DeliberateHolds:
     ) -> None:
         self._queues = queues
         self._backlog = backlog
-        self._capped = {name: why for name, why in occupancy.items() if _is_capped(why)}
+        self._capped = {
+            name: queue_occupancy
+            for name, queue_occupancy in occupancy.items()
+            if _is_capped(queue_occupancy)
+        }
         paused = {queue.queue_name for queue in queues if queue.is_paused and is_timed(queue)}
         self._held_queues = paused | self._capped.keys()
         rules = backlog.limits.values()
@@ -77,7 +81,10 @@ class DeliberateHolds:
 
     def queues(self) -> list[QueueState]:
         """Return the queues, without the wait of the pending jobs that are on hold."""
-        return [replace(queue, oldest_pending_age=self._wait_of(queue)) for queue in self._queues]
+        return [
+            replace(queue, oldest_pending_age=self._wait_without_holds(queue))
+            for queue in self._queues
+        ]
 
     def backlog(self) -> Backlog:
         """Return the backlog, without the jobs and schedules that are on hold."""
@@ -86,7 +93,11 @@ class DeliberateHolds:
         return replace(
             self._backlog,
             blocked=[jobs for jobs in blocked if not self._are_held(jobs)],
-            skipped=[one for one in skipped if f"{JOB}{one.job_id}" not in self._held_gates],
+            skipped=[
+                schedule
+                for schedule in skipped
+                if f"{JOB}{schedule.job_id}" not in self._held_gates
+            ],
         )
 
     def problems(self) -> list[Problem]:
@@ -106,24 +117,26 @@ class DeliberateHolds:
 
     def _add_gates_behind(self) -> None:
         """Add the groups and dependencies that only wait for jobs on hold, at any depth."""
-        rest = {
+        remaining = {
             gate: jobs
             for gate, jobs in self._backlog.blockers.items()
             if gate.startswith(GROUP) or is_dependency(gate)
         }
-        while found := [gate for gate, jobs in rest.items() if all(map(self._is_held, jobs))]:
-            self._held_gates.update(found)
-            for gate in found:
-                self._endless[gate] = self._holds_behind(gate, rest.pop(gate))
+        while held_gates := [
+            gate for gate, jobs in remaining.items() if all(map(self._is_held, jobs))
+        ]:
+            self._held_gates.update(held_gates)
+            for gate in held_gates:
+                self._endless[gate] = self._holds_behind(gate, remaining.pop(gate))
 
     def _holds_behind(self, gate: str, blockers: Sequence[Blocker]) -> list[_EndlessHold]:
-        holds = [hold for job in blockers for hold in self._holds_of(job)]
+        holds = [hold for job in blockers for hold in self._endless_holds(job)]
         if gate.startswith(BATCH) and gate not in self._quiet_batches:
             # A batch that advances under a cap is slow, but not stuck.
             holds = [hold for hold in holds if hold.is_pause]
         return list({hold.job.tenant_id: hold for hold in reversed(holds)}.values())
 
-    def _holds_of(self, job: Blocker) -> list[_EndlessHold]:
+    def _endless_holds(self, job: Blocker) -> list[_EndlessHold]:
         """Return the holds without an end that a held job waits for, at any depth."""
         if job.held_by:
             rule = self._backlog.limits.get(job.held_by)
@@ -140,13 +153,13 @@ class DeliberateHolds:
         if jobs.gate in self._held_gates:
             return True
         # A capped tenant's groups fall behind, including the few whose first job is running.
-        why = self._capped.get(jobs.queue_name)
-        if why is None or not jobs.gate.startswith(GROUP):
+        occupancy = self._capped.get(jobs.queue_name)
+        if occupancy is None or not jobs.gate.startswith(GROUP):
             return False
-        at_cap = {cap.tenant_id for cap in why.holder_caps if cap.running >= cap.cap}
+        at_cap = {cap.tenant_id for cap in occupancy.holder_caps if cap.running >= cap.cap}
         return at_cap.issuperset(jobs.tenant_ids)
 
-    def _wait_of(self, queue: QueueState) -> timedelta | None:
+    def _wait_without_holds(self, queue: QueueState) -> timedelta | None:
         if queue.queue_name in self._held_queues:
             return None
         capped = self._tenants_at_capped_keys(queue) & {0, *queue.tenants}

@@ -50,20 +50,21 @@ def with_denials(others: Sequence[Problem], denied: Sequence[DeniedJobs]) -> lis
     unstarted = [jobs for jobs in denied if DENIALS[jobs.error_class] is NoChildProcess]
     # A worker claims little while it waits for a process, so the symptoms may show first.
     has_symptoms = any(
-        _is_held_up(one, unstarted) or _awaits_process(one, unstarted) for one in problems
+        _is_delayed_by(problem, unstarted) or _awaits_process(problem, unstarted)
+        for problem in problems
     )
     if has_symptoms or any(map(_has_lasted, unstarted)):
-        problems = [one for one in problems if not _awaits_process(one, unstarted)]
+        problems = [problem for problem in problems if not _awaits_process(problem, unstarted)]
         problems = _blame(_process_problem(unstarted), unstarted, problems)
     return problems
 
 
 def _has_lasted(jobs: DeniedJobs) -> bool:
-    # The other half of the target is for the alert.
+    # Report after half of the target, which leaves the other half for the alert to be sent.
     return jobs.denials >= _REPEATEDLY and jobs.span > min(jobs.target, TARGET) / 2
 
 
-def _is_held_up(problem: Problem, denied: Sequence[DeniedJobs]) -> bool:
+def _is_delayed_by(problem: Problem, denied: Sequence[DeniedJobs]) -> bool:
     if problem.subject is Subject.QUEUE:
         return any(jobs.queue_name == problem.name for jobs in denied)
     is_behind_job = problem.subject in {Subject.BLOCKING_JOB, Subject.SCHEDULE}
@@ -80,7 +81,8 @@ def _blame(
     cause: Problem, denied: Sequence[DeniedJobs], problems: Sequence[Problem]
 ) -> list[Problem]:
     linked = (
-        replace(one, cause=cause.key) if _is_held_up(one, denied) else one for one in problems
+        replace(problem, cause=cause.key) if _is_delayed_by(problem, denied) else problem
+        for problem in problems
     )
     return [*linked, cause]
 

@@ -16,7 +16,7 @@ from ..durations import local_time
 from .problems import Kind, Problem, Subject, describe, key_of
 from .remedies import remedy
 
-#: What health finds when no process can write.
+#: The problems that the health check finds when no process can write.
 _SYMPTOMS: Final = frozenset(
     {
         Kind.MAINTENANCE,
@@ -59,8 +59,8 @@ def blame_server(mode: ServerMode, problems: list[Problem]) -> list[Problem]:
     if cause is None:
         return problems
     return [cause] + [
-        replace(one, cause=cause.key).with_detail() if one.kind in _SYMPTOMS else one
-        for one in problems
+        replace(problem, cause=cause.key).with_detail() if problem.kind in _SYMPTOMS else problem
+        for problem in problems
     ]
 
 
@@ -83,10 +83,10 @@ def problems_of_clock(stalls: Sequence[ClockStall]) -> Iterator[Problem]:
     """Yield one problem for all that is waiting for the server's clock to catch up."""
     if not stalls:
         return
-    schedules = [f"'{one.name}'" for one in stalls if one.job_id is None]
-    jobs = [f"{one.name} (#{one.job_id})" for one in stalls if one.job_id is not None]
+    schedules = [f"'{stall.name}'" for stall in stalls if stall.job_id is None]
+    jobs = [f"{stall.name} (#{stall.job_id})" for stall in stalls if stall.job_id is not None]
     text = _("The database server's clock was set back, which stalls work until %(time)s.")
-    until = date_format(local_time(max(one.until for one in stalls)), "j M H:i")
+    until = date_format(local_time(max(stall.until for stall in stalls)), "j M H:i")
     yield describe(
         text % {"time": until},
         remedy(
@@ -100,7 +100,9 @@ def problems_of_clock(stalls: Sequence[ClockStall]) -> Iterator[Problem]:
         (Subject.JOB, jobs, _("These jobs are delayed: %(names)s.")),
     ):
         if names:
-            listed = ", ".join(names[:_NAMED] + ["…"] * (len(names) > _NAMED))
+            listed = ", ".join(names[:_NAMED])
+            if len(names) > _NAMED:
+                listed += ", …"
             key = key_of(Kind.CLOCK, subject)
             yield Problem(
                 text % {"names": listed},

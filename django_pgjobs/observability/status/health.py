@@ -183,14 +183,15 @@ class HealthData:
         A job that has failed stays in it until it succeeds, even between two streaks of failures.
         So does a queue with pending jobs and no workers, even before they are late.
         """
-        failing = [one for one in self.backlog.failures if one.jobs and one.streak]
+        failing = [jobs for jobs in self.backlog.failures if jobs.jobs and jobs.streak]
         errors: list[DeadJobs | Failures] = [*self.dead, *failing]
-        unserved = [one for one in self.queues if one.pending and not one.workers]
+        unserved = [queue for queue in self.queues if queue.pending and not queue.workers]
         return frozenset(problem.key for problem in self._every_problem) | {
-            *(key_of("error", one.job_name, one.fingerprint or "") for one in errors),
-            # A further cause gets the plain key when the first is gone, which is no recovery.
+            *(key_of("error", error.job_name, error.fingerprint or "") for error in errors),
+            # When the first cause is gone, the next one takes over its plain key. Keeping the
+            # longer key here stops that change from being reported as a recovery.
             *(key_of_cause(jobs) for jobs in self.dead if jobs.fingerprint == EXPIRED),
-            *(key_of("queue", one.queue_name) for one in unserved),
+            *(key_of("queue", queue.queue_name) for queue in unserved),
         }
 
     @cached_property
@@ -204,15 +205,17 @@ class HealthData:
             backlog = holds.backlog()
             behind_holds = holds.problems()
         dead = _unmuted(self.dead, self.muted)
-        latest = {(one.job_name, one.fingerprint): one for one in backlog.failures}
+        latest = {(failure.job_name, failure.fingerprint): failure for failure in backlog.failures}
         late = filter(is_late, backlog.blocked)
         gated = {jobs.queue_name for jobs in late if not is_dependency(jobs.gate)}
-        breakers = [one for one in self.breakers if BREAKER + one.name not in backlog.excused]
+        breakers = [
+            breaker for breaker in self.breakers if BREAKER + breaker.name not in backlog.excused
+        ]
         problems = [
             *problems_of_queues(queues, self.vitals, gated, self.occupancy),
             *(
-                dead_jobs_problem(one, latest.get((one.job_name, one.fingerprint or "")))
-                for one in dead
+                dead_jobs_problem(jobs, latest.get((jobs.job_name, jobs.fingerprint or "")))
+                for jobs in dead
             ),
             # A schedule comes before its jobs: moving them wouldn't stop it from adding more.
             *map(missing_job_problem, backlog.missing),
@@ -231,28 +234,32 @@ class HealthData:
         ]
         if self.has_unchecked_dead:
             problems.append(unchecked_dead_jobs_problem())
-        known = {problem.key for problem in problems}
+        known_keys = {problem.key for problem in problems}
         traced = Tracer(
             backlog,
             others=problems,
             queues=queues,
-            breakers=[one for one in self.breakers if key_of("breaker", one.name) in known],
+            breakers=[
+                breaker
+                for breaker in self.breakers
+                if key_of("breaker", breaker.name) in known_keys
+            ],
             pauses=self.pauses,
             muted={
-                one.fingerprint
-                for one in backlog.failures
-                if is_muted(one.fingerprint, 0, self.muted)
+                failure.fingerprint
+                for failure in backlog.failures
+                if is_muted(failure.fingerprint, 0, self.muted)
             },
             slow_limits=self.slow_limits,
         ).problems()
         traced = list(with_overlap_warnings(traced, backlog.overlapping))
-        lost = problems_of_losses(self.losses, self.queues, {one.key for one in traced})
+        lost = problems_of_losses(self.losses, self.queues, {problem.key for problem in traced})
         return [*name_tenants([*with_stalls(traced, self.stalled), *behind_holds, *lost])]
 
 
 @dataclass(frozen=True, kw_only=True)
 class Health(HealthData):
-    """The state of a deployment: its symptoms, plus more figures for monitoring.
+    """The state of a deployment: its ``HealthData``, plus more figures for monitoring.
 
     Attributes:
         epochs: the epochs of the claim index, and the xmin horizon.
@@ -266,7 +273,9 @@ class Health(HealthData):
     def blocked_for(self) -> dict[str, timedelta]:
         """By queue, how long the oldest job at a limit, group, breaker or pause has been due."""
         shortest_first = reversed(self.backlog.blocked)
-        return {one.queue_name: one.age for one in shortest_first if not is_dependency(one.gate)}
+        return {
+            jobs.queue_name: jobs.age for jobs in shortest_first if not is_dependency(jobs.gate)
+        }
 
     def held_by(self, breaker: BreakerState) -> HeldJobs:
         """Return the jobs that a breaker blocks."""
@@ -310,15 +319,20 @@ def read_health_data(
 ) -> HealthData:
     """Return the data from which problems are derived. Pass the ``mode`` if it is known."""
     with read_only(connection):
-        defaults, now = measure_defaults(connection), read_now(connection)
+        defaults = measure_defaults(connection)
+        now = read_now(connection)
         # There can be many per-key breakers, so leave out the closed ones.
-        shown = [b for b in read_breakers(connection) if not b.keyed_by or b.state != "closed"]
+        breakers = [
+            breaker
+            for breaker in read_breakers(connection)
+            if not breaker.keyed_by or breaker.state != "closed"
+        ]
         queues = read_queue_states(connection, unresponsive_after=settings.unresponsive_after)
         dead, has_unchecked_dead = _find_dead_jobs(connection, now)
         silent = list_unresponsive_workers(
             connection, unresponsive_after=settings.unresponsive_after, limit=READ_AT_MOST
         )
-        backlog = read_backlog(connection, now, settings.expected_waits, shown)
+        backlog = read_backlog(connection, now, settings.expected_waits, breakers)
         muted = list_muted_errors(connection, release=settings.current_release)
         return HealthData(
             queues=queues,
@@ -331,7 +345,7 @@ def read_health_data(
             },
             late=list_late_schedules(connection, late_after=ON_TIME, limit=READ_AT_MOST),
             unsynced=list_unsynced_schedules(connection, lost_after=settings.lease_duration),
-            breakers=shown,
+            breakers=breakers,
             held={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
             dead=dead,
             has_unchecked_dead=has_unchecked_dead,
@@ -386,12 +400,12 @@ def read_problems_of_tenants(
         if is_late(jobs) and not is_slow and not is_dependency(jobs.gate):
             late_at_gates[key_of("blocked", jobs.queue_name)].append(jobs)
     stuck = [blocked_problem(key, jobs) for key, jobs in late_at_gates.items()]
-    lost = [one for one in expired if one.job_name not in settings.expected_cancellations]
+    lost = [jobs for jobs in expired if jobs.job_name not in settings.expected_cancellations]
     failing = [
         # Releases are hidden from these users.
-        failing_problem(dataclasses.replace(one, release=""))
-        for one in failures
-        if keeps_failing(one) and not is_muted(one.fingerprint, 0, muted)
+        failing_problem(dataclasses.replace(failure, release=""))
+        for failure in failures
+        if keeps_failing(failure) and not is_muted(failure.fingerprint, 0, muted)
     ]
     errors = fold([*with_overlap_warnings([*map(dead_jobs_problem, dead), *failing], scheduled)])
     return capped([*name_tenants([*late, *stuck, *errors, *map(expired_jobs_problem, lost)])])
@@ -443,12 +457,12 @@ def _find_dead_jobs(
     connection: psycopg.Connection[Any], now: datetime
 ) -> tuple[list[DeadJobs], bool]:
     """Return the site's dead jobs, and whether customers' webhooks may hide others."""
-    found = _read_dead_jobs(connection, now)
-    if not has_unchecked_dead_jobs(connection, found, since=now - DEAD_WITHIN):
-        return found, False
+    sample = _read_dead_jobs(connection, now)
+    if not has_unchecked_dead_jobs(connection, sample, since=now - DEAD_WITHIN):
+        return sample, False
     complete = search_all_dead_jobs(connection, within=DEAD_WITHIN, most=COUNT_AT_MOST)
     if complete is None:
-        return found, True
+        return sample, True
     return complete, False
 
 
@@ -466,7 +480,7 @@ def _read_dead_jobs(
 
 
 def _unmuted(dead: Collection[DeadJobs], muted: dict[str, int]) -> list[DeadJobs]:
-    # A mute has counted the events that died of age together, whatever their errors.
+    # A mute counts all expired events of a job together, whatever their errors, so add them up.
     totals: Counter[tuple[str, str | None]] = Counter()
     for jobs in dead:
         totals[jobs.job_name, jobs.fingerprint] += jobs.jobs

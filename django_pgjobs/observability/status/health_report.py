@@ -19,11 +19,11 @@ from .problems import Kind, Problem, problems_as_dict
 
 def report_health(aliases: Iterable[str] | None = None) -> dict[str, Any]:
     """Return the health of these shards, by default of all."""
-    shards = ask_each(_check, aliases)
-    return _joined(shards) if get_settings().shards else shards[get_settings().database]
+    shards = ask_each(_check_shard, aliases)
+    return _combine_shards(shards) if get_settings().shards else shards[get_settings().database]
 
 
-def _check() -> dict[str, Any]:
+def _check_shard() -> dict[str, Any]:
     settings = get_settings()
     try:
         require_usable_schema(settings.database)
@@ -41,7 +41,7 @@ def _check() -> dict[str, Any]:
         return problems_as_dict([Problem(problem, is_error=True)])
 
 
-def _joined(shards: dict[str, dict[str, Any]]) -> dict[str, Any]:
+def _combine_shards(shards: dict[str, dict[str, Any]]) -> dict[str, Any]:
     """Combine the health of all shards, with the keys that a probe checks at the top level."""
     return {
         "is_healthy": all(shard["is_healthy"] for shard in shards.values()),

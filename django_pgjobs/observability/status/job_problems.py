@@ -71,7 +71,9 @@ def problems_of_queues(
         return
     for queue, age in unpaused:
         if not queue.workers and age > min(UNSERVED_AFTER, queue.target):
-            close = nearest(queue.queue_name, [one.queue_name for one in queues if one.workers])
+            close = nearest(
+                queue.queue_name, [other.queue_name for other in queues if other.workers]
+            )
             yield (
                 _draining_queue(queue, age)
                 if queue.draining
@@ -86,7 +88,7 @@ def problems_of_queues(
                 yield _late_mail(queue, examined.late_emails)
 
 
-def _of_queue(
+def _queue_problem(
     queue: QueueState,
     age: timedelta,
     text: str,
@@ -95,7 +97,8 @@ def _of_queue(
     subject: Subject,
 ) -> Problem:
     """Return an error about a queue whose oldest job has waited for ``age``."""
-    name, tenants = queue.queue_name, queue.tenants
+    name = queue.queue_name
+    tenants = queue.tenants
     return describe(
         text,
         *sentences,
@@ -119,7 +122,7 @@ def _paused_queue(queue: QueueState, age: timedelta) -> Problem:
     by = _("Paused by %(actor)s %(time)s ago.")
     paused = by if queue.paused_by else _("Paused %(time)s ago.")
     time = duration(queue.paused_for or timedelta(0))
-    return _of_queue(
+    return _queue_problem(
         queue,
         age,
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
@@ -143,7 +146,7 @@ def _unserved_queue(queue: QueueState, age: timedelta, close: str | None) -> Pro
         _("If the name is a mistake: `manage.py pgjobs_move --queue %(queue)s --to-queue NAME`."),
         queue=name,
     ).applied_by(Action.MOVE_JOBS, queue=name)
-    return _of_queue(
+    return _queue_problem(
         queue,
         age,
         text % {"queue": name, "jobs": counted(queue.pending)},
@@ -155,7 +158,7 @@ def _unserved_queue(queue: QueueState, age: timedelta, close: str | None) -> Pro
 
 
 def _has_celery_tasks() -> bool:
-    return any(one.is_foreign for one in registry)
+    return any(definition.is_foreign for definition in registry)
 
 
 def advice_to_start() -> str:
@@ -183,7 +186,7 @@ def _draining_queue(queue: QueueState, age: timedelta) -> Problem:
         "All workers for queue '%(queue)s' are draining, and %(jobs)s jobs are pending.",
         queue.pending,
     )
-    return _of_queue(
+    return _queue_problem(
         queue,
         age,
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
@@ -196,7 +199,7 @@ def _draining_queue(queue: QueueState, age: timedelta) -> Problem:
 def late_tenant_jobs(wait: QueueWait, target: timedelta) -> Problem:
     """Report late jobs to a user who is limited to some tenants, without naming workers."""
     return describe(
-        _waiting(wait.queue_name, wait.age, target),
+        _describe_wait(wait.queue_name, wait.age, target),
         remedy(_("Open a job to see what it is waiting for.")),
         kind=Kind.LATE_QUEUE,
         key=key_of("queue", wait.queue_name),
@@ -208,16 +211,16 @@ def late_tenant_jobs(wait: QueueWait, target: timedelta) -> Problem:
     )
 
 
-def _waiting(queue: str, age: timedelta, target: timedelta) -> str:
+def _describe_wait(queue: str, age: timedelta, target: timedelta) -> str:
     text = _("Jobs in queue '%(queue)s' have been waiting for %(time)s; the target is %(target)s.")
     return text % {"queue": queue, "time": duration(age), "target": duration(target)}
 
 
 def _late_queue(queue: QueueState, age: timedelta, occupancy: Occupancy) -> Problem:
-    return _of_queue(
+    return _queue_problem(
         queue,
         age,
-        _waiting(queue.queue_name, age, queue.target),
+        _describe_wait(queue.queue_name, age, queue.target),
         *explain_wait(queue, occupancy),
         kind=Kind.LATE_QUEUE,
         subject=Subject.CAPPED_QUEUE if occupancy.cap else Subject.QUEUE,
@@ -260,13 +263,13 @@ def renamed_job_advice(name: str) -> Remedy:
         'If the job was renamed, declare it with `former_names=["%(name)s"]`, or move the '
         "waiting jobs: `manage.py pgjobs_move --job %(name)s --to-job NAME`"
     )
-    if any(one.is_foreign for one in registry):
+    if any(definition.is_foreign for definition in registry):
         text += ". " + _("For a Celery task, declare it under its old name instead.")
     return remedy(text, name=name).applied_by(Action.MOVE_JOBS, job=name)
 
 
 def key_of_cause(jobs: DeadJobs) -> str:
-    """Return a key that tells dead jobs from those with their fingerprint and another error."""
+    """Return a key that separates these dead jobs from others with the same fingerprint."""
     return key_of("error", jobs.job_name, jobs.fingerprint, jobs.error_class)
 
 
@@ -317,7 +320,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         last_age=jobs.last_age,
         job_name=jobs.job_name,
         advice=str(advice) if jobs.is_redrivable and not is_final else "",
-        error_classes=_error_classes_of(jobs),
+        error_classes=_list_error_classes(jobs),
     )
 
 
@@ -328,7 +331,7 @@ def _explain_poison_pill() -> str:
     )
 
 
-def _error_classes_of(jobs: DeadJobs) -> str:
+def _list_error_classes(jobs: DeadJobs) -> str:
     if jobs.fingerprint != EXPIRED:
         return ""
     classes = [jobs.error_class] if jobs.error_class else []
@@ -384,7 +387,7 @@ def _advice_on_dead_jobs(jobs: DeadJobs) -> Remedy:
 def problems_of_refused_jobs(refused: Sequence[RefusedJobs]) -> Iterator[Problem]:
     """Yield a problem for each name whose jobs the workers requeue instead of running them."""
     pending = exceptions.MigrationPending.__name__
-    unmigrated = [one for one in refused if error_name(one.error_class) == pending]
+    unmigrated = [jobs for jobs in refused if error_name(jobs.error_class) == pending]
     yield from (unrunnable_jobs_problem(jobs) for jobs in refused if jobs not in unmigrated)
     if any(jobs.age > _MIGRATE_WITHIN for jobs in unmigrated):
         yield _unapplied_migration(unmigrated)

@@ -73,10 +73,10 @@ def _read_holders(
     holders = list_slot_holders(
         connection, queue.queue_name, unresponsive_after=unresponsive_after, limit=COUNT_AT_MOST
     )
-    own = [holder for holder in holders if holder.queue_name == queue.queue_name]
+    queue_holders = [holder for holder in holders if holder.queue_name == queue.queue_name]
     # With more jobs than slots, those of other queues may be in pools that this one doesn't use.
     has_other_pools = sum(holder.jobs for holder in holders) > queue.slots
-    return own if own and has_other_pools else holders
+    return queue_holders if queue_holders and has_other_pools else holders
 
 
 def _find_cap(
@@ -128,8 +128,8 @@ def _explain_slots(queue: QueueState) -> Iterator[str | Remedy]:
         "A worker has fewer slots than usual, because it has only %(megabytes)d MB of memory."
     )
     yield text % {"megabytes": queue.shrunk_for // 2**20}
-    # Another worker in the same memory would only bring the OOM killer, and a concurrency that
-    # is set would cost mail its spare thread.
+    # Don't suggest another worker, which would share that memory and invite the OOM killer. Don't
+    # suggest setting the concurrency either, because mail would lose its spare thread.
     yield remedy(
         _("Give it more memory, or turn off `FOLLOW_MEMORY_LIMIT` if its jobs need little.")
     )
@@ -186,11 +186,13 @@ def explain_long_runs(
     queue: QueueState, runs: Sequence[LongRun], caps: Sequence[TenantCap]
 ) -> Iterator[str | Remedy]:
     """Name the tenant whose long jobs fill most of a queue's slots while jobs are waiting."""
-    own = [run for run in runs if run.queue_name == queue.queue_name]
-    tenant, jobs = Counter(run.tenant_id for run in own).most_common(1)[0]
+    queue_runs = [run for run in runs if run.queue_name == queue.queue_name]
+    tenant, jobs = Counter(run.tenant_id for run in queue_runs).most_common(1)[0]
     if tenant and 2 * jobs > queue.slots and queue.oldest_pending_age is not None:
         total = max(jobs, queue.running)
-        yield from _explain_tenant(queue, tenant, own[0].job_name, caps, jobs=jobs, total=total)
+        yield from _explain_tenant(
+            queue, tenant, queue_runs[0].job_name, caps, jobs=jobs, total=total
+        )
 
 
 def _explain_tenant(

@@ -50,7 +50,8 @@ _EXHAUSTED_FOR: Final = timedelta(minutes=10)
 #: This many failures of one job, or skips of one schedule, are no longer chance.
 _REPEATEDLY: Final = 3
 
-#: Failures in a row, across the jobs of a name, that count after a minute, and at once.
+#: Failures in a row, across all jobs with one name. A streak is reported when it has lasted for
+#: ``_STREAK_FOR``, and a long streak at once.
 _STREAK: Final = 5
 _LONG_STREAK: Final = 100
 _STREAK_FOR: Final = timedelta(minutes=1)
@@ -93,11 +94,15 @@ class Backlog:
 
 
 def read_backlog(
-    connection: Executor, now: datetime, expected_waits: Collection[str], shown: list[BreakerState]
+    connection: Executor,
+    now: datetime,
+    expected_waits: Collection[str],
+    breakers: list[BreakerState],
 ) -> Backlog:
     """Read the backlog. The number of rows read is bounded, however many jobs there are."""
-    since, excused = now - RECENT, _find_excused(connection, shown)
-    blocked = [one for one in read_blocked(connection) if one.gate not in excused]
+    since = now - RECENT
+    excused = _find_excused(connection, breakers)
+    blocked = [jobs for jobs in read_blocked(connection) if jobs.gate not in excused]
     runs = stuck.list_long_runs(connection, limit=ROWS_AT_MOST)
     batches = stuck.list_quiet_batches(connection, since=since, walked=GATES_EACH)
     skipped = stuck.list_skipped_schedules(connection, skips=_REPEATEDLY, limit=GATES_EACH)
@@ -125,18 +130,18 @@ def read_backlog(
         failures=failures,
         batches=batches,
         skipped=skipped,
-        missing=[one for one in scheduled if _is_missing(one.job_name, failures)],
-        overlapping=[one for one in scheduled if one.overlapping],
+        missing=[name for name in scheduled if _is_missing(name.job_name, failures)],
+        overlapping=[name for name in scheduled if name.overlapping],
         excused=excused,
-        key_errors=_read_key_errors(connection, shown, excused, since),
+        key_errors=_read_key_errors(connection, breakers, excused, since),
     )
 
 
 def _read_key_errors(
-    connection: Executor, shown: list[BreakerState], excused: Collection[str], since: datetime
+    connection: Executor, breakers: list[BreakerState], excused: Collection[str], since: datetime
 ) -> dict[str, list[stuck.GateError]]:
     by_declared: defaultdict[str, list[str]] = defaultdict(list)
-    for breaker in shown:
+    for breaker in breakers:
         gate = BREAKER + breaker.name
         if breaker.keyed_by and gate not in excused:
             by_declared[breaker.keyed_by].append(gate)
@@ -149,6 +154,7 @@ def _read_key_errors(
 
 
 def _find_excused(connection: Executor, breakers: list[BreakerState]) -> set[str]:
+    """Return the gates of customers' webhook breakers, unless the fault seems the site's."""
     outbox = (job := registry.find(EVENT_JOBS[0])) and job.breaker
     hosts: dict[str, timedelta] = {}
     excused = set()
@@ -157,8 +163,9 @@ def _find_excused(connection: Executor, breakers: list[BreakerState]) -> set[str
         if outbox and outbox._is_customer(host):  # noqa: SLF001
             hosts[host] = min(breaker.changed_for, hosts.get(host, timedelta.max))
             excused.add(BREAKER + breaker.name)
-    if ages := sorted(hosts.values())[_RECEIVERS - 1 :]:
-        within = min(ages[0], USUAL_WITHIN)
+    if len(hosts) >= _RECEIVERS:
+        # Look for a delivery since the last few hosts went down.
+        within = min(sorted(hosts.values())[_RECEIVERS - 1], USUAL_WITHIN)
         if not read_usual_times(connection, EVENT_JOBS[:1], most=ROWS_AT_MOST, within=within):
             return set()
     return excused
@@ -255,14 +262,14 @@ def _is_missing(name: str, failures: Collection[stuck.Failures]) -> bool:
     if registry.find(name) is not None:
         return False
     module = name.rpartition(".")[0]
-    # The names of Celery tasks are often chosen, so they say nothing about modules.
-    own = (known for one in registry if not one.is_foreign for known in one.names)
-    if module and any(known.rpartition(".")[0] == module for known in own):
+    # The names of Celery tasks are often chosen freely, so they say nothing about modules.
+    job_names = (job_name for job in registry if not job.is_foreign for job_name in job.names)
+    if module and any(job_name.rpartition(".")[0] == module for job_name in job_names):
         return registry.load(name) is None
     return any(
-        one.job_name == name
-        and was_refused(one.fingerprint)
-        and is_unknown_job(one.error_class)
-        and one.last_age < REFUSED_WITHIN
-        for one in failures
+        failure.job_name == name
+        and was_refused(failure.fingerprint)
+        and is_unknown_job(failure.error_class)
+        and failure.last_age < REFUSED_WITHIN
+        for failure in failures
     )

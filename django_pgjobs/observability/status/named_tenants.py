@@ -10,23 +10,26 @@ from .health import HealthData
 from .problems import Problem
 
 
-def find_hashed_tenants(problems: Sequence[Problem], symptoms: HealthData | None) -> set[int]:
-    """Return only ids that are known to be tenants': on a shard, a job's id is as large."""
-    every = [one for problem in problems for one in (problem, *problem.consequences)]
-    known = {problem.tenant_id for problem in every}
-    known.update(hashes_in(problem.name for problem in every))
-    if symptoms is not None:
-        known.update(_tenants_in_advice(symptoms))
+def find_hashed_tenants(problems: Sequence[Problem], health: HealthData | None) -> set[int]:
+    """Return the hashed tenant ids that the problems mention.
+
+    Only ids that are known to be tenants' count, because on a shard a job's id is just as large.
+    """
+    all_problems = [problem for cause in problems for problem in (cause, *cause.consequences)]
+    tenants = {problem.tenant_id for problem in all_problems}
+    tenants.update(hashes_in(problem.name for problem in all_problems))
+    if health is not None:
+        tenants.update(_tenants_in_advice(health))
     text = " ".join(map(str, problems))
-    return {tenant for tenant in known if may_be_hash(tenant) and str(tenant) in text}
+    return {tenant for tenant in tenants if may_be_hash(tenant) and str(tenant) in text}
 
 
-def _tenants_in_advice(symptoms: HealthData) -> Iterator[int]:
+def _tenants_in_advice(health: HealthData) -> Iterator[int]:
     """Yield the tenants that the advice on a late queue, long jobs or a hold may name."""
-    yield from (run.tenant_id for run in symptoms.backlog.runs)
-    for blockers in symptoms.backlog.blockers.values():
+    yield from (run.tenant_id for run in health.backlog.runs)
+    for blockers in health.backlog.blockers.values():
         yield from (job.tenant_id for job in blockers)
-    for occupancy in symptoms.occupancy.values():
+    for occupancy in health.occupancy.values():
         yield from (holder.tenant_id for holder in occupancy.holders)
         if occupancy.cap:
             yield occupancy.cap.tenant_id

@@ -13,7 +13,7 @@ def with_overlap_warnings(
     problems: Iterable[Problem], overlapping: Iterable[ScheduledName]
 ) -> Iterator[Problem]:
     """Add a warning to each problem whose advice would start several runs of a schedule."""
-    schedules = {one.job_name: one.overlapping for one in overlapping}
+    schedules = {name.job_name: name.overlapping for name in overlapping}
     for problem in problems:
         is_retried = problem.kind in {Kind.FAILING, Kind.DEAD_JOBS} and not problem.is_final
         job_name = problem.job_name or problem.name

@@ -127,7 +127,7 @@ class Problem:
         job_name: the name of the jobs that are dead.
         advice: the sentence of ``detail`` that says to redrive them.
         is_final: whether a redrive is certain to fail again.
-        error_classes: what tells them from others with their fingerprint, as in a filter.
+        error_classes: the filter value that separates them from others with their fingerprint.
         is_urgent: whether its alert is sent at once, without waiting to see if it lasts.
         remedies: the end of ``detail``. The first is the one to try; the others are alternatives.
     """
@@ -185,15 +185,15 @@ class Problem:
         return replace(
             self,
             text=with_labels(self.text, names),
-            consequences=tuple(one.labeled(names) for one in self.consequences),
+            consequences=tuple(problem.labeled(names) for problem in self.consequences),
         ).with_detail(
-            with_labels(self.facts, names), *(one.labeled(names) for one in self.remedies)
+            with_labels(self.facts, names), *(remedy.labeled(names) for remedy in self.remedies)
         )
 
     def with_detail(self, *sentences: str | Remedy) -> Problem:
         """Return this problem with another detail, in which the facts precede the remedies."""
-        facts = [one for one in sentences if isinstance(one, str)]
-        remedies = tuple(one for one in sentences if isinstance(one, Remedy))
+        facts = [sentence for sentence in sentences if isinstance(sentence, str)]
+        remedies = tuple(sentence for sentence in sentences if isinstance(sentence, Remedy))
         detail = " ".join(filter(None, [*facts, *map(str, remedies)]))
         return replace(self, detail=detail, remedies=remedies)
 
@@ -219,13 +219,16 @@ def describe(
         fields["tenant_id"] = min(ids)
         if has_more:
             doubt = _("Not all jobs were checked, so there may be others.")
-    extent = _extent(tenants_to_count, fields.get("age"), has_more=has_more)
+    extent = _describe_extent(tenants_to_count, fields.get("age"), has_more=has_more)
     problem = Problem(text, kind=kind, tenants=len(ids), **fields)
     return problem.with_detail(doubt, extent, *sentences)
 
 
 def name_tenants(problems: Sequence[Problem]) -> Iterator[Problem]:
-    """Name the tenant of each problem that has only one. A locked table can't hold up an alert."""
+    """Name the tenant of each problem that has only one.
+
+    Reading the names has a timeout, so that a locked table can't delay an alert.
+    """
     names = names_of((problem.tenant_id for problem in problems), timeout="1s")
     for problem in problems:
         if problem.tenant_id:
@@ -247,22 +250,22 @@ def problems_as_dict(problems: Sequence[Problem]) -> dict[str, Any]:
     return {
         "is_healthy": not problems,
         "problems": [str(problem) for problem in problems],
-        "problem_details": [_details_of(problem) for problem in problems],
+        "problem_details": [_problem_as_dict(problem) for problem in problems],
     }
 
 
-def _details_of(problem: Problem) -> dict[str, Any]:
+def _problem_as_dict(problem: Problem) -> dict[str, Any]:
     return {
         "key": problem.key,
         "kind": problem.kind.value,
         "severity": "error" if problem.is_error else "warning",
         "text": problem.text,
         "detail": problem.detail,
-        "consequences": [_details_of(consequence) for consequence in problem.consequences],
+        "consequences": [_problem_as_dict(consequence) for consequence in problem.consequences],
     }
 
 
-def _extent(tenants: int, age: timedelta | None, *, has_more: bool) -> str:
+def _describe_extent(tenants: int, age: timedelta | None, *, has_more: bool) -> str:
     """Return a sentence about how many tenants a problem affects, and since when."""
     if age is None:
         return ""

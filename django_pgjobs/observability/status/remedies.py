@@ -29,7 +29,7 @@ class Remedy:
     """One way to fix a problem. ``str()`` returns it as plain text.
 
     Attributes:
-        parts: prose and code in turn, starting with prose. None of them is markup.
+        parts: alternating prose and code, starting with prose. None of them is markup.
         action: the action that applies it, unless that follows from the problem's subject.
         arguments: what the action applies to.
     """

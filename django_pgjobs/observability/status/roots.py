@@ -28,7 +28,7 @@ from .lateness import (
 from .problems import Kind, Problem, Subject, key_of
 
 _DEPENDENTS: Final = "dependents"
-_PUT_OFF: Final = frozenset({JobStatus.FAILED, JobStatus.RETRYABLE})
+_POSTPONED: Final = frozenset({JobStatus.FAILED, JobStatus.RETRYABLE})
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +72,7 @@ class Tracer:
     ) -> None:
         self._backlog = backlog
         self._others = others
-        self._known = {problem.key for problem in others}
+        self._known_keys = {problem.key for problem in others}
         self._queues = {queue.queue_name: queue for queue in queues}
         self._pauses = {f"{PAUSE}{pause.job_name}": pause for pause in pauses}
         self._slow_limits = slow_limits
@@ -90,24 +90,29 @@ class Tracer:
 
     def problems(self) -> list[Problem]:
         """Return the problems, causes and symptoms alike, including the others."""
-        exhausted = {one.key: one for one in self._of_exhausted_limits()}
+        exhausted = {problem.key: problem for problem in self._exhausted_limit_problems()}
         symptoms = [
             *map(self._blame_hung_jobs, self._others),
             *exhausted.values(),
             # The advice to raise such a limit would be wrong.
-            *(one for one in self._of_gates() if one.key not in exhausted),
-            *self._of_batches(),
-            *self._of_schedules(),
+            *(problem for problem in self._gate_problems() if problem.key not in exhausted),
+            *self._batch_problems(),
+            *self._schedule_problems(),
         ]
-        wanted = self._proven | {problem.cause for problem in symptoms}
-        wanted |= {one.cause for key, one in self._suspects.items() if key in wanted}
-        return [*symptoms, *(one for key, one in self._suspects.items() if key in wanted)]
+        reported_keys = self._proven | {problem.cause for problem in symptoms}
+        reported_keys |= {
+            problem.cause for key, problem in self._suspects.items() if key in reported_keys
+        }
+        return [
+            *symptoms,
+            *(problem for key, problem in self._suspects.items() if key in reported_keys),
+        ]
 
     def _find_long_runs(self) -> None:
         by_name: defaultdict[str, list[LongRun]] = defaultdict(list)
         for run in self._backlog.runs:
             # The problem of an unresponsive worker covers its jobs.
-            if key_of("worker", run.worker_id) not in self._known:
+            if key_of("worker", run.worker_id) not in self._known_keys:
                 by_name[run.job_name].append(run)
         for name, runs in by_name.items():
             usual = self._backlog.usual.get(name)
@@ -120,7 +125,7 @@ class Tracer:
                 self._suspect(problem, [run.id for run in suspects], is_proven=bool(late))
 
     def _name_noisy_tenant(self, problem: Problem, runs: Sequence[LongRun]) -> Problem:
-        """Add a late queue's advice, because this problem alerts first and then stands for it."""
+        """Add a late queue's advice, because this problem alerts first and replaces that one."""
         queue = self._queues.get(runs[0].queue_name)
         capped = {other.name for other in self._others if other.subject is Subject.CAPPED_QUEUE}
         if queue is None or queue.is_paused or queue.queue_name in capped:
@@ -133,15 +138,22 @@ class Tracer:
 
     def _find_failures(self, breakers: Sequence[BreakerState], muted: Collection[str]) -> None:
         guards = {name: breaker.name for breaker in breakers for name in breaker.job_names}
-        for one in self._backlog.failures:
-            if one.jobs and one.fingerprint not in muted and not was_refused(one.fingerprint):
-                problem = report.failing_problem(one)
-                if (guard := guards.get(one.job_name)) and self._may_explain(guard, one):
+        for failure in self._backlog.failures:
+            if (
+                failure.jobs
+                and failure.fingerprint not in muted
+                and not was_refused(failure.fingerprint)
+            ):
+                problem = report.failing_problem(failure)
+                if (guard := guards.get(failure.job_name)) and self._may_explain(guard, failure):
                     problem = replace(problem, cause=key_of("breaker", guard))
-                self._suspect(problem, [one.job_name], is_proven=keeps_failing(one))
+                self._suspect(problem, [failure.job_name], is_proven=keeps_failing(failure))
 
     def _may_explain(self, breaker: str, failures: Failures) -> bool:
-        """All outbox targets share their job names, so there the error has to match too."""
+        """Return whether an open breaker may explain these failures.
+
+        All outbox targets share their job names, so for them the error has to match too.
+        """
         errors = self._backlog.key_errors.get(breaker)
         if failures.job_name not in EVENT_JOBS or not errors:
             return True
@@ -149,7 +161,8 @@ class Tracer:
 
     def _suspect(self, problem: Problem, jobs: Sequence[int | str], *, is_proven: bool) -> None:
         self._suspects[problem.key] = problem
-        self._proven |= {problem.key} if is_proven else set()
+        if is_proven:
+            self._proven.add(problem.key)
         for job in jobs:
             self._suspected.setdefault(job, problem.key)
 
@@ -159,33 +172,37 @@ class Tracer:
         if problem.subject != Subject.QUEUE or queue is None or not queue.is_busy:
             return problem
         hung = [run for run in self._backlog.runs if run.id in self._suspected]
-        own = [run for run in hung if run.queue_name == queue.queue_name]
-        everywhere = sum(one.running for one in self._queues.values())
-        for runs, running in ((own, queue.running), (hung, everywhere)):
+        hung_in_queue = [run for run in hung if run.queue_name == queue.queue_name]
+        everywhere = sum(other.running for other in self._queues.values())
+        for runs, running in ((hung_in_queue, queue.running), (hung, everywhere)):
             if runs and 2 * len(runs) >= max(running, queue.slots):
                 return replace(problem, cause=self._suspected[runs[0].id])
         return problem
 
-    def _of_exhausted_limits(self) -> Iterator[Problem]:
+    def _exhausted_limit_problems(self) -> Iterator[Problem]:
         for limit in self._backlog.exhausted:
             gate = LIMIT + limit.name
-            blocked = [one for one in self._backlog.blocked if one.gate.partition("/")[0] == gate]
+            blocked = [
+                jobs for jobs in self._backlog.blocked if jobs.gate.partition("/")[0] == gate
+            ]
             if limit.name not in self._slow_limits and stays_exhausted(limit, blocked):
                 yield report.exhausted_limit_problem(limit, blocked)
 
-    def _of_gates(self) -> Iterator[Problem]:
-        alike: defaultdict[str, list[BlockedJobs]] = defaultdict(list)
+    def _gate_problems(self) -> Iterator[Problem]:
+        by_key: defaultdict[str, list[BlockedJobs]] = defaultdict(list)
         # Parents first, which keeps the recursion shallow in a long chain.
         for gate in sorted(self._late, key=_parent_id):
-            alike[self._trace(gate).key] += self._late[gate]
-        for key, blocked in alike.items():
+            by_key[self._trace(gate).key] += self._late[gate]
+        for key, blocked in by_key.items():
             # An open breaker has a problem of its own, which counts the jobs.
-            if key and key not in self._known:
+            if key and key not in self._known_keys:
                 blocked.sort(key=lambda jobs: -jobs.age)
                 causes = (self._trace(jobs.gate).cause for jobs in blocked)
-                yield replace(self._of_gate(key, blocked), cause=next(filter(None, causes), ""))
+                yield replace(
+                    self._gate_problem(key, blocked), cause=next(filter(None, causes), "")
+                )
 
-    def _of_gate(self, key: str, blocked: Sequence[BlockedJobs]) -> Problem:
+    def _gate_problem(self, key: str, blocked: Sequence[BlockedJobs]) -> Problem:
         gate = blocked[0].gate
         if limit := self._backlog.limits.get(gate):
             return report.limit_problem(limit, blocked, self._backlog.blockers.get(gate, []))
@@ -195,23 +212,23 @@ class Tracer:
             return report.behind_job_problem(key, blocked, job)
         return report.blocked_problem(key, blocked)
 
-    def _of_batches(self) -> Iterator[Problem]:
+    def _batch_problems(self) -> Iterator[Problem]:
         for gate, batch in self._quiet.items():
             if member := self._stuck_blocker(gate):
                 problem = report.stalled_batch_problem(batch, member)
                 yield replace(
-                    problem, key=self._key("batch", member), cause=self._cause_of(member)
+                    problem, key=self._key("batch", member), cause=self._find_cause(member)
                 )
 
-    def _of_schedules(self) -> Iterator[Problem]:
+    def _schedule_problems(self) -> Iterator[Problem]:
         for schedule in self._backlog.skipped:
             for job in self._backlog.blockers.get(f"{JOB}{schedule.job_id}", ()):
                 problem = report.skipped_schedule_problem(schedule, job)
-                yield replace(problem, key=self._key("skipped", job), cause=self._cause_of(job))
+                yield replace(problem, key=self._key("skipped", job), cause=self._find_cause(job))
 
     def _key(self, prefix: str, job: Blocker) -> str:
         """Return one key for all that waits for similar jobs, so that it sends one alert."""
-        return key_of(prefix, self._cause_of(job) or job.job_name)
+        return key_of(prefix, self._find_cause(job) or job.job_name)
 
     def _trace(self, gate: str) -> _Trace:
         if gate not in self._traces:
@@ -221,25 +238,27 @@ class Tracer:
         return self._traces[gate]
 
     def _follow(self, gate: str) -> _Trace:
-        name, blockers = declared_name(gate), self._backlog.blockers.get(gate)
+        name = declared_name(gate)
+        blockers = self._backlog.blockers.get(gate)
         if gate in self._pauses:
             return _Trace(key_of("pause", self._pauses[gate].job_name))
-        if gate.startswith(BREAKER) and key_of("breaker", name) in self._known:
+        if gate.startswith(BREAKER) and key_of("breaker", name) in self._known_keys:
             return _Trace(key_of("breaker", name))
         if limit := self._backlog.limits.get(gate):
-            cause = self._cause_of(self._stuck_blocker(gate))
+            cause = self._find_cause(self._stuck_blocker(gate))
             is_expected = name in self._slow_limits and not cause and not limit.is_zero
             return _Trace() if is_expected else _Trace(report.limit_key(limit), cause)
         queue = self._late[gate][0].queue_name
         if not blockers:
-            # Nothing keeps the gate closed, and it is the maintenance process that notices that.
+            # Nothing keeps the gate closed, so the maintenance process should have opened it.
             return _Trace(key_of("blocked", queue), Kind.MAINTENANCE)
         if gate.startswith(GROUP):
             return self._follow_group(blockers[0], queue)
         return self._follow_dependency(gate, queue)
 
     def _follow_group(self, first: Blocker, queue: str) -> _Trace:
-        cause, gate = self._cause_of(first), first.held_by or ""
+        cause = self._find_cause(first)
+        gate = first.held_by or ""
         if not cause and gate.startswith(LIMIT) and declared_name(gate) in self._slow_limits:
             return _Trace()
         return _Trace(key_of("group", cause or queue), cause, first)
@@ -249,20 +268,20 @@ class Tracer:
         job = None if is_batch and gate not in self._quiet else self._stuck_blocker(gate)
         if job is None:
             return _Trace()
-        cause = self._key("batch", job) if is_batch else self._cause_of(job)
+        cause = self._key("batch", job) if is_batch else self._find_cause(job)
         if job.held_by and cause.startswith(_DEPENDENTS):
             # A whole chain is one problem, which names the job at its head.
             return self._trace(job.held_by)
         return _Trace(key_of(_DEPENDENTS, cause or queue), cause, job)
 
     def _stuck_blocker(self, gate: str) -> Blocker | None:
-        """Return a job at a gate that has a problem, or that keeps being put off."""
+        """Return a job at a gate that has a problem, or that keeps being postponed."""
         blockers = self._backlog.blockers.get(gate, ())
         if gate.startswith(BATCH):
             moving = {job.queue_name for job in blockers if job.status == JobStatus.RUNNING}
             blockers = [job for job in blockers if not self._awaits_turn(job, moving)]
-        put_off = (job for job in blockers if job.has_lingered and job.status in _PUT_OFF)
-        return next(filter(self._cause_of, blockers), None) or next(put_off, None)
+        postponed = (job for job in blockers if job.has_lingered and job.status in _POSTPONED)
+        return next(filter(self._find_cause, blockers), None) or next(postponed, None)
 
     def _awaits_turn(self, member: Blocker, moving: Collection[str]) -> bool:
         """Return whether a member waits behind running ones, which is a backlog and no stall."""
@@ -270,7 +289,7 @@ class Tracer:
             return bool(moving) and not limit.is_zero
         return member.status == JobStatus.PENDING and member.queue_name in moving
 
-    def _cause_of(self, job: Blocker | None) -> str:
+    def _find_cause(self, job: Blocker | None) -> str:
         """Return the key of the problem that explains why a job doesn't finish, or ""."""
         if job is None:
             return ""
@@ -285,7 +304,7 @@ class Tracer:
             keys.append(self._suspected.get(job.job_name, ""))
         elif job.status == JobStatus.SCHEDULED:
             return ""
-        return next((key for key in keys if key in self._known or key in self._suspects), "")
+        return next((key for key in keys if key in self._known_keys or key in self._suspects), "")
 
 
 def _blame_lock_holder(problem: Problem, runs: Sequence[LongRun]) -> Problem:

@@ -37,7 +37,7 @@ from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, 
 from .remedies import Remedy, remedy
 
 #: How many of a breaker's keys, or of a worker's job names, a problem lists.
-_NAMED: Final = 3
+_MAX_NAMED: Final = 3
 
 #: The most rows to count in a default partition.
 STRAYS_AT_MOST: Final = 1_000
@@ -51,10 +51,10 @@ _KILLED_WITHIN: Final = timedelta(hours=1)
 #: Maintenance retries after a lock timeout, and meanwhile the DEFAULT partition takes the rows.
 _PARTITIONS_GRACE: Final = timedelta(minutes=5)
 
-#: One moment can fail these checks of the database. The others measure something that has lasted.
+#: A brief spike can fail these database checks. The others measure something that has lasted.
 _GRACE_OF_CHECKS: Final = {"partitions": _PARTITIONS_GRACE, "connections": _GRACE}
 
-#: An error from longer before a breaker opened is not the reason.
+#: An error that occurred longer than this before a breaker opened is not the reason for it.
 _ERROR_BEFORE: Final = timedelta(minutes=1)
 
 
@@ -146,8 +146,8 @@ def problems_of_shutdowns(failures: Sequence[Failures]) -> Iterator[Problem]:
 def first_of(names: Iterable[str]) -> str:
     """Return the first few distinct names, and the number of the others."""
     distinct = list(dict.fromkeys(names))
-    more = f" (+{grouped(len(distinct) - _NAMED)})" if len(distinct) > _NAMED else ""
-    return ", ".join(distinct[:_NAMED]) + more
+    more = f" (+{grouped(len(distinct) - _MAX_NAMED)})" if len(distinct) > _MAX_NAMED else ""
+    return ", ".join(distinct[:_MAX_NAMED]) + more
 
 
 def late_schedule_problem(schedule: LateSchedule, vitals: Vitals) -> Problem:
@@ -321,13 +321,15 @@ def problems_of_partitions(
     large = database.large_defaults if database else []
     for table, rows in strays.items():
         if rows is None:
-            yield _strays_of(table, rows)
+            yield _default_partition_problem(table, rows)
         elif rows and table not in large and get_settings().maintenance_ddl is not False:
-            problem = _strays_of(table, counted(rows, has_more=rows >= STRAYS_AT_MOST))
+            problem = _default_partition_problem(
+                table, counted(rows, has_more=rows >= STRAYS_AT_MOST)
+            )
             yield replace(problem, cause=cause, alert_key=missing, grace=_PARTITIONS_GRACE)
 
 
-def _strays_of(table: str, rows: str | None) -> Problem:
+def _default_partition_problem(table: str, rows: str | None) -> Problem:
     if rows is None:
         text = _(
             "%(table)s has no DEFAULT partition. Jobs cannot finish on a day without a partition."

@@ -33,6 +33,9 @@ _INTERRUPTIONS: Final = 10
 _DEPTH: Final = 10
 _DEADLOCKS_AT_MOST: Final = 20
 
+#: How many jobs of a deadlock its problem names.
+_NAMED_IN_CYCLE: Final = 3
+
 
 @dataclass(frozen=True, slots=True)
 class Stalls:
@@ -46,16 +49,19 @@ class Stalls:
 
 
 def read_stalls(connection: Executor, now: datetime, expected: Collection[str]) -> Stalls:
-    """Read the stalls, up to a bound. ``expected`` names count only in deadlocks and denials."""
+    """Read the stalls, up to a bound.
+
+    Jobs with an ``expected`` name are left out, except from deadlocks and denials.
+    """
     snoozing = undone.list_snoozing_jobs(
         connection, snoozes=_SNOOZES, walked=ROWS_AT_MOST, since=now - USUAL_WITHIN
     )
     requeued = undone.list_interrupted_jobs(connection, times=_INTERRUPTIONS, walked=ROWS_AT_MOST)
     unread = undone.list_unread_messages(connection, walked=COUNT_AT_MOST, limit=ROWS_AT_MOST)
     return Stalls(
-        [one for one in snoozing if one.job_name not in expected],
-        [one for one in requeued if one.job_name not in expected],
-        [one for one in unread if one.job_name not in expected],
+        [jobs for jobs in snoozing if jobs.job_name not in expected],
+        [jobs for jobs in requeued if jobs.job_name not in expected],
+        [message for message in unread if message.job_name not in expected],
         list(_find_cycles(_read_wait_graph(connection))),
         read_denials(connection, now),
     )
@@ -82,21 +88,22 @@ def _read_wait_graph(connection: Executor) -> dict[int, list[Blocker]]:
 
 def _find_cycles(graph: dict[int, list[Blocker]]) -> Iterator[list[Blocker]]:
     jobs = {job.id: job for awaited in graph.values() for job in awaited}
-    rest = {job_id: [job.id for job in awaited] for job_id, awaited in graph.items()}
+    remaining = {job_id: [job.id for job in awaited] for job_id, awaited in graph.items()}
     for _cycle in range(_DEADLOCKS_AT_MOST):
         try:
-            TopologicalSorter(rest).prepare()
+            TopologicalSorter(remaining).prepare()
         except CycleError as error:
             ids = sorted(set(error.args[1]))
             yield [jobs[job_id] for job_id in ids]
-            rest |= {job_id: [] for job_id in ids}
+            remaining |= {job_id: [] for job_id in ids}
         else:
             return
 
 
 def with_stalls(others: Sequence[Problem], stalls: Stalls) -> list[Problem]:
     """Return ``others`` and the stalls, each linked with the work that is stuck behind it."""
-    problems, causes = [], dict[int | None, str]()
+    problems = []
+    causes: dict[int | None, str] = {}
     for cycle in stalls.deadlocks:
         problems.append(_deadlock_problem(cycle))
         causes |= {job.id: problems[-1].key for job in cycle}
@@ -106,23 +113,30 @@ def with_stalls(others: Sequence[Problem], stalls: Stalls) -> list[Problem]:
             causes[message.job_id] = problems[-1].key
     for jobs in stalls.snoozing:
         if jobs.age > max(_TARGETS * jobs.target, 2 * jobs.longest):
-            # The work behind a snoozing job is late much sooner, so its alert has named the job.
-            told = next((one.key for one in others if one.job_id in jobs.ids), "")
-            problems.append(replace(_snoozing_problem(jobs), cause=told))
+            # The work behind a snoozing job is late much sooner, so that alert has named the job.
+            earlier_key = next(
+                (problem.key for problem in others if problem.job_id in jobs.ids), ""
+            )
+            problems.append(replace(_snoozing_problem(jobs), cause=earlier_key))
     for requeued in stalls.interrupted:
         problems.append(_interrupted_problem(requeued))
         causes |= dict.fromkeys(requeued.ids, problems[-1].key)
-    linked = (replace(one, cause=one.cause or causes.get(one.job_id, "")) for one in others)
+    linked = (
+        replace(problem, cause=problem.cause or causes.get(problem.job_id, ""))
+        for problem in others
+    )
     return with_denials([*linked, *problems], stalls.denied)
 
 
 def _deadlock_problem(cycle: Sequence[Blocker]) -> Problem:
-    named = [f"#{job.id} ({job.job_name})" for job in cycle[:3]] + ["…"] * bool(cycle[3:])
+    labels = [f"#{job.id} ({job.job_name})" for job in cycle[:_NAMED_IN_CYCLE]]
+    if len(cycle) > _NAMED_IN_CYCLE:
+        labels.append("…")
     advice = _(
         "Cancel one, and retry it when the others have finished: `manage.py pgjobs_cancel %(id)d`"
     )
     return describe(
-        _("Jobs wait for each other (a deadlock): %(jobs)s.") % {"jobs": ", ".join(named)},
+        _("Jobs wait for each other (a deadlock): %(jobs)s.") % {"jobs": ", ".join(labels)},
         remedy(advice, id=cycle[-1].id).applied_by(Action.CANCEL_JOB, id=cycle[-1].id),
         kind=Kind.DEADLOCK,
         key=key_of(Kind.DEADLOCK, min(job.job_name for job in cycle)),

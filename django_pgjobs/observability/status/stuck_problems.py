@@ -46,7 +46,7 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
         _("It usually takes %(time)s.") % {"time": duration(usual.median)}
         if usual
         else _("It has no recent runs to compare with."),
-        more % {"jobs": others} if runs[1:] else "",
+        more % {"jobs": others} if len(runs) > 1 else "",
         in_release(first.release),
         *_explain_lock(runs),
         remedy(stop, id=first.id).applied_by(Action.FORCE_STOP, id=first.id),
@@ -131,7 +131,10 @@ def _count(blocked: Blocked) -> tuple[int, str]:
 
 
 def limit_key(limit: stuck.LimitRule) -> str:
-    """Return its problem's key. One customer's long pause must not hide the others' backlog."""
+    """Return the key of a limit's problem.
+
+    A paused tenant or key gets another one, so that its long pause can't hide the others' backlog.
+    """
     if limit.is_of_schedule:
         return key_of("behind", limit.name)
     if limit.is_key_paused:
@@ -150,7 +153,7 @@ def limit_problem(
         "Limit '%(name)s' is blocking %(jobs)s jobs.",
         count,
     )
-    held = ", ".join(f"#{job.id} ({job.job_name})" for job in holders[:_IDS_NAMED])
+    holder_labels = ", ".join(f"#{job.id} ({job.job_name})" for job in holders[:_IDS_NAMED])
     rate = {"most": limit.per_period, "period": duration(limit.period)}
     return _blocked(
         blocked,
@@ -160,7 +163,7 @@ def limit_problem(
         if limit.concurrency is not None
         else "",
         _("Its rate is %(most)d per %(period)s.") % rate if limit.per_period is not None else "",
-        _("It is held by %(jobs)s.") % {"jobs": held} if held else "",
+        _("It is held by %(jobs)s.") % {"jobs": holder_labels} if holder_labels else "",
         *_advice_on_limit(limit, blocked),
         key=limit_key(limit),
         subject=Subject.LIMIT,
@@ -258,7 +261,7 @@ def behind_job_problem(key: str, blocked: Blocked, first: stuck.Blocker) -> Prob
     """Report jobs that wait for their turn in a group, or for a parent or a batch."""
     count, jobs = _count(blocked)
     values = {"jobs": jobs, "id": first.id, "name": first.job_name}
-    one = ngettext(
+    single = ngettext(
         "%(jobs)s job is waiting for job #%(id)d (%(name)s).",
         "%(jobs)s jobs are waiting for job #%(id)d (%(name)s).",
         count,
@@ -266,8 +269,8 @@ def behind_job_problem(key: str, blocked: Blocked, first: stuck.Blocker) -> Prob
     several = _("%(jobs)s jobs are waiting for other jobs, such as #%(id)d (%(name)s).")
     return _blocked(
         blocked,
-        (one if len({jobs.gate for jobs in blocked}) == 1 else several) % values,
-        _advice_on(first),
+        (single if len({jobs.gate for jobs in blocked}) == 1 else several) % values,
+        _advice_on_blocker(first),
         key=key,
         subject=Subject.BLOCKING_JOB,
         name=first.job_name,
@@ -276,10 +279,10 @@ def behind_job_problem(key: str, blocked: Blocked, first: stuck.Blocker) -> Prob
 
 
 def behind_hold_problem(
-    blocked: Blocked, held: stuck.Blocker, hold: TenantCap | stuck.LimitRule
+    blocked: Blocked, held_job: stuck.Blocker, hold: TenantCap | stuck.LimitRule
 ) -> Problem:
     """Report jobs that wait for another tenant's job, which a cap or an override holds back."""
-    tenant = tenant_label(held.tenant_id)
+    tenant = tenant_label(held_job.tenant_id)
     if isinstance(hold, TenantCap):
         text = _("That job is held back by tenant %(tenant)s's concurrency cap of %(most)d.")
         cause = text % {"tenant": tenant, "most": hold.cap}
@@ -288,11 +291,11 @@ def behind_hold_problem(
         text = _("That job of tenant %(tenant)s is held back by an override of limit '%(name)s'.")
         cause = text % {"tenant": tenant, "name": hold.name}
         advice = next(_advice_on_limit(hold, blocked))
-    problem = behind_job_problem(key_of("hold", str(held.tenant_id)), blocked, held)
+    problem = behind_job_problem(key_of("hold", str(held_job.tenant_id)), blocked, held_job)
     return problem.with_detail(problem.facts, cause, advice, *problem.remedies)
 
 
-def _advice_on(job: stuck.Blocker) -> Remedy:
+def _advice_on_blocker(job: stuck.Blocker) -> Remedy:
     text = _(
         "Job #%(id)d is %(status)s. See why with `manage.py pgjobs_why %(id)d`, and cancel it "
         "if it is not needed."
@@ -323,7 +326,7 @@ def stalled_batch_problem(batch: stuck.QuietBatch, member: stuck.Blocker) -> Pro
     text = _("Batch #%(id)d is stalled: none of its jobs has finished for %(time)s.")
     return describe(
         text % {"id": batch.id, "time": duration(batch.age)},
-        _advice_on(member),
+        _advice_on_blocker(member),
         kind=Kind.STALLED_BATCH,
         subject=Subject.BLOCKING_JOB,
         name=str(batch.id),
@@ -340,7 +343,7 @@ def skipped_schedule_problem(schedule: stuck.SkippedSchedule, job: stuck.Blocker
     )
     return describe(
         text % {"name": schedule.name, "skips": schedule.skips, "id": job.id},
-        _advice_on(job),
+        _advice_on_blocker(job),
         kind=Kind.SKIPPED_SCHEDULE,
         subject=Subject.SCHEDULE,
         name=schedule.name,
