@@ -1,4 +1,4 @@
-"""kombu connections that time out, for the outbox and the Celery lane.
+"""Open and drop kombu connections with timeouts, for the outbox and Celery's fast lane.
 
 By default kombu waits forever for a broker's reply, and each transport has its own options for it.
 """

@@ -45,7 +45,8 @@ R = TypeVar("R")
 
 logger = logging.getLogger("django_pgjobs")
 
-#: Settings aren't read at import time. ``migrate`` checks the real size limit.
+#: The payload size limit at import time, when settings aren't read yet.
+#: ``migrate`` checks the real limit.
 _ANY_SIZE: Final = 2**31
 
 #: The schedule options that ``@job`` accepts. Its schedule uses the job's queue and priority.
@@ -262,8 +263,8 @@ def schedule(
         )
     if cron is not ...:
         options["cron"] = cron
-    made = declare_schedule(definition, name=name, arguments=arguments, **options)
-    if made is not None and apps.ready and not _is_importing():
+    new_schedule = declare_schedule(definition, name=name, arguments=arguments, **options)
+    if new_schedule is not None and apps.ready and not _is_importing():
         logger.warning(
             "schedule() was called at run time, so the schedule %r is not stored and won't fire. "
             "Call django_pgjobs.operations.put_schedule(), or declare it in a jobs module.",
@@ -286,7 +287,7 @@ def _is_importing() -> bool:
 
 def _declare(function: Callable[..., Any], options: dict[str, Any]) -> Job[Any, Any]:
     _check_names(options)
-    of_schedule = {name: options[name] for name in options if name in SCHEDULE_OPTIONS}
+    schedule_options = {name: options[name] for name in options if name in SCHEDULE_OPTIONS}
     options = {name: options[name] for name in options if name not in SCHEDULE_OPTIONS}
     if (concurrency := options.pop("concurrency", None)) is not None:
         if options.get("at_a_time") not in (None, concurrency):
@@ -298,16 +299,16 @@ def _declare(function: Callable[..., Any], options: dict[str, Any]) -> Job[Any, 
         options["on_failure"] = options["on_failure"].definition
     definition = JobDefinition(function=function, **options)
     registry.add(definition)
-    if of_schedule:
-        declare_schedule(definition, **of_schedule)
+    if schedule_options:
+        declare_schedule(definition, **schedule_options)
     return ContextJob(definition) if definition.takes_context else Job(definition)
 
 
 def _check_names(options: Iterable[str]) -> None:
-    known = (*_OPTIONS, "concurrency", *sorted(SCHEDULE_OPTIONS))
+    valid_options = (*_OPTIONS, "concurrency", *sorted(SCHEDULE_OPTIONS))
     for option in options:
-        if option not in known:
-            hint = suggest_option(option, [name for name in known if name != "at_a_time"])
+        if option not in valid_options:
+            hint = suggest_option(option, [name for name in valid_options if name != "at_a_time"])
             raise InvalidHandler(f"@job has no option {option!r}. {hint}")
 
 
@@ -333,10 +334,12 @@ def declare_schedule(
     Raises:
         InvalidSchedule: it is invalid, or another schedule has the same name.
     """
-    known = [field.name for field in dataclasses.fields(ScheduleOptions)]
+    valid_names = [field.name for field in dataclasses.fields(ScheduleOptions)]
     for option in options:
-        if option not in known:
-            raise InvalidSchedule(f"A schedule has no option {option!r}. {suggest(option, known)}")
+        if option not in valid_names:
+            raise InvalidSchedule(
+                f"A schedule has no option {option!r}. {suggest(option, valid_names)}"
+            )
     if options.get("cron") is None and options.get("every") is None:
         if "cron" in options or "every" in options:
             return None

@@ -20,8 +20,9 @@ class EnqueueRequest:
     Attributes:
         job: the row to write. A stage may swap it for a copy, but never changes it in place,
             because the caller may enqueue a prepared job again.
-        result: the new job, or the one that stands in for it. None while that is undecided.
-        may_be_outgoing: the job that stands in for it may be about to end without doing its work.
+        result: the new job, or the existing one that the caller gets instead. None until a stage
+            has decided.
+        may_be_outgoing: that existing job may be about to end without doing its work.
     """
 
     job: NewJob
@@ -30,7 +31,7 @@ class EnqueueRequest:
 
     @property
     def handle(self) -> EnqueuedJob:
-        """The result of a request that must be resolved by now."""
+        """The result, for code that runs after a stage has resolved the request."""
         if self.result is None:
             raise RuntimeError(f"No stage has resolved the enqueue of {self.job.job_name}.")
         return self.result
@@ -42,7 +43,7 @@ class EnqueueRequest:
 
 
 def unresolved(requests: Iterable[EnqueueRequest]) -> list[EnqueueRequest]:
-    """Return the requests that are left for the next stage."""
+    """Return the requests that have no result yet, which the next stage handles."""
     return [request for request in requests if request.result is None]
 
 
@@ -59,5 +60,5 @@ def jobs_of(requests: Iterable[EnqueueRequest]) -> list[NewJob]:
 
 
 def at_position(sent: Sequence[T], position: int) -> T:
-    """Return the input that a statement's row is about. SQL counts from 1."""
+    """Return the input at a position that a statement has returned. SQL counts from 1."""
     return sent[position - 1]

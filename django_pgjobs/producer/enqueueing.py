@@ -59,9 +59,11 @@ def new_job(
         PayloadNotStored: the storage for large arguments failed.
     """
     conf = get_settings()
-    is_big = conf.payload_storage is not None or definition.is_foreign or definition.large_payload
-    setting = "MAX_STORED_PAYLOAD_BYTES" if is_big else "MAX_PAYLOAD_BYTES"
-    limit = conf.max_stored_payload_bytes if is_big else conf.max_payload_bytes
+    allows_large = (
+        conf.payload_storage is not None or definition.is_foreign or definition.large_payload
+    )
+    setting = "MAX_STORED_PAYLOAD_BYTES" if allows_large else "MAX_PAYLOAD_BYTES"
+    limit = conf.max_stored_payload_bytes if allows_large else conf.max_payload_bytes
     payload = encode_call(definition.receiver, arguments, max_bytes=limit, setting=setting)
     tenant = choose_tenant(definition, options.tenant, arguments)
     # Positional arguments and assignments take half as long as keyword arguments.
@@ -104,7 +106,7 @@ def new_job(
     if tenant >= SMALLEST_HASH or type(tenant) is HashedTenant:
         job.meta = meta_with_key(job.meta, key_to_store(tenant, definition))
     if conf.payload_storage is not None and not definition.large_payload:
-        job.payload = _offloaded(job.payload, definition)
+        job.payload = _offload_payload(job.payload, definition)
     has_kwargs = not arguments.keys() <= definition.signature.parameters.keys()
     # Read the key order after encryption, so that meta reveals nothing about encrypted arguments.
     if (order := order_of(job.payload, has_kwargs=has_kwargs)) is not None:
@@ -120,7 +122,7 @@ def _override_defaults(job: NewJob, definition: JobDefinition, options: EnqueueO
             setattr(job, name, value)
 
 
-def _offloaded(payload: str, definition: JobDefinition) -> str:
+def _offload_payload(payload: str, definition: JobDefinition) -> str:
     try:
         return offload(payload, definition)
     except StorageUnavailable as error:

@@ -43,7 +43,9 @@ def insert_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None
 
 
 def insert_or_find(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
-    """Insert the jobs whose keys are free, and give the rest their holders. Ignores policies.
+    """Insert the jobs whose keys are free, and resolve the rest with the keys' holders.
+
+    It doesn't apply key policies, such as replace or debounce.
 
     Raises:
         ContendedKeyError: the holder of a key has finished meanwhile, or needs a call of its own.
@@ -51,24 +53,26 @@ def insert_or_find(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRe
     if not requests:
         return
     is_single = len(requests) == 1
-    plain = [request for request in requests if not request.job.key_policy]
-    left = requests
-    while left:
-        keyed = [request for request in left if request.job.idempotency_key]
-        without_policy = [request for request in keyed if not request.job.key_policy]
-        with_sharers = _find_outside_index(connection, without_policy)
-        _insert_rows(connection, unresolved(left))
-        _warn_if_both_may_run(without_policy, with_sharers)
-        left = _reopen_if_cancelled(connection, keyed, may_wait=len(left) == 1)
-        left = left or reopen_if_unneeded(connection, plain, may_wait=is_single)
-    if not insert_successor(connection, plain, may_wait=is_single):
+    without_policy = [request for request in requests if not request.job.key_policy]
+    remaining = requests
+    while remaining:
+        keyed = [request for request in remaining if request.job.idempotency_key]
+        keyed_without_policy = [request for request in keyed if not request.job.key_policy]
+        with_sharers = _find_outside_index(connection, keyed_without_policy)
+        _insert_rows(connection, unresolved(remaining))
+        _warn_if_both_may_run(keyed_without_policy, with_sharers)
+        remaining = _reopen_if_cancelled(connection, keyed, may_wait=len(remaining) == 1)
+        remaining = remaining or reopen_if_unneeded(connection, without_policy, may_wait=is_single)
+    if not insert_successor(connection, without_policy, may_wait=is_single):
         _follow_up(connection, _add_next_run(connection, requests))
 
 
 def insert_successor(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], *, may_wait: bool
 ) -> bool:
-    """Write a job after all if its holder is being cancelled. Return whether that was so.
+    """Insert a job as the successor of its key's holder, if that is being cancelled.
+
+    Returns whether it inserted the job.
 
     Raises:
         ContendedKeyError: the call has several jobs, or the holder has finished meanwhile.
@@ -85,7 +89,7 @@ def insert_successor(
 
 
 def _follow_up(connection: BaseDatabaseWrapper, written: Sequence[EnqueueRequest]) -> None:
-    """Do the rest for requests that have been inserted or resolved."""
+    """Finish inserted or resolved requests: record needs, add links, and wake workers."""
     rely_on_existing(connection, [request for request in written if request.job.idempotency_key])
     _link(connection, written)
     wake_for(connection, [request.job for request in written if not request.job.dependencies])
@@ -142,9 +146,9 @@ def _insert_rows(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequ
         request = at_position(requests, row.position)
         request.result = EnqueuedJob(row.id, request.job.job_name, created=True)
     _find_in_index(connection, requests)
-    if left := unresolved(requests):
-        _release_expired(connection, jobs_of(left), may_wait=len(jobs) == 1)
-        _insert_rows(connection, left)
+    if remaining := unresolved(requests):
+        _release_expired(connection, jobs_of(remaining), may_wait=len(jobs) == 1)
+        _insert_rows(connection, remaining)
 
 
 def suits_copy(jobs: Sequence[NewJob]) -> bool:
@@ -166,15 +170,17 @@ def _find_in_index(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRe
     if not skipped:
         return
     # A job that this call wrote stands in for its duplicates, even if it has expired already.
-    own_ids = {
+    inserted_ids = {
         request.job.identity: request.result.id
         for request in requests
         if request.result is not None
     }
     for request in skipped:
         identity = request.job.identity
-        if identity and identity in own_ids:
-            request.result = EnqueuedJob(own_ids[identity], request.job.job_name, created=False)
+        if identity and identity in inserted_ids:
+            request.result = EnqueuedJob(
+                inserted_ids[identity], request.job.job_name, created=False
+            )
     if taken := unresolved(skipped):
         for holder in find_unfinished(connection, jobs_of(taken)):
             request = at_position(taken, holder.position)
@@ -215,12 +221,12 @@ def _add_next_run(
     """Insert the caller's next run, if there is one. Return the requests as they were written."""
     for request in requests:
         if request.job.may_be_next_run and is_next_run(connection, request.job, request.handle.id):
-            own_id = request.handle.id
+            running_id = request.handle.id
             # A separate request, because a retry after a rollback needs the job with its key.
             next_run = EnqueueRequest(sharing(request.job))
             _insert_rows(connection, [next_run])
             for other in requests:
-                if other.handle.id == own_id:
+                if other.handle.id == running_id:
                     other.resolve(next_run.handle.id, "found")
             request.result = next_run.handle
             return [next_run if other is request else other for other in requests]
@@ -244,7 +250,9 @@ def _link(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -
 def _release_expired(
     connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], *, may_wait: bool
 ) -> None:
-    """Take keys from expired jobs. Other inserts of them then wait for ours, never the reverse.
+    """Release the keys that expired jobs hold, so that the new jobs can take them.
+
+    Other inserts of these keys then wait for this transaction, never the reverse.
 
     Raises:
         ContendedKeyError: the holder of a key has finished instead, or is locked.

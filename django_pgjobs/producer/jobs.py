@@ -140,9 +140,11 @@ class JobRequest(Generic[P]):
         try:
             return self.definition.bind(args, kwargs)
         except InvalidPayload as error:
-            known = self.definition.signature.parameters
-            if not any(parameter.kind is parameter.VAR_KEYWORD for parameter in known.values()):
-                hints = _describe_options([name for name in kwargs if name not in known])
+            parameters = self.definition.signature.parameters
+            if not any(
+                parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()
+            ):
+                hints = _describe_options([name for name in kwargs if name not in parameters])
                 error.args = (" ".join([str(error), *hints]),)
             raise
 
@@ -244,7 +246,7 @@ def enqueue_many(jobs: Iterable[PreparedJob]) -> list[EnqueuedJob]:
     Raises:
         TypeError: a job is not a result of ``prepare``. Nothing was written.
     """
-    return enqueue_all([_row_of(prepared) for prepared in jobs])
+    return enqueue_all([_row_to_enqueue(prepared) for prepared in jobs])
 
 
 @sync_only()
@@ -278,7 +280,7 @@ def enqueue_batch(
             f"The name of a batch must be text of at most {MAX_BATCH_NAME_BYTES:,} bytes without "
             f"NUL, not {short_repr(name)}."
         )
-    rows = [_row_of(prepared) for prepared in jobs]
+    rows = [_row_to_enqueue(prepared) for prepared in jobs]
     callbacks = [
         (_callback_row(prepared, rows), wants)
         for prepared, wants in ((on_success, "success"), (on_failure, "failure"), (always, "end"))
@@ -301,11 +303,11 @@ def arguments_by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[st
 
 
 def _callback_row(prepared: PreparedJob, members: list[NewJob]) -> NewJob:
-    row = _row_of(prepared)
+    row = _row_to_enqueue(prepared)
     return row if prepared._names_tenant else with_tenant_of(members, row)  # noqa: SLF001
 
 
-def _row_of(prepared: PreparedJob) -> NewJob:
+def _row_to_enqueue(prepared: PreparedJob) -> NewJob:
     if isinstance(prepared, PreparedJob):
         meta = meta_with_lineage(prepared.row.meta)
         return prepared.row if meta == prepared.row.meta else replace(prepared.row, meta=meta)
@@ -327,11 +329,11 @@ def write_batch(
         requests = [
             EnqueueRequest(replace(row, batch_id=batch.id, new_batch_id=batch.id)) for row in rows
         ]
-        waiting = {Dependency(batch.id, True, wants): row for row, wants in callbacks}
+        callback_rows = {Dependency(batch.id, True, wants): row for row, wants in callbacks}
         # A callback is inserted last, but its key has to be taken in order with the members'.
         reservations = {
             parent: EnqueueRequest(replace(row, is_reservation=True))
-            for parent, row in waiting.items()
+            for parent, row in callback_rows.items()
             if is_throttled(row, [*row.dependencies, parent])
         }
         run_pipeline(requests, reservations=list(reservations.values()))
@@ -339,10 +341,10 @@ def write_batch(
         members = [handle for handle in handles if handle.outcome != "missing"]
         holders = {parent: reservation.handle for parent, reservation in reservations.items()}
         # An existing job that holds a member's key is in another batch or in none.
-        others = {member.id for member in members if not member.created}
-        if outsiders := others - {member.id for member in members if member.created}:
+        existing_ids = {member.id for member in members if not member.created}
+        if outsiders := existing_ids - {member.id for member in members if member.created}:
             keep_outsiders(connection, batch.id, outsiders)
-        for parent, row in waiting.items():
+        for parent, row in callback_rows.items():
             callback = as_callback(row, parent, (member.id for member in members))
             if members and not outsiders:
                 callback.new_batch_id = batch.id
@@ -357,17 +359,24 @@ def _add_callback(
     if holder and holder.id != RESERVED:
         check_members(connection, [(holder.id, job)])
     # An insert would wait, out of key order, for a transaction that is replacing the duplicate.
-    elif job.shared_key and not job.new_batch_id and (twin_id := _find_twin(connection, job)):
-        check_members(connection, [(twin_id, job)])
-        record_needs(connection, [(twin_id, job.meta)])
+    elif (
+        job.shared_key
+        and not job.new_batch_id
+        and (duplicate_id := _find_duplicate_id(connection, job))
+    ):
+        check_members(connection, [(duplicate_id, job)])
+        record_needs(connection, [(duplicate_id, job.meta)])
     else:
         enqueue_one(job)
 
 
-def _find_twin(connection: BaseDatabaseWrapper, job: NewJob) -> JobId | None:
-    """Return the duplicate of a callback, unless the callback may have to succeed it."""
-    found = find_unfinished(connection, [job])
-    return found[0].id if found and not found[0].may_be_outgoing else None
+def _find_duplicate_id(connection: BaseDatabaseWrapper, job: NewJob) -> JobId | None:
+    """Return the id of a callback's duplicate, unless that may be about to be cancelled.
+
+    In that case the callback may have to be inserted as its successor.
+    """
+    holders = find_unfinished(connection, [job])
+    return holders[0].id if holders and not holders[0].may_be_outgoing else None
 
 
 # Find a job by its unique key.
@@ -377,7 +386,7 @@ def find_unique(
     definition: JobDefinition, options: EnqueueOptions, arguments: dict[str, Any]
 ) -> EnqueuedJob | None:
     """Return the job that has the key of these options or arguments. See ``JobRequest.find``."""
-    key = options.idempotency_key or _key_of(definition, arguments)
+    key = options.idempotency_key or _key_from_arguments(definition, arguments)
     tenant = int(choose_tenant(definition, options.tenant, arguments))
 
     def find() -> EnqueuedJob | None:
@@ -387,7 +396,7 @@ def find_unique(
             job.idempotency_key = key
             job.key_policy = definition.key_policy
             if job_id := find_by_key(connections[get_settings().database], job):
-                # A period can outlast the history of its job.
+                # A unique_for period can outlast its job's row in the history.
                 with suppress(JobNotFound):
                     return get_job(job_id)
         return None
@@ -396,7 +405,7 @@ def find_unique(
     return ask_for(0, find)
 
 
-def _key_of(definition: JobDefinition, arguments: dict[str, Any]) -> str | None:
+def _key_from_arguments(definition: JobDefinition, arguments: dict[str, Any]) -> str | None:
     if definition.unique_by is None:
         raise InvalidOption(
             f"find() needs a key: declare {definition.name} with unique_by, or pass "

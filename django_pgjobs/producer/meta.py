@@ -28,42 +28,43 @@ from ..schema.job_meta import (
 from ..sentry import find_reporter
 from .options import MAX_TAGS, EnqueueOptions
 
-#: How many nested workflows a job is a child of. Each may enqueue its own successor forever.
+#: The most nested workflows to record for a child. Without a bound the list could grow forever,
+#: because each workflow may enqueue its own successor.
 _ANCESTORS_AT_MOST: Final = 20
 
 
 def encode_meta(
     options: EnqueueOptions,
-    own: Mapping[str, Any],
+    entries: Mapping[str, Any],
     conf: PgJobsSettings,
     *,
     is_foreign: bool,
     is_unique: bool = False,
     is_next_run: bool = False,
 ) -> str | None:
-    """Return a new job's meta, or None if it is empty. ``own`` holds the package's own entries.
+    """Return a new job's meta, or None if it is empty. ``entries`` are the package's own.
 
     Raises:
         InvalidOption: the project's data can't be stored.
     """
     if (reporter := find_reporter()) and (headers := reporter.trace_headers()):
-        own = {**own, SENTRY_TRACE: headers}
+        entries = {**entries, SENTRY_TRACE: headers}
     if (parent := running_job()) is not None:
         # Other people's jobs may share a unique child, so an erasure only reports it.
         is_shared = (is_unique and not is_next_run) or (options.idempotency_key and not is_foreign)
         inherited = (
             _pass_on_tags(parent, options.tags, bool(is_shared)) if conf.inherit_tags else {}
         )
-        own = {**own, **_lineage(parent), **inherited}
+        entries = {**entries, **_lineage(parent), **inherited}
     keeps_language = conf.keep_language is True or (conf.keep_language and not is_foreign)
-    if not (own or options.tags or options.meta or conf.meta_processors or keeps_language):
+    if not (entries or options.tags or options.meta or conf.meta_processors or keeps_language):
         # The common case.
         return None
-    meta = dict(own)
+    meta = dict(entries)
     if options.tags:
-        meta[TAGS] = [*options.tags, *own.get(TAGS, ())][:MAX_TAGS]
+        meta[TAGS] = [*options.tags, *entries.get(TAGS, ())][:MAX_TAGS]
     if options.meta or conf.meta_processors:
-        data = _collect(options, conf)
+        data = _collect_data(options, conf)
         if data:
             meta[DATA] = _encodable(data, conf.max_payload_bytes)
     if keeps_language and (language := current_language()) is not None:
@@ -77,8 +78,9 @@ def repeats_running_job(definition: JobDefinition, arguments: Mapping[str, Any])
         return False
     if parent.name not in definition.names:
         return False
-    running, wanted = definition.by_name(parent.arguments), definition.by_name(arguments)
-    return all(running.get(name) == wanted.get(name) for name in definition.unique_by)
+    running = definition.by_name(parent.arguments)
+    requested = definition.by_name(arguments)
+    return all(running.get(name) == requested.get(name) for name in definition.unique_by)
 
 
 def meta_with_order(meta: str | None, order: str | None) -> str | None:
@@ -88,16 +90,24 @@ def meta_with_order(meta: str | None, order: str | None) -> str | None:
 
 
 def meta_with_lineage(meta: str | None) -> str | None:
-    """Link a prepared job to the workflow that enqueues it, which may have begun only since."""
+    """Link a prepared job to the workflow that enqueues it.
+
+    The running job may have become a workflow only after it called ``prepare()``.
+    """
     if (parent := running_job()) is None or parent._journal is None:
         return meta
     return encode({**parse_meta(meta), **_lineage(parent)})
 
 
-def _pass_on_tags(parent: JobContext, given: tuple[str, ...], is_shared: bool) -> dict[str, Any]:
-    """Return a child's inherited meta. From a shared job on, tags become ``parent_tags``."""
-    tags = _inherited_tags(parent, TAGS, given)
-    shared = _inherited_tags(parent, PARENT_TAGS, given)
+def _pass_on_tags(
+    parent: JobContext, child_tags: tuple[str, ...], is_shared: bool
+) -> dict[str, Any]:
+    """Return the tags that a child inherits, as entries of its meta.
+
+    A child that other jobs may share gets them as ``parent_tags``, and so do its descendants.
+    """
+    tags = _inherited_tags(parent, TAGS, child_tags)
+    shared = _inherited_tags(parent, PARENT_TAGS, child_tags)
     if is_shared:
         shared = [*dict.fromkeys(tags + shared)][:MAX_TAGS]
         tags = []
@@ -105,9 +115,9 @@ def _pass_on_tags(parent: JobContext, given: tuple[str, ...], is_shared: bool) -
     return {key: values for key, values in inherited.items() if values}
 
 
-def _inherited_tags(parent: JobContext, key: str, given: tuple[str, ...]) -> list[str]:
-    """Return the parent's tags for a child. A given "customer:2" overrides "customer:1"."""
-    kinds = {tag.partition(":")[:2] for tag in given}
+def _inherited_tags(parent: JobContext, key: str, child_tags: tuple[str, ...]) -> list[str]:
+    """Return the parent's tags for a child. Its own "customer:2" overrides "customer:1"."""
+    kinds = {tag.partition(":")[:2] for tag in child_tags}
     # There is no telling which job of a chunk the child is for.
     chunk = parent.chunk if isinstance(parent, ChunkedJob) else []
     tags, *others = (claimed_meta(context).get(key, []) for context in (parent, *chunk))
@@ -118,12 +128,13 @@ def _inherited_tags(parent: JobContext, key: str, given: tuple[str, ...]) -> lis
 def _lineage(parent: JobContext) -> dict[str, list[str]]:
     """Return what links the jobs that ``parent`` enqueues to workflows: see children.sql."""
     inherited = claimed_meta(parent)
-    own = [str(parent.id)]
+    parent_ids = [str(parent.id)]
     outer = inherited.get(WORKFLOWS, [])
-    workflows = outer if parent._journal is None else outer + own
+    workflows = outer if parent._journal is None else outer + parent_ids
     if not workflows:
         return {}
-    ancestors = inherited.get(ANCESTORS, []) + own if outer else []
+    ancestors = inherited.get(ANCESTORS, []) + parent_ids if outer else []
+    # Keep the oldest and the newest ancestors.
     del ancestors[_ANCESTORS_AT_MOST:-_ANCESTORS_AT_MOST]
     lineage = {
         WORKFLOWS: workflows[-_ANCESTORS_AT_MOST:],
@@ -133,7 +144,7 @@ def _lineage(parent: JobContext) -> dict[str, list[str]]:
     return {name: values for name, values in lineage.items() if values}
 
 
-def _collect(options: EnqueueOptions, conf: PgJobsSettings) -> dict[str, Any]:
+def _collect_data(options: EnqueueOptions, conf: PgJobsSettings) -> dict[str, Any]:
     """Merge the data from all processors with the enqueue's own, which takes precedence."""
     data: dict[str, Any] = {}
     for path in conf.meta_processors:

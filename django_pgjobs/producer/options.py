@@ -158,8 +158,8 @@ class EnqueueOptions:
         if isinstance(self.delay, timedelta):
             # A negative delay was computed from a time that has passed.
             object.__setattr__(self, "delay", max(self.delay, timedelta(0)))
-        for problem in _problems(self):
-            raise InvalidOption(problem)
+        if problems := _problems(self):
+            raise InvalidOption(problems[0])
 
     @property
     def dependencies(self) -> tuple[Dependency, ...]:
@@ -208,10 +208,10 @@ def current_tenant(path: str | None) -> int:
     """
     if path is None:
         return 0
-    found = find_function("CURRENT_TENANT", path)()
-    tenant: int | None = found if type(found) is int else keyed_tenant(found)
-    for problem in tenant_problems(0 if tenant is None else tenant):
-        raise InvalidOption(f"PGJOBS['CURRENT_TENANT'] returned an invalid value: {problem}")
+    returned = find_function("CURRENT_TENANT", path)()
+    tenant: int | None = returned if type(returned) is int else keyed_tenant(returned)
+    if problems := tenant_problems(0 if tenant is None else tenant):
+        raise InvalidOption(f"PGJOBS['CURRENT_TENANT'] returned an invalid value: {problems[0]}")
     return tenant or 0
 
 
@@ -243,10 +243,10 @@ def aware(value: datetime) -> datetime:
 def _tuple_of_tags(tags: Any) -> tuple[str, ...]:
     if isinstance(tags, str | Promise) or not isinstance(tags, Iterable):
         raise InvalidOption(f"tags must be a list of strings, not {short_repr(tags)}.")
-    found = tuple(map(plain_label, islice(tags, MAX_TAGS + 1)))
-    if len(found) > MAX_TAGS:
+    labels = tuple(map(plain_label, islice(tags, MAX_TAGS + 1)))
+    if len(labels) > MAX_TAGS:
         raise InvalidOption(f"A job can have at most {MAX_TAGS:,} tags. Put other data in meta.")
-    return found
+    return labels
 
 
 def _read_time(name: str, value: object) -> object:
@@ -264,12 +264,12 @@ def _dependencies(name: str, value: Any) -> tuple[Dependency, ...]:
     if value is None:
         return ()
     parents = value if isinstance(value, Iterable) and not isinstance(value, str) else [value]
-    found: dict[Dependency, None] = {}
+    dependencies: dict[Dependency, None] = {}
     for parent in parents:
-        found[_dependency(name, parent)] = None
-        if len(found) > MAX_PARENTS:
+        dependencies[_dependency(name, parent)] = None
+        if len(dependencies) > MAX_PARENTS:
             break
-    return tuple(found)
+    return tuple(dependencies)
 
 
 def _dependency(name: str, parent: Any) -> Dependency:
@@ -347,9 +347,9 @@ def _time_problems(options: EnqueueOptions) -> list[str]:
     return problems
 
 
-def _instant_problems(name: str, value: object, wanted: str) -> list[str]:
+def _instant_problems(name: str, value: object, expected: str) -> list[str]:
     if not isinstance(value, datetime):
-        return [f"{name} must be {wanted}, not {short_repr(value)}."]
+        return [f"{name} must be {expected}, not {short_repr(value)}."]
     naive = value.replace(tzinfo=UTC)
     if not _EARLIEST < naive < _LATEST:
         return [f"{name} must be between the years 1900 and 9800, not {short_repr(value)}."]

@@ -1,4 +1,9 @@
-"""Shard routing: insert each job on its shard, and never outside the caller's transaction."""
+"""Shard routing: insert each job on its shard, and never outside the caller's transaction.
+
+A job's tenant and queue decide its shard. If the caller has a transaction open on another shard,
+the job would survive that transaction's rollback. Most enqueues are then refused. A job that any
+shard can run goes to the caller's shard instead: see ``follow_caller``.
+"""
 
 from __future__ import annotations
 
@@ -22,16 +27,17 @@ from .transactions import (
 
 
 def on_common_shard(jobs: Sequence[NewJob]) -> AbstractContextManager[None]:
-    """Choose the shard of jobs that belong together.
+    """Return a context manager that selects the one shard that all of ``jobs`` belong on.
 
     Raises:
         EnqueueError: they belong on different shards, or the caller's transaction is on another.
     """
     if not get_settings().shards:
         return nullcontext()
-    aliases = list(_route([EnqueueRequest(job) for job in jobs]))
+    aliases = list(_group_by_shard([EnqueueRequest(job) for job in jobs]))
     if not aliases:
-        aliases = [_shard_of_caller(list_transactions())]
+        # An empty batch has no job that decides its shard.
+        aliases = [_choose_callers_shard(list_transactions())]
     if len(aliases) > 1:
         raise EnqueueError(
             "The jobs of a batch and its callbacks must be on one shard, but these belong on "
@@ -47,44 +53,57 @@ def split_by_shard(requests: Sequence[EnqueueRequest]) -> dict[str, list[Enqueue
     Raises:
         EnqueueError: the caller's transaction is not on the shard of one of the jobs.
     """
-    by_shard = _route(requests)
+    by_shard = _group_by_shard(requests)
     check_transactions(by_shard)
     return by_shard
 
 
 def follow_caller(requests: Sequence[EnqueueRequest]) -> dict[str, list[EnqueueRequest]]:
-    """Like ``split_by_shard``, but move what that would refuse to the caller's shard, if any."""
-    by_shard = _route(requests)
+    """Like ``split_by_shard``, for jobs that any shard can run.
+
+    If the caller has a transaction, but not on a job's shard, ``split_by_shard`` raises an error.
+    This moves the job to a shard where the caller has one.
+    """
+    by_shard = _group_by_shard(requests)
     for alias in list(by_shard):
         if not has_transaction(alias) and (target := _shard_to_join(alias)):
             by_shard.setdefault(target, []).extend(by_shard.pop(alias))
     return dict(sorted(by_shard.items()))
 
 
-def _route(requests: Sequence[EnqueueRequest]) -> dict[str, list[EnqueueRequest]]:
+def _group_by_shard(requests: Sequence[EnqueueRequest]) -> dict[str, list[EnqueueRequest]]:
     # Cached: the project's function may run a query, and its answer may change during this call.
-    find = cache(shard_for)
+    find_shard = cache(shard_for)
     by_shard: dict[str, list[EnqueueRequest]] = {}
     for request in requests:
-        alias = find(tenant=request.job.tenant_id, queue=request.job.queue)
+        alias = find_shard(tenant=request.job.tenant_id, queue=request.job.queue)
         by_shard.setdefault(alias, []).append(request)
-    # Sorted, because neither server would detect a deadlock that spans both.
+    # Write to shards in one order, because no server would detect a deadlock that spans two.
     return {alias: by_shard[alias] for alias in sorted(by_shard)}
 
 
-def _shard_to_join(own: str) -> str | None:
-    """Return the shard whose transaction takes a job in place of its own shard, if any."""
-    busy = [alias for alias in get_shards() if has_transaction(alias)]
-    # Without autocommit, nothing would commit the job on its own shard either.
-    if uses_autocommit(own):
-        busy = [alias for alias in busy if expects_commit(alias)]
-    return _shard_of_caller(busy) if busy else None
+def _shard_to_join(job_shard: str) -> str | None:
+    """Return the shard on which to insert a job in place of ``job_shard``, or None to stay.
+
+    The caller has no transaction on ``job_shard``.
+    """
+    in_transaction = [alias for alias in get_shards() if has_transaction(alias)]
+    # If the job's shard has autocommit, the job is safe there, so move it only into a transaction
+    # that the caller is going to commit. Without autocommit, nothing would commit the job on its
+    # own shard either, so any transaction will do.
+    if uses_autocommit(job_shard):
+        in_transaction = [alias for alias in in_transaction if expects_commit(alias)]
+    return _choose_callers_shard(in_transaction) if in_transaction else None
 
 
-def _shard_of_caller(busy: Container[str]) -> str:
-    """Choose among the shards that have a transaction, or else return the current tenant's."""
-    home = shard_for(tenant=default_tenant())
-    # The first shard last: ATOMIC_REQUESTS keeps a transaction open there for every tenant.
-    first, *others = get_shards()
-    candidates = [*sorted(others, key=lambda alias: alias != home), first]
-    return next((alias for alias in candidates if alias in busy), home)
+def _choose_callers_shard(in_transaction: Container[str]) -> str:
+    """Choose one of the shards on which the caller has a transaction.
+
+    If there is none, return the current tenant's shard.
+    """
+    tenant_shard = shard_for(tenant=default_tenant())
+    first_shard, *other_shards = get_shards()
+    # Prefer the tenant's shard, but always try the first shard last: ATOMIC_REQUESTS keeps a
+    # transaction open there for every tenant.
+    candidates = [*sorted(other_shards, key=lambda alias: alias != tenant_shard), first_shard]
+    return next((alias for alias in candidates if alias in in_transaction), tenant_shard)

@@ -26,15 +26,15 @@ from .options import current_tenant
 
 
 def choose_tenant(
-    definition: JobDefinition, given: int | None, arguments: Mapping[str, Any]
+    definition: JobDefinition, requested: int | None, arguments: Mapping[str, Any]
 ) -> int:
-    """Return the given tenant, or else that of ``tenant_by``, or else the default one.
+    """Return the requested tenant, or else that of ``tenant_by``, or else the default one.
 
     Raises:
         InvalidPayload: the argument that ``tenant_by`` names is not a tenant.
     """
-    if given is not None:
-        tenant = given
+    if requested is not None:
+        tenant = requested
     elif definition.tenant_by is not None:
         tenant = tenant_of_arguments(definition, arguments)
     else:
@@ -42,7 +42,8 @@ def choose_tenant(
     if tenant < SMALLEST_HASH or isinstance(tenant, HashedTenant):
         return tenant
     if (parent := running_job()) and parent.tenant_id == tenant:
-        # The id may be inherited, or passed as using(tenant=context.tenant_id).
+        # The id is a hash without its key, because it was inherited or passed as
+        # using(tenant=context.tenant_id). The running job has the key.
         return with_stored_key(tenant, key_in(parent._meta))
     return tenant
 
@@ -74,13 +75,13 @@ def with_tenant_of(members: Sequence[NewJob], callback: NewJob) -> NewJob:
     meta = meta_with_key(callback.meta, next(filter(None, keys), None))
     try:
         return replace(
-            callback, tenant_id=tenant, meta=meta, payload=_payload_for(tenant, callback)
+            callback, tenant_id=tenant, meta=meta, payload=_reencrypt_payload(tenant, callback)
         )
     except StorageUnavailable as error:
         raise PayloadNotStored(f"The batch was not enqueued. {error}") from error
 
 
-def _payload_for(tenant: int, job: NewJob) -> str:
+def _reencrypt_payload(tenant: int, job: NewJob) -> str:
     """Encrypt a job's secret arguments again, because their ciphertext names the tenant."""
     stored = json.loads(job.payload)
     arguments = read_files(stored)

@@ -17,14 +17,14 @@ def check_transactions(aliases: Iterable[str], what: str = "job") -> None:
     Raises:
         EnqueueError: the caller has a transaction, but not on one of these shards.
     """
-    busy = list_transactions()
+    open_on = list_transactions()
     for alias in aliases:
-        if busy and alias not in busy:
+        if open_on and alias not in open_on:
             raise EnqueueError(
                 f"The job belongs on the shard {alias!r}, but the open transaction is on "
-                f"{busy[0]!r}, so the {what} would survive a rollback. Check the job's tenant and "
-                f"queue, or make this call in transaction.atomic(using={alias!r}) or in "
-                f"transaction.on_commit(..., using={busy[0]!r})."
+                f"{open_on[0]!r}, so the {what} would survive a rollback. Check the job's tenant "
+                f"and queue, or make this call in transaction.atomic(using={alias!r}) or in "
+                f"transaction.on_commit(..., using={open_on[0]!r})."
             )
 
 
@@ -35,6 +35,7 @@ def list_transactions() -> list[str]:
 
 
 def has_transaction(alias: str) -> bool:
+    """Return whether the caller has a transaction open on a database. Doesn't connect."""
     connection = connections[alias]
     if not connection.in_atomic_block:
         # Not get_autocommit(), which would connect to each shard.

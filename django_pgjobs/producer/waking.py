@@ -55,7 +55,8 @@ class AwakeWorkers:
 
 awake = AwakeWorkers()
 
-#: The queues whose workers an open transaction will notify, and its list of commit hooks.
+#: For each connection: the list of commit hooks that identifies its open transaction, and the
+#: queues whose workers that transaction will notify.
 _notified: WeakKeyDictionary[BaseDatabaseWrapper, tuple[list[Any], set[str]]] = WeakKeyDictionary()
 
 
@@ -91,16 +92,16 @@ def wake_for(connection: BaseDatabaseWrapper, jobs: Iterable[NewJob]) -> None:
         wake_queues(connection, Counter(job.queue for job in jobs if is_soon(job, interval)))
 
 
-def wake_queues(connection: BaseDatabaseWrapper, wanted: Mapping[str, int]) -> None:
+def wake_queues(connection: BaseDatabaseWrapper, job_counts: Mapping[str, int]) -> None:
     """Notify enough idle workers for each queue's number of jobs, when the transaction commits."""
     settings = get_settings()
     if not settings.listen:
         return
-    for queue, count in wanted.items():
+    for queue, count in job_counts.items():
         if awake.are_awake(connection.alias, queue):
             continue
         asked_at = monotonic()
-        workers = -(-count // settings.concurrency)
+        workers = -(-count // settings.concurrency)  # rounded up
         notified = wake_workers(connection, queue=queue, count=workers)
         note_woken(connection, queue, notified=notified, asked_at=asked_at)
 
@@ -126,7 +127,9 @@ def _notified_queues(connection: BaseDatabaseWrapper) -> set[str]:
         # No transaction, or one that Django doesn't manage.
         return set()
     hooks = connection.run_on_commit
-    known = _notified.get(connection)
-    if known is None or known[0] is not hooks:
-        known = _notified[connection] = (hooks, set())
-    return known[1]
+    entry = _notified.get(connection)
+    if entry is None or entry[0] is not hooks:
+        entry = (hooks, set())
+        _notified[connection] = entry
+    _hooks, queues = entry
+    return queues

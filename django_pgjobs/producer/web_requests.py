@@ -1,4 +1,7 @@
-"""Note which jobs a web request has enqueued, so that a page that shows one is never repeated."""
+"""Note which jobs a web request has enqueued.
+
+A page that shows such a job must not be reloaded automatically, which would enqueue it again.
+"""
 
 from __future__ import annotations
 

@@ -17,30 +17,31 @@ from ..waking import wake_queues
 from .dependents import gates_of_unfinished, watch
 from .unblocking import unblock_waiting
 
-#: Tries to mark a parent whose row is locked (by its claim, say), and the seconds between them.
+#: How often to try to mark a parent whose row is locked (by its claim, say), and the seconds
+#: between the tries.
 _TRIES: Final = 10
 _PAUSE: Final = 0.01
 
 #: The gates that each connection's transaction has touched. Its first commit hook checks them all.
 #: Gates from rolled-back work stay in the set, which is harmless.
-_noted: WeakKeyDictionary[BaseDatabaseWrapper, set[str]] = WeakKeyDictionary()
+_gates_to_check: WeakKeyDictionary[BaseDatabaseWrapper, set[str]] = WeakKeyDictionary()
 
 
 def unblock_after_commit(gates: Iterable[str]) -> None:
     """Check these gates after the commit. If this process can't, the maintenance process does."""
-    wanted = set(gates)
-    if not wanted:
+    gate_names = set(gates)
+    if not gate_names:
         return
     alias = get_settings().database
-    record_changes(connections[alias], wanted)
-    _noted.setdefault(connections[alias], set()).update(wanted)
+    record_changes(connections[alias], gate_names)
+    _gates_to_check.setdefault(connections[alias], set()).update(gate_names)
     # No partial(): Django logs the error of a robust hook by its name, and fails without one.
     transaction.on_commit(lambda: _unblock(alias), using=alias, robust=True)
 
 
 def _unblock(alias: str) -> None:
     connection = connections[alias]
-    gates = _noted.pop(connection, None)
+    gates = _gates_to_check.pop(connection, None)
     # Inside a transaction, the locks would be held until the caller's next commit.
     if not gates or not connection.get_autocommit() or not may_unblock_jobs(connection):
         return
@@ -48,6 +49,7 @@ def _unblock(alias: str) -> None:
         if watch(connection, gates):
             break
         time.sleep(_PAUSE)
-    # Only after the marks: they make the worker of a parent that finishes later check its gate.
+    # Skip unfinished parents only after marking them. The mark makes a parent's worker check the
+    # gate when the parent finishes.
     gates -= gates_of_unfinished(connection, gates)
     wake_queues(connection, unblock_waiting(connection, dict.fromkeys(gates, 0)).queues)

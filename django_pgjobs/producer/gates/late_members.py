@@ -40,8 +40,8 @@ def _cancel(connection: Executor, members: Sequence[Member]) -> list[JobId]:
     ids = [member.id for member in members]
     reasons = [f"Cancelled with batch {member.batch_id}." for member in members]
     superseded, _ = cancel_superseded(connection, ids)
-    found = superseded + cancel_jobs(connection, ids, reason=reasons)
-    return [job.id for job in found if job.status != JobStatus.RUNNING]
+    cancelled = superseded + cancel_jobs(connection, ids, reason=reasons)
+    return [job.id for job in cancelled if job.status != JobStatus.RUNNING]
 
 
 def _send_cancelled(ids: list[JobId]) -> None:

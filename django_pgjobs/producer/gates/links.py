@@ -33,32 +33,35 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
     Raises:
         EnqueueError: a job can't join its batch, or a parent doesn't exist. The caller rolls back.
     """
-    new = {job.new_batch_id for _, job in jobs if job.new_batch_id}
+    new_batch_ids = {job.new_batch_id for _, job in jobs if job.new_batch_id}
     parent_ids = {dependency.parent_id for _, job in jobs for dependency in job.dependencies}
     if parent_ids:
-        batches = read_outsiders(connection, parent_ids) if parent_ids - new else []
+        batches = read_outsiders(connection, parent_ids) if parent_ids - new_batch_ids else []
         outsiders = {batch.batch_id: batch.job_ids for batch in batches}
-        gates = _add_parents(connection, _dependencies_of(connection, jobs, outsiders))
+        gates = _add_parents(connection, _collect_dependencies(connection, jobs, outsiders))
         # A new batch can't end before its callbacks are visible, so its last member unblocks them.
-        unblock_after_commit(gate for gate in gates if id_of(gate) not in new)
+        unblock_after_commit(gate for gate in gates if id_of(gate) not in new_batch_ids)
     for batch_id, ids in _by_batch(jobs).items():
-        if batch_id not in new:
+        if batch_id not in new_batch_ids:
             hold_batch(connection, batch_id)
-        members = join_batch(connection, batch_id, ids, is_new=batch_id in new)
+        members = join_batch(connection, batch_id, ids, is_new=batch_id in new_batch_ids)
         problems = [member.problem for member in members if member.problem]
         if problems:
             hint = _shard_hint() if problems[0] == "unknown" else ""
             raise EnqueueError(_PROBLEMS[problems[0]].format(batch=batch_id) + hint)
 
 
-def check_members(connection: BaseDatabaseWrapper, found: Sequence[tuple[JobId, NewJob]]) -> None:
+def check_members(
+    connection: BaseDatabaseWrapper, holders: Sequence[tuple[JobId, NewJob]]
+) -> None:
     """Check that existing jobs, which held the keys of new ones, are in the requested batches.
 
     Raises:
         EnqueueError: the batch would not wait for one of them. The caller rolls back.
     """
-    for batch_id, ids in _by_batch(found).items():
-        for job_id in find_outsiders(connection, batch_id, ids):
+    for batch_id, ids in _by_batch(holders).items():
+        if outsider_ids := find_outsiders(connection, batch_id, ids):
+            job_id = outsider_ids[0]
             raise EnqueueError(
                 f"Job {job_id} has the same key as a new job for batch {batch_id}, but is not in "
                 "that batch, so the batch would not wait for it. Enqueue the job without the "
@@ -74,51 +77,55 @@ def _by_batch(jobs: Sequence[tuple[JobId, NewJob]]) -> dict[int, list[JobId]]:
     return batches
 
 
-def _dependencies_of(
+def _collect_dependencies(
     connection: BaseDatabaseWrapper,
     jobs: Sequence[tuple[JobId, NewJob]],
     outsiders: Mapping[int, Sequence[JobId]],
 ) -> Sequence[tuple[JobId, Dependency]]:
-    # Successors come first, because one may also be an outsider.
-    named: dict[JobId, list[Dependency]] = defaultdict(list)
-    given = [(job_id, dependency) for job_id, job in jobs for dependency in job.dependencies]
-    for job_id, dependency in follow_successors(connection, given):
-        named[job_id].append(dependency)
-    wanted = [
+    """Return each job's dependencies, with replaced parents swapped for their successors.
+
+    ``outsiders`` maps a parent batch to the non-members that hold the keys of its jobs.
+    """
+    # Follow successors first, because a successor may also be an outsider.
+    by_job: dict[JobId, list[Dependency]] = defaultdict(list)
+    requested = [(job_id, dependency) for job_id, job in jobs for dependency in job.dependencies]
+    for job_id, dependency in follow_successors(connection, requested):
+        by_job[job_id].append(dependency)
+    dependencies = [
         (job_id, dependency)
         for job_id, job in jobs
-        for dependency in _parents_of(job, named[job_id], outsiders)
+        for dependency in _parents_with_outsiders(job, by_job[job_id], outsiders)
     ]
-    return follow_successors(connection, wanted) if any(outsiders.values()) else wanted
+    return follow_successors(connection, dependencies) if any(outsiders.values()) else dependencies
 
 
-def _parents_of(
-    job: NewJob, named: Sequence[Dependency], outsiders: Mapping[int, Sequence[JobId]]
+def _parents_with_outsiders(
+    job: NewJob, requested: Sequence[Dependency], outsiders: Mapping[int, Sequence[JobId]]
 ) -> list[Dependency]:
     """Return a job's parents, adding the non-members that hold keys of its parent batches.
 
     Raises:
         InvalidOption: a parent would have to both succeed and fail.
     """
-    parents = {dependency.parent_id: dependency for dependency in named}
-    for batch in named:
+    parents = {dependency.parent_id: dependency for dependency in requested}
+    for batch in requested:
         for job_id in outsiders.get(batch.parent_id, ()):
             implied = Dependency(job_id, False, batch.wants)
-            known = parents.get(job_id, implied)
-            if (known.wants, batch.wants) == ("failure", "success"):
+            existing = parents.get(job_id, implied)
+            if (existing.wants, batch.wants) == ("failure", "success"):
                 raise InvalidOption(
                     f"{job.job_name} waits for job {job_id} to fail, but also for it to succeed, "
                     f"because it holds the key of a job in batch {batch.parent_id}."
                 )
-            parents[job_id] = known.stricter(implied)
+            parents[job_id] = existing.stricter(implied)
     return list(parents.values())
 
 
 def _add_parents(
-    connection: BaseDatabaseWrapper, wanted: Sequence[tuple[JobId, Dependency]]
+    connection: BaseDatabaseWrapper, dependencies: Sequence[tuple[JobId, Dependency]]
 ) -> list[str]:
     """Block jobs until their parents have finished, and return the gates where they wait."""
-    added = add_dependencies(connection, wanted)
+    added = add_dependencies(connection, dependencies)
     for dependency in added:
         missing_id = dependency.missing_id
         if missing_id is not None:

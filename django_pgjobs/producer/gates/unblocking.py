@@ -32,7 +32,7 @@ from .dependents import unblock_dependents
 #: The most gates to check in one call.
 GATES_AT_MOST: Final = 500
 
-#: How many jobs one call unblocks to get past paused ones.
+#: The most jobs of paused tenants that one call unblocks, to reach the jobs behind them.
 _PAUSED_AT_MOST: Final = 1_000
 
 
@@ -48,30 +48,33 @@ def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked
     """Unblock the jobs that may start now. ``gates`` maps each gate to its last served tenant."""
     if SUPERSEDED in gates:
         with open_transaction(connection):
-            cancelled, held_up = cancel_superseded(connection)
+            cancelled, freed_gates = cancel_superseded(connection)
         if ids := [job.id for job in cancelled]:
             signals.jobs_cancelled.send_robust(None, job_ids=ids, reason="superseded")
-        gates = {**dict.fromkeys(held_up, 0), **gates}
+        gates = {**dict.fromkeys(freed_gates, 0), **gates}
     limits = {gate: tenant for gate, tenant in gates.items() if gate.startswith(LIMIT)}
     if schedules := {gate for gate in limits if gate.startswith(SCHEDULE)}:
         for gate in schedules.difference(sweep_schedules(connection, schedules)):
             del limits[gate]
     groups = [gate for gate in gates if gate.startswith(GROUP)]
-    parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
+    parent_gates = [gate for gate in gates if gate.startswith((JOB, BATCH))]
     site_share = SITE_SHARE if get_settings().protect_shares else 0.0
     opened = unblock_limits(connection, limits, site_share=site_share) if limits else []
     queues = Counter(queue for limit in opened for queue in limit.queues)
-    paused = {one.gate: one.paused_tenant for one in opened if one.paused_tenant is not None}
+    paused = {
+        limit.gate: limit.paused_tenant for limit in opened if limit.paused_tenant is not None
+    }
     if paused:
-        # The turn moves on only when a job starts, so take the paused jobs out of the line.
+        # A limit moves on to the next tenant only when a job starts, and a paused job never
+        # starts. So take the paused jobs out of the limit's queue.
         queues.update(unblock_stalled(connection, paused, limit=_PAUSED_AT_MOST))
         reopened = unblock_limits(connection, paused)
         queues.update(queue for limit in reopened for queue in limit.queues)
         opened = [limit for limit in opened if limit.gate not in paused] + reopened
     if groups:
         queues.update(unblock_groups(connection, groups))
-    if parents:
-        queues.update(unblock_dependents(connection, parents))
+    if parent_gates:
+        queues.update(unblock_dependents(connection, parent_gates))
     return Unblocked(queues, opened)
 
 
@@ -106,9 +109,9 @@ def cancel_late_children(connection: Executor, ids: Iterable[JobId]) -> list[Can
         children = lock_children(connection, ids)
         superseded, _ = cancel_superseded(connection, list(children))
         reasons = [f"Cancelled with its workflow, job {cause.id}." for cause in children.values()]
-        found = superseded + cancel_jobs(
+        cancelled = superseded + cancel_jobs(
             connection, list(children), reason=reasons, causes=children
         )
-    if ended := [job.id for job in found if job.status != JobStatus.RUNNING]:
+    if ended := [job.id for job in cancelled if job.status != JobStatus.RUNNING]:
         signals.jobs_cancelled.send_robust(None, job_ids=ended, reason="cancelled")
-    return found
+    return cancelled

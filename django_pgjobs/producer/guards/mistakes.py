@@ -25,7 +25,7 @@ R = TypeVar("R")
 
 logger = logging.getLogger("django_pgjobs")
 
-#: Held once this process has looked for a worker, or has its own.
+#: Acquired, and never released, once this process has looked for a worker or runs one itself.
 worker_check = Lock()
 
 #: The name and handler of each job that ``warn_absorbed`` has reported.
@@ -60,16 +60,20 @@ def is_test_run() -> bool:
 
 
 def hint_if_no_worker() -> None:
-    """With ``DEBUG``, look for a worker once, on another connection: an error spoils nothing."""
+    """With ``DEBUG``, warn once if no worker is running.
+
+    A separate thread and connection run the query, so an error can't break the caller's
+    transaction.
+    """
     if settings.DEBUG and not is_test_run() and worker_check.acquire(blocking=False):
         with suppress(RuntimeError):
-            thread = Thread(target=_hint, args=[get_settings().database], daemon=True)
+            thread = Thread(target=_warn_if_no_worker, args=[get_settings().database], daemon=True)
             thread.start()
             # The query may be waiting for a lock that the caller holds.
             thread.join(timeout=2)
 
 
-def _hint(db: str) -> None:
+def _warn_if_no_worker(db: str) -> None:
     with suppress(Exception), closing(connections[db]):
         from ...models import JobWorker  # noqa: PLC0415
 

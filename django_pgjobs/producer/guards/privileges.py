@@ -20,7 +20,8 @@ from ...store.roles import (
 
 T = TypeVar("T")
 
-#: The answers for each connection.
+#: For each connection, the cached results of ``may_unblock_jobs``, ``may_read_details`` and
+#: ``tables_with_readable_meta``.
 _known: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
 _readers: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
 _meta_tables: WeakKeyDictionary[psycopg.Connection[Any], list[str]] = WeakKeyDictionary()
@@ -40,7 +41,7 @@ def may_read_details(wrapper: BaseDatabaseWrapper) -> bool:
     wrapper.ensure_connection()
     connection = wrapper.connection
     if connection not in _readers:
-        _readers[connection] = _ask(wrapper, may_read_results)
+        _readers[connection] = _run_check(wrapper, may_read_results)
     return _readers[connection]
 
 
@@ -49,19 +50,19 @@ def tables_with_readable_meta(wrapper: BaseDatabaseWrapper) -> list[str]:
     wrapper.ensure_connection()
     connection = wrapper.connection
     if connection not in _meta_tables:
-        _meta_tables[connection] = _ask(wrapper, list_readable_meta)
+        _meta_tables[connection] = _run_check(wrapper, list_readable_meta)
     return _meta_tables[connection]
 
 
 def has_insert_functions(wrapper: BaseDatabaseWrapper) -> bool:
     """Return whether the functions for single enqueues have been migrated and granted."""
     database = (wrapper.alias, wrapper.settings_dict["NAME"])
-    if database not in with_insert_functions and _ask(wrapper, may_call_insert):
+    if database not in with_insert_functions and _run_check(wrapper, may_call_insert):
         with_insert_functions.add(database)
     return database in with_insert_functions
 
 
-def _ask(wrapper: BaseDatabaseWrapper, check: Callable[[psycopg.Connection[Any]], T]) -> T:
+def _run_check(wrapper: BaseDatabaseWrapper, check: Callable[[psycopg.Connection[Any]], T]) -> T:
     wrapper.close_if_health_check_failed()
     wrapper.ensure_connection()
     wrapper.validate_no_broken_transaction()

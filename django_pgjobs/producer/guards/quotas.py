@@ -13,7 +13,7 @@ from ...exceptions import TooManyJobs
 from ...store.enqueue import NewJob
 from ...store.quotas import UsedQuota, admit_jobs
 
-_WHAT: Final = {"rate": "enqueued per minute", "pending": "pending", "backlog": "waiting"}
+_QUOTA_WORDING: Final = {"rate": "enqueued per minute", "pending": "pending", "backlog": "waiting"}
 
 
 def check_quotas(jobs: Sequence[NewJob]) -> None:
@@ -22,17 +22,21 @@ def check_quotas(jobs: Sequence[NewJob]) -> None:
     Raises:
         TooManyJobs: a quota is used up. Nothing was counted; the transaction is usable.
     """
-    used = admit_jobs(connections[get_settings().database], jobs)
-    if used:
+    exceeded = admit_jobs(connections[get_settings().database], jobs)
+    if exceeded:
         # The jobs only fit once the longest wait is over.
-        worst = max(used, key=lambda quota: quota.retry_after or timedelta.max)
+        worst = max(exceeded, key=lambda quota: quota.retry_after or timedelta.max)
         raise TooManyJobs(_message(worst, len(jobs)), retry_after=worst.retry_after)
 
 
-def _message(quota: UsedQuota, jobs: int) -> str:
+def _message(quota: UsedQuota, job_count: int) -> str:
     whose = "" if quota.tenant_id is None else f" of tenant {quota.tenant_id}"
     where = f" in the queue {quota.queue_name!r}" if quota.queue_name else ""
-    sentence = f"At most {quota.most:,} jobs{whose}{where} may be {_WHAT[quota.exceeded]}."
+    sentence = (
+        f"At most {quota.most:,} jobs{whose}{where} may be {_QUOTA_WORDING[quota.exceeded]}."
+    )
     if quota.retry_after is None:
-        return f"{sentence} {jobs:,} at once will never fit, so enqueue them in smaller parts."
+        return (
+            f"{sentence} {job_count:,} at once will never fit, so enqueue them in smaller parts."
+        )
     return f"{sentence} Try again in {quota.retry_after.total_seconds():.0f} s."

@@ -32,7 +32,7 @@ _ENCRYPT: Final = "encrypt the argument: @job(encrypt=…)"
 def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str:
     """Encrypt the declared arguments of a JSON payload, and check the others for secrets.
 
-    The result has the guard of ``old_workers`` if it needs one.
+    If older workers would misread the result, it gets the guard from ``old_workers``.
 
     Raises:
         InvalidPayload: an argument looks like a secret, and ``PGJOBS["SECRETS"]`` is ``refuse``.
@@ -87,7 +87,7 @@ def warn_of_arguments(job_name: str, arguments: dict[str, Any]) -> None:
 
 
 def warn_of_secret(job_name: str, name: str) -> None:
-    """Warn once of an argument, with the remedies that also work for tasks and events."""
+    """Warn once about a secret argument, naming remedies that also suit tasks and events."""
     remedies = "encrypt it with PGJOBS['ENCRYPT'], or expire it with PGJOBS['JOB_RETENTION']"
     _warn_once(f"The argument {name!r} of {job_name} {_ADVICE}, {remedies}.", "allow")
 

@@ -1,7 +1,8 @@
 """Warn when ``unique_for`` drops the work of a schedule that has the same period.
 
-The key is held from the enqueue, so a run that enqueues a moment sooner than the previous one gets
-that run's job. A period that spans several runs is meant to drop some, and gets no warning.
+The key is held for ``unique_for`` from the enqueue. If a run enqueues a moment earlier in its
+period than the previous run did, it gets the previous run's job instead of a new one. A
+``unique_for`` that spans several runs is meant to drop some, and gets no warning.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """What to write in place of other queues' options and methods.
 
-These only explain a name that was refused anyway. A handler's own parameter may have any of them.
+These hints only explain a name that was already refused. They reserve nothing: a handler's own
+parameter may have any of these names.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ _reported: Final[set[str]] = set()
 
 
 def given_options(options: EnqueueOptions) -> dict[str, Any]:
-    """Return the options that the caller has passed, of those that may not apply."""
+    """Return the options that the caller passed, among those that a duplicate may ignore."""
     values = {name: getattr(options, name) for name in _CHECKED}
     return {name: value for name, value in values.items() if value not in (None, ())}
 
@@ -37,7 +37,7 @@ def warn_unapplied(name: str, options: str, reason: str) -> None:
 
 
 def warn_if_kept(connection: Executor, requests: Iterable[EnqueueRequest]) -> None:
-    """Warn if jobs that got new arguments differ from the options that came with those."""
+    """Warn if a replaced job took the new arguments, but kept its old options."""
     replaced = {
         request.handle.id: request.job
         for request in requests
@@ -45,9 +45,11 @@ def warn_if_kept(connection: Executor, requests: Iterable[EnqueueRequest]) -> No
         and request.job.given
         and request.job.given.keys() != {"idempotency_key"}
     }
-    for row in read_options(connection, replaced) if replaced else ():
+    if not replaced:
+        return
+    for row in read_options(connection, replaced):
         job = replaced[row.id]
-        if kept := _kept(job, row):
+        if kept := _options_kept(job, row):
             advice = "To change that, cancel it and enqueue another."
             if set(kept) <= set(_TIMES):
                 advice = "Set PGJOBS['FULL_REPLACE'], or call reschedule() for a new time."
@@ -61,7 +63,7 @@ def warn_if_kept(connection: Executor, requests: Iterable[EnqueueRequest]) -> No
 
 def warn_if_dropped(connection: Executor, requests: Iterable[EnqueueRequest]) -> None:
     """Warn, once per job name, if a duplicate asked for another time, queue or priority."""
-    found = {
+    duplicates = {
         request.handle.id: request.job
         for request in requests
         if request.job.given
@@ -70,9 +72,11 @@ def warn_if_dropped(connection: Executor, requests: Iterable[EnqueueRequest]) ->
         and not _URGENCY.isdisjoint(request.job.given)
         and request.job.job_name not in _reported
     }
-    for row in read_options(connection, found) if found else ():
-        job = found[row.id]
-        if job.job_name not in _reported and (dropped := _dropped(job, row)):
+    if not duplicates:
+        return
+    for row in read_options(connection, duplicates):
+        job = duplicates[row.id]
+        if job.job_name not in _reported and (dropped := _options_dropped(job, row)):
             _reported.add(job.job_name)
             reason = (
                 f"It is a duplicate of job {row.id}, which keeps its own. Use another key for "
@@ -81,7 +85,7 @@ def warn_if_dropped(connection: Executor, requests: Iterable[EnqueueRequest]) ->
             warn_unapplied(job.job_name, ", ".join(dropped), reason)
 
 
-def _dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
+def _options_dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
     due = aware(row.scheduled_at)
     now = datetime.now(UTC)
     # A retry overwrites the time that the job was enqueued for.
@@ -96,10 +100,10 @@ def _dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
     return [name for name in job.given or () if differs.get(name)]
 
 
-def _kept(job: NewJob, row: StoredOptions) -> Sequence[str]:
-    given = job.given or {}
-    old = read_meta(row.meta)
-    new = read_meta(job.meta)
+def _options_kept(job: NewJob, row: StoredOptions) -> Sequence[str]:
+    passed_options = job.given or {}
+    old_meta = read_meta(row.meta)
+    new_meta = read_meta(job.meta)
     due = aware(row.scheduled_at)
     expiry = due + job.expires_in if job.expires_in else job.expires_at
     applies = {
@@ -108,17 +112,18 @@ def _kept(job: NewJob, row: StoredOptions) -> Sequence[str]:
         "expires": job.sets_expiry or expiry == (row.expires_at and aware(row.expires_at)),
         "queue": job.queue == row.queue,
         "priority": job.priority == row.priority,
-        "tags": set(new.get(TAGS, ())) <= set(old.get(TAGS, ())),
+        "tags": set(new_meta.get(TAGS, ())) <= set(old_meta.get(TAGS, ())),
         # The values of META_PROCESSORS, such as a request id, are expected to differ.
         "meta": all(
-            old.get(DATA, {}).get(key) == new.get(DATA, {}).get(key)
-            for key in given.get("meta", ())
+            old_meta.get(DATA, {}).get(key) == new_meta.get(DATA, {}).get(key)
+            for key in passed_options.get("meta", ())
         ),
     }
-    return [name for name in given if not applies.get(name, True)]
+    return [name for name in passed_options if not applies.get(name, True)]
 
 
-# Only once, because a producer may not read the stored value, which is usually the same.
+# Warn only once. A producer may not be allowed to read the stored max_attempts, so it can't
+# compare the two values, and they are usually the same.
 @lru_cache(maxsize=1000)
 def _warn_about_attempts(name: str, max_attempts: int) -> None:
     reason = "A job that gets new arguments keeps its own, which may differ."

@@ -1,4 +1,4 @@
-"""Detect a decorator above ``@job``. Workers call the function that ``@job`` got, without it."""
+"""Detect a decorator above ``@job``, which workers skip: they call the undecorated function."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def is_wrapped(definition: JobDefinition) -> bool:
     if type(bound) is staticmethod:
         bound = bound.__func__
     if type(bound) is MethodType:
-        # Such as the job's enqueue.
+        # A bound method, such as the job's enqueue, is not a wrapper.
         return False
     # Not isinstance(), because a proxy poses as the job.
     if issubclass(type(bound), JobRequest) or bound is definition.function or not callable(bound):
         return False
     reached: list[Any] = [bound]
     for _ in range(_DEPTH):
-        reached = [part for value in reached for part in _held_by(value)][:_WIDTH]
+        reached = [part for value in reached for part in _referenced_objects(value)][:_WIDTH]
         if any(
             issubclass(type(value), JobRequest) and value.definition is definition
             for value in reached
@@ -44,8 +44,8 @@ def is_wrapped(definition: JobDefinition) -> bool:
     return False
 
 
-def _held_by(value: Any) -> list[Any]:
-    """Return the objects that ``value`` holds, without running its code."""
+def _referenced_objects(value: Any) -> list[Any]:
+    """Return the objects that ``value`` refers to, without running its code."""
     if type(value) is FunctionType:
         # Not its globals, through which any function of the module reaches the job.
         return [vars(value).get("__wrapped__"), *(value.__closure__ or ())]

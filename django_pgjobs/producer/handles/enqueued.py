@@ -220,8 +220,8 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
             False if nothing changed, usually because the job had already finished.
         """
         self._invalidate()
-        done = _operations().cancel(self.id, reason=reason, user=user, children=children)
-        return bool(done.cancelled or done.requested)
+        result = _operations().cancel(self.id, reason=reason, user=user, children=children)
+        return bool(result.cancelled or result.requested)
 
     @sync_only("aredrive")
     def redrive(self, *, reason: str = "", user: Actor = None) -> bool:
@@ -309,7 +309,7 @@ def handle_of(job_id: JobId, job: NewJob, outcome: Outcome) -> EnqueuedJob:
 
 
 def id_in(job: object) -> Any:
-    """Return what ``parse_id`` reads for an id, or for anything that has one, such as a handle."""
+    """Return the id of a handle or similar object, for ``parse_id``. Pass other values on."""
     return job if is_task_result(job) else getattr(job, "id", job)
 
 
@@ -321,7 +321,7 @@ def get_job(job_id: int | str | TaskResult) -> EnqueuedJob:
         JobNotFound: there is no such job, or its history is past its retention.
     """
     number = _parse_job_id(job_id)
-    return _handle_with(number, read_state(number))
+    return _handle_with_state(number, read_state(number))
 
 
 async def aget_job(job_id: int | str | TaskResult) -> EnqueuedJob:
@@ -348,7 +348,9 @@ def get_jobs(job_ids: Iterable[int | str | TaskResult | None]) -> dict[int, Enqu
         with suppress(JobNotFound, ParseError):
             ids.append(parse_id(_parse_job_id(job_id)))
     states = read_states(ids)
-    return {job_id: _handle_with(job_id, states[job_id]) for job_id in ids if job_id in states}
+    return {
+        job_id: _handle_with_state(job_id, states[job_id]) for job_id in ids if job_id in states
+    }
 
 
 async def aget_jobs(job_ids: Iterable[int | str | TaskResult | None]) -> dict[int, EnqueuedJob]:
@@ -372,7 +374,7 @@ def _parse_job_id(job_id: Any) -> int:
         raise JobNotFound(message, job_id=0) from None
 
 
-def _handle_with(job_id: int, state: JobState) -> EnqueuedJob:
+def _handle_with_state(job_id: int, state: JobState) -> EnqueuedJob:
     job = EnqueuedJob(JobId(job_id), state.name, created=False)
     job._remember(state)
     return job
@@ -410,8 +412,8 @@ class Batch:
         Returns:
             False if no job was cancelled or asked to stop, usually because all had finished.
         """
-        done = _operations().cancel(self, reason=reason, user=user, children=children)
-        return bool(done.cancelled or done.requested)
+        result = _operations().cancel(self, reason=reason, user=user, children=children)
+        return bool(result.cancelled or result.requested)
 
     async def acancel(
         self, *, reason: str = "", user: Actor = None, children: bool = False
@@ -424,8 +426,8 @@ def _pauses(timeout: Duration) -> Iterator[float]:
     """Yield growing pauses, in seconds, until the timeout is over."""
     deadline = deadline_after(timeout)
     pause = _FIRST_PAUSE
-    while (left := deadline - time.monotonic()) > 0:
-        yield min(pause, left)
+    while (remaining := deadline - time.monotonic()) > 0:
+        yield min(pause, remaining)
         pause = min(pause * _GROWTH, _LONGEST_PAUSE)
 
 

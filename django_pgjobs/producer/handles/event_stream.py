@@ -23,26 +23,26 @@ END: Final = "end"
 def events_of(outputs: Iterator[JobOutput]) -> Iterator[str]:
     """Yield an event for each output of a follower."""
     try:
-        yield from map(_event, outputs)
+        yield from map(_format_event, outputs)
     except (JobNotFound, ShardUnavailable, Error) as error:
-        yield _ending(error)
+        yield _format_ending(error)
 
 
 async def aevents_of(outputs: AsyncIterator[JobOutput]) -> AsyncIterator[str]:
     """Async version of ``events_of``."""
     try:
         async for output in outputs:
-            yield _event(output)
+            yield _format_event(output)
     except (JobNotFound, ShardUnavailable, Error) as error:
-        yield _ending(error)
+        yield _format_ending(error)
 
 
-def _event(output: JobOutput) -> str:
+def _format_event(output: JobOutput) -> str:
     event_id = END if output.is_finished else output.position
     return f"id: {event_id}\nretry: 1000\ndata: {json.dumps(asdict(output))}\n\n"
 
 
-def _ending(error: Exception) -> str:
+def _format_ending(error: Exception) -> str:
     if isinstance(error, JobNotFound):
         return f"event: gone\nid: {END}\ndata: null\n\n"
     if is_outage(error):

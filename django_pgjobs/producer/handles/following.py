@@ -45,13 +45,14 @@ _Requests = dict[Future[JobOutput | None], Reader]
 #: Under row-level security, a query sees the jobs of only one tenant.
 _ByTenant = dict[str | None, _Requests]
 
-#: By process id and alias, while their thread runs. A forked child doesn't have its parent's.
+#: The readers that wait for the next poll, by process id and database alias. An entry exists while
+#: its poller thread runs. The process id keeps a forked child from using its parent's.
 _requests: Final[dict[tuple[int, str], _ByTenant]] = {}
 _lock: Final = threading.Lock()
 
 
 class BaseEnqueuedJob:
-    """What the handler writes with ``context.write()``."""
+    """The part of a handle that reads what the handler writes with ``context.write()``."""
 
     __slots__ = ()
 
@@ -139,6 +140,8 @@ def is_outage(error: Exception) -> bool:
 
 
 class _Follower:
+    """One reader's position in a job's output, and the ways to read what follows it."""
+
     def __init__(
         self,
         job_id: int,
@@ -150,7 +153,7 @@ class _Follower:
         self._tenants = tenants
         self._on_finish = on_finish
         self._id = job_id
-        self._at = parse_position(after)
+        self._position = parse_position(after)
         self._ends_at = deadline_after(timeout)
         self._yield_at = -inf
         self._alias: str | None = None
@@ -158,15 +161,16 @@ class _Follower:
         self.is_done = False
 
     def accept(self, output: JobOutput) -> list[JobOutput]:
-        """Move past a read. Return it if it is worth yielding."""
-        before = self._at
-        self._at = parse_position(output.position)
+        """Advance the position past ``output``. Return ``[output]`` if it should be yielded."""
+        before = self._position
+        self._position = parse_position(output.position)
         has_new_status = self._last is not None and self._last.status != output.status
         self._last = output
         self.is_done = output.is_finished or monotonic() >= self._ends_at
         if output.is_finished:
             self._on_finish()
-        is_news = output.text or output.is_restart or output.is_cut > before.is_cut
+        was_just_cut = output.is_cut and not before.is_cut
+        is_news = output.text or output.is_restart or was_just_cut
         if not (is_news or has_new_status or output.is_finished or monotonic() >= self._yield_at):
             return []
         self._yield_at = monotonic() + _YIELD_AT_LEAST_EVERY
@@ -174,9 +178,9 @@ class _Follower:
 
     def read(self) -> JobOutput:
         try:
-            self._alias, output = _read((self._id, self._at), self._tenants)
+            self._alias, output = _read((self._id, self._position), self._tenants)
         except (Error, ShardUnavailable) as error:
-            unchanged = self._excuse(error)
+            unchanged = self._ignore_outage(error)
             if broken := connection_of(error):
                 broken.close()
             sleep(_RECONNECT_EVERY)
@@ -191,7 +195,7 @@ class _Follower:
             try:
                 polled = self._join_poll(self._alias).result()
             except Error as error:
-                return self._excuse(error)
+                return self._ignore_outage(error)
         return polled or self._read_and_disconnect()
 
     async def aread(self) -> JobOutput:
@@ -200,15 +204,18 @@ class _Follower:
             try:
                 polled = await wrap_future(self._join_poll(self._alias))
             except Error as error:
-                return self._excuse(error)
+                return self._ignore_outage(error)
         # The caller's connection finds the job's shard, and can see a test's transaction.
         return polled or await sync_to_async(self._read_and_disconnect)()
 
     def _join_poll(self, alias: str) -> Future[JobOutput | None]:
-        return join_next_poll(alias, (self._id, self._at), self._tenants.get(alias))
+        return join_next_poll(alias, (self._id, self._position), self._tenants.get(alias))
 
-    def _excuse(self, error: Exception) -> JobOutput:
-        """Treat an outage as a read without news. A browser gives up if its reconnect fails."""
+    def _ignore_outage(self, error: Exception) -> JobOutput:
+        """Return an empty read after an outage, and raise any other error.
+
+        The stream must stay open, because a browser gives up if its reconnect fails.
+        """
         if self._last and is_outage(error):
             return replace(self._last, text="", is_restart=False)
         raise error
@@ -217,7 +224,8 @@ class _Follower:
         try:
             return self.read()
         finally:
-            # Under ASGI, Django would keep them until the response ends. A worker manages its own.
+            # Under ASGI, Django would keep the connections open until the response ends. A worker
+            # manages its own connections.
             for connection in connections.all(initialized_only=True):
                 if not (running_job() or is_in_transaction(connection)):
                     connection.close()
@@ -245,21 +253,21 @@ def join_next_poll(alias: str, reader: Reader, tenant: str | None) -> Future[Job
             # A thread may inherit context variables, which belong to one request.
             run = Context().run
             threading.Thread(
-                target=run, args=(_run, key), name="pgjobs-output", daemon=True
+                target=run, args=(_run_poller, key), name="pgjobs-output", daemon=True
             ).start()
         _requests.setdefault(key, {}).setdefault(tenant, {})[future] = reader
     return future
 
 
-def _run(key: tuple[int, str]) -> None:
+def _run_poller(key: tuple[int, str]) -> None:
     while by_tenant := _take_next(key):
         for tenant, requests in by_tenant.items():
-            wanted = {
+            uncancelled = {
                 future: requests[future]
                 for future in requests
                 if future.set_running_or_notify_cancel()
             }
-            _answer(key[1], wanted, tenant)
+            _answer(key[1], uncancelled, tenant)
     connections.close_all()
 
 
@@ -274,9 +282,9 @@ def _take_next(key: tuple[int, str]) -> _ByTenant:
 def _answer(alias: str, requests: _Requests, tenant: str | None) -> None:
     try:
         with on_shard(alias), reading_as(tenant, alias):
-            found = find_output(list(requests.values()))
+            outputs = find_output(list(requests.values()))
     except UNREADABLE as error:
-        # Only the readers of that job get the error.
+        # Read again for each reader alone, so that only those of the unreadable job get the error.
         for future, reader in requests.items():
             if len(requests) == 1:
                 future.set_exception(error)
@@ -287,5 +295,5 @@ def _answer(alias: str, requests: _Requests, tenant: str | None) -> None:
             future.set_exception(error)
         connections.close_all()
     else:
-        for future, output in zip(requests, found, strict=True):
+        for future, output in zip(requests, outputs, strict=True):
             future.set_result(output)

@@ -84,7 +84,7 @@ def _find_state(job_id: int, *, needs_details: bool) -> JobState | None:
         if (job := find_among(_tables(has_details=has_details), job_id)) is None:
             return None
         error = find_errors(job).get(job.id) if has_details else None
-    return _state_of(job, error, has_details=has_details)
+    return _build_state(job, error, has_details=has_details)
 
 
 def _find_states(ids: list[int]) -> dict[int, JobState]:
@@ -96,7 +96,7 @@ def _find_states(ids: list[int]) -> dict[int, JobState]:
     with noting_failure(connection):
         jobs = find_many(_tables(has_details=has_details), ids)
         errors = find_errors(*jobs) if has_details else {}
-    return {job.id: _state_of(job, errors.get(job.id), has_details=has_details) for job in jobs}
+    return {job.id: _build_state(job, errors.get(job.id), has_details=has_details) for job in jobs}
 
 
 def _tables(*, has_details: bool) -> dict[Any, QuerySet[Any]]:
@@ -107,10 +107,12 @@ def _tables(*, has_details: bool) -> dict[Any, QuerySet[Any]]:
         ActiveJob: ("progress", "claims", "generation", "created_at"),
         CompletedJob: ("result", "error_message", "error_class"),
     }
-    tables = {
-        model: model.objects.only("job_name", "tenant_id", "status", *names * has_details)
-        for model, names in details.items()
-    }
+    tables = {}
+    for model, detail_fields in details.items():
+        field_names = ["job_name", "tenant_id", "status"]
+        if has_details:
+            field_names.extend(detail_fields)
+        tables[model] = model.objects.only(*field_names)
     readable = tables_with_readable_meta(connections[get_settings().database])
     for model in details:
         if model._meta.db_table in readable:
@@ -118,7 +120,7 @@ def _tables(*, has_details: bool) -> dict[Any, QuerySet[Any]]:
     return tables
 
 
-def _state_of(job: Any, error: str | None, *, has_details: bool) -> JobState:
+def _build_state(job: Any, error: str | None, *, has_details: bool) -> JobState:
     state = JobState(
         job.job_name,
         job.tenant_id,
@@ -131,12 +133,13 @@ def _state_of(job: Any, error: str | None, *, has_details: bool) -> JobState:
     stored = getattr(job, "result", None)
     progress = progress_of(getattr(job, "progress", None))
     state = replace(state, has_details=True, progress=progress, error=error)
-    # Only reading the result raises or rebuilds it, so the status needs no key and no validator.
+    # Errors and the rebuilding of objects are put off until the caller reads the result, so that
+    # reading the status needs no encryption key and runs no validator.
     with suppress(ResultNotStored, *UNREADABLE):
         check_stored(job.id, missing_reason(stored))
-        unsealed = RESULT.decrypt(job.id, stored)
-        if not is_typed(unsealed):
-            return replace(state, result=load_decrypted(job.id, unsealed, job.job_name))
+        decrypted = RESULT.decrypt(job.id, stored)
+        if not is_typed(decrypted):
+            return replace(state, result=load_decrypted(job.id, decrypted, job.job_name))
     return replace(state, unreadable=stored)
 
 
@@ -157,7 +160,10 @@ def try_with_result(job_id: int, state: JobState) -> JobState:
 
 
 def _outside_event_loop(load: Callable[[], Any]) -> Any:
-    """Let validators query, even if async code has got its handle from a sync function."""
+    """Call ``load`` in a thread if this one runs an event loop, so that validators can query.
+
+    That happens when async code has got its handle from a sync function.
+    """
     if not _has_event_loop():
         return load()
     with ThreadPoolExecutor(1) as thread:

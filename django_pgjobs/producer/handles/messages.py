@@ -71,7 +71,8 @@ def write_message(job_id: int, message: EncodedMessage) -> bool | None:
         payload = owner.encrypt(stored_name, text, encrypts=is_secret)
         return insert_message(connections[alias], job_id, stored_name, payload, key, topic=name)
 
-    # The first message takes the plain name, for which it competes with the timeout of its wait.
+    # The first message is stored under the plain name. A wait's timeout is stored under that name
+    # too, so only one of the two succeeds.
     is_accepted = insert(name)
     if is_accepted is False and key is not None:
         is_accepted = insert(f"{name}#{key}")

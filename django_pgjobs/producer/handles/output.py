@@ -42,7 +42,11 @@ class JobOutput:
 
 
 class Position(NamedTuple):
-    """A reader has the rows up to ``number`` of ``claim``, which are ``rows`` in all."""
+    """How much of a job's output a reader has.
+
+    Its last piece is piece ``number`` of the job's claim ``claim``, and it has ``rows`` pieces in
+    all. ``is_cut`` is 1 once it has seen that the output was cut off.
+    """
 
     claim: int = 0
     number: int = 0
@@ -55,7 +59,7 @@ Reader = tuple[int, Position]
 
 
 def parse_position(text: str | None) -> Position:
-    """Parse ``JobOutput.position``. A browser can send anything, and then has to start over."""
+    """Parse ``JobOutput.position``. A malformed one, as from a browser, restarts the output."""
     if text is None or text == "":
         return Position()
     if not isinstance(text, str):
@@ -70,26 +74,35 @@ def parse_position(text: str | None) -> Position:
 def find_output(readers: Sequence[Reader]) -> list[JobOutput | None]:
     """Return what is new for each reader, or None if the current shard doesn't have its job."""
     connection = get_connection()
-    # First, so that a job that counts as finished has all of its text.
+    # Read the jobs before their output, so that a job that counts as finished has all its text.
     with noting_failure(connection):
         jobs = _find_jobs({job_id for job_id, _ in readers})
-    known = [(jobs[job_id], at) for job_id, at in set(readers) if jobs[job_id]]
-    found = dict(zip([(job.pk, at) for job, at in known], output_of(known), strict=True))
-    return [found.get(reader) for reader in readers]
+    job_readers = [(jobs[job_id], position) for job_id, position in set(readers) if jobs[job_id]]
+    outputs = dict(
+        zip(
+            [(job.pk, position) for job, position in job_readers],
+            output_of(job_readers),
+            strict=True,
+        )
+    )
+    return [outputs.get(reader) for reader in readers]
 
 
 def output_of(readers: Sequence[tuple[Any, Position]]) -> list[JobOutput]:
     """Like ``find_output``, for rows of jobs that have already been read."""
-    wanted = [
-        (job.pk, job.claims, at.number if at.claim == job.claims else None) for job, at in readers
+    ranges = [
+        (job.pk, job.claims, position.number if position.claim == job.claims else None)
+        for job, position in readers
     ]
     outputs = []
-    for (job, at), pieces in zip(readers, read_output(get_connection(), wanted), strict=True):
-        if at.claim == job.claims and any(piece.is_discard for piece in pieces):
-            (whole,) = read_output(get_connection(), [(job.pk, job.claims, None)])
-            outputs.append(_advance(job, at, whole, is_whole=True))
+    for (job, position), pieces in zip(
+        readers, read_output(get_connection(), ranges), strict=True
+    ):
+        if position.claim == job.claims and any(piece.is_discard for piece in pieces):
+            (all_pieces,) = read_output(get_connection(), [(job.pk, job.claims, None)])
+            outputs.append(_advance(job, position, all_pieces, is_whole=True))
         else:
-            outputs.append(_advance(job, at, pieces, is_whole=at.claim != job.claims))
+            outputs.append(_advance(job, position, pieces, is_whole=position.claim != job.claims))
     return outputs
 
 
@@ -103,28 +116,33 @@ def _find_jobs(ids: set[int]) -> dict[int, Any]:
     return {job_id: active.get(job_id) or find_among(tables, job_id) for job_id in ids}
 
 
-def _text_of(job_id: int, piece: StoredPiece) -> str:
+def _decrypted_text(job_id: int, piece: StoredPiece) -> str:
     return (
         str(OUTPUT.decrypt(job_id, json.loads(piece.text))) if piece.is_encrypted else piece.text
     )
 
 
-def _advance(job: Any, at: Position, pieces: list[StoredPiece], *, is_whole: bool) -> JobOutput:
+def _advance(
+    job: Any, position: Position, pieces: list[StoredPiece], *, is_whole: bool
+) -> JobOutput:
+    """Return the output after ``position``. With ``is_whole``, ``pieces`` are all stored ones."""
     numbers = (piece.number for piece in pieces if piece.claim == job.claims)
-    number = max(numbers, default=0 if is_whole else at.number)
+    number = max(numbers, default=0 if is_whole else position.number)
     is_restart = False
-    # A replay replaces the mark of a discard, which is no reason to start over.
+    # Ignore the markers of discards. A replay replaces them, which is no reason to start over.
     pieces = [piece for piece in pieces if not piece.is_discard]
     if is_whole:
-        # The reader goes on only if all of its rows are kept.
-        kept = sum((piece.claim, piece.number) <= (at.claim, at.number) for piece in pieces)
-        is_restart = kept != at.rows or at.claim > job.claims
-        at = Position() if is_restart else at
-        pieces = pieces[at.rows :]
-    is_cut = bool(at.is_cut) or any(piece.is_cut for piece in pieces)
+        # The reader continues only if all the pieces that it has are still stored.
+        kept = sum(
+            (piece.claim, piece.number) <= (position.claim, position.number) for piece in pieces
+        )
+        is_restart = kept != position.rows or position.claim > job.claims
+        position = Position() if is_restart else position
+        pieces = pieces[position.rows :]
+    is_cut = bool(position.is_cut) or any(piece.is_cut for piece in pieces)
     return JobOutput(
-        text="".join(_text_of(job.pk, piece) for piece in pieces),
-        position=f"{job.claims}-{number}-{at.rows + len(pieces)}-{is_cut:d}",
+        text="".join(_decrypted_text(job.pk, piece) for piece in pieces),
+        position=f"{job.claims}-{number}-{position.rows + len(pieces)}-{is_cut:d}",
         is_restart=is_restart,
         is_cut=is_cut,
         is_finished=job.status in FINAL,

@@ -24,14 +24,14 @@ logger = logging.getLogger("django_pgjobs")
 
 def read_job(job_id: int, find: Callable[[], T | None]) -> T:
     """Call ``find`` on the shard that has a job, or raise JobNotFound."""
-    if (found := ask_for(job_id, find)) is None:
+    if (result := ask_for(job_id, find)) is None:
         raise JobNotFound(
             f"There is no job {job_id}. Either the transaction that enqueued it was rolled back "
             "or is still open, it is past PGJOBS['HISTORY_RETENTION'] or a shorter retention, or "
             "row-level security hides it.",
             job_id=job_id,
         )
-    return found
+    return result
 
 
 def check_may_wait(job_id: int, alias: str) -> None:

@@ -57,10 +57,10 @@ def read_step_states(job_id: int, **lookups: Any) -> list[StepState]:
         steps = steps_with_status(job_id).exclude(
             kind="step", finished_at=None, started_generation=None, is_unstorable=None
         )
-        return [_state_of(step, step.status) for step in steps.filter(**lookups)]
+        return [_build_state(step, step.status) for step in steps.filter(**lookups)]
 
 
-def _state_of(step: JobStep, status: str) -> StepState:
+def _build_state(step: JobStep, status: str) -> StepState:
     result = None
     if step.result is not None and step.awaited_id is None:
         result = Owner(step.job_id, step.tenant_id).read(step.name, step.result)

@@ -25,7 +25,8 @@ from ...definitions.definition import JobDefinition
 from ...exceptions import InvalidPayload, StorageUnavailable
 from ...store.enqueue import NewJob
 
-#: A model's attribute keeps the text that it was assigned, until the row is read again.
+#: Parsers by the type to compare with. A model's attribute keeps the text that it was assigned
+#: until the row is read again, so one of two equal values may be a string.
 _PARSERS: Final[dict[type, Callable[[str], object]]] = {
     int: Decimal,
     float: Decimal,
@@ -41,34 +42,36 @@ _PARSERS: Final[dict[type, Callable[[str], object]]] = {
 def has_other_arguments(
     job: NewJob, callers: Sequence[JobContext], definition: JobDefinition
 ) -> bool:
-    """Return whether a job's arguments differ from those of each of some running jobs."""
+    """Return whether a job's arguments differ from those of every job in ``callers``."""
     try:
-        wanted = _wanted(job, definition)
-        return all(wanted != _claimed(caller, definition) for caller in callers)
+        requested = _requested_arguments(job, definition)
+        return all(requested != _claimed_arguments(caller, definition) for caller in callers)
     except StorageUnavailable:
         # An extra run is better than a missed one.
         return True
 
 
 def has_other_values(job: NewJob, caller: JobContext, definition: JobDefinition) -> bool:
-    """Like ``has_other_arguments``, but for a save, whose values the database may have respelled.
+    """Like ``has_other_arguments``, for an enqueue that saving a model has triggered.
 
-    A handler's own code chooses its spelling, so for it, another time zone may be other work.
+    The database may return an equal value in another form, such as another time zone, so this
+    ignores the form. That would be wrong for a handler's own enqueue: its code chooses the form,
+    and another time zone may mean other work.
     """
     try:
-        wanted = _wanted(job, definition)
-        claimed = _claimed(caller, definition)
+        requested = _requested_arguments(job, definition)
+        claimed = _claimed_arguments(caller, definition)
     except StorageUnavailable:
         return True
-    return not _is_same_value(_decoded(wanted), _decoded(claimed))
+    return not _is_same_value(_decoded(requested), _decoded(claimed))
 
 
-def _wanted(job: NewJob, definition: JobDefinition) -> dict[str, Any]:
+def _requested_arguments(job: NewJob, definition: JobDefinition) -> dict[str, Any]:
     arguments = read_arguments(job.payload, job_name=job.job_name, tenant_id=job.tenant_id)
     return _comparable(arguments, definition)
 
 
-def _claimed(caller: JobContext, definition: JobDefinition) -> dict[str, Any]:
+def _claimed_arguments(caller: JobContext, definition: JobDefinition) -> dict[str, Any]:
     state = rerun_state(caller)
     if state.arguments is None:
         stored = read_arguments(
@@ -120,7 +123,7 @@ def _is_same_value(first: Any, second: Any) -> bool:
 
 
 def _sorted_items(values: dict[Any, Any]) -> list[tuple[Any, Any]]:
-    return sorted(values.items(), key=lambda item: str(item[0]))
+    return sorted(values.items(), key=lambda pair: str(pair[0]))
 
 
 def _read_like(value: object, other: object) -> object:

@@ -36,8 +36,8 @@ def enqueue_debounced(connection: BaseDatabaseWrapper, requests: Sequence[Enqueu
         change_jobs(connection, changes)
         share_keys(connection, changes)
 
-    new = unresolved(requests)
-    for request in new:
+    to_insert = unresolved(requests)
+    for request in to_insert:
         # The key stays out of the unique index, because a running or locked job may have it too.
         request.job = sharing(request.job)
-    insert_or_find(connection, new)
+    insert_or_find(connection, to_insert)

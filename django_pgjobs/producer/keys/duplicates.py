@@ -10,12 +10,15 @@ from ...store.restarts import Outgoing
 
 
 def yields_to(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
-    """Return the started duplicates because of which a request changes nothing."""
+    """Return the started duplicates that keep a request from changing anything."""
     return [] if if_started(job) == "enqueue" or unstarted(duplicates) else started(duplicates)
 
 
 def supersedes(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
-    """Return whether a request outdates older arguments. ``if_started`` may protect their jobs."""
+    """Return whether a request makes the duplicates' arguments outdated.
+
+    It doesn't if ``if_started`` protects a duplicate that has started.
+    """
     if if_started(job) == "enqueue":
         return True
     if waiting(duplicates):
@@ -47,7 +50,7 @@ def to_change(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
 
 
 def state_of_successor(job: NewJob, outgoing: Outgoing | None) -> str:
-    """Return the state in which a request treats the successor of a cancelled job."""
+    """Return the state in which a request sees the successor of a job that is being cancelled."""
     if outgoing is Outgoing.UNNEEDED:
         return "expired"
     # It is superseded together with its predecessor, whose outcome then no longer counts.

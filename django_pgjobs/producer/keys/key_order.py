@@ -6,8 +6,9 @@ locked, it releases everything and handles each half of its keys separately. A c
 key may wait and retry freely.
 
 A write that can't follow the order gives way: it fails instead of waiting. Its caller releases its
-locks, waits for that key alone, and tries again. That works only within one savepoint: once it is
-released, a session that waits for its rows waits for the whole transaction, despite any rollback.
+locks, waits for that key alone, and tries again. Giving way works only until the savepoint is
+released. After that, a session that waits for its rows waits for the whole transaction, even if an
+outer savepoint rolls them back.
 """
 
 from __future__ import annotations
@@ -56,13 +57,13 @@ def in_key_order(
     if not any(request.job.idempotency_key for request in requests):
         write(connection, requests)
         return
-    if _try(connection, requests, write):
+    if _try_write(connection, requests, write):
         return
     # Ids and due times keep the caller's order, because they decide what is claimed first.
     reserved = reserve_ids(connection, count=len(requests))
     for request, job_id in zip(requests, reserved.ids, strict=True):
-        request.job = _pin(request.job, job_id, reserved.now)
-    _in_halves(connection, sorted(requests, key=_sort_key), write)
+        request.job = _with_id_and_due_time(request.job, job_id, reserved.now)
+    _write_in_halves(connection, sorted(requests, key=_sort_key), write)
 
 
 @contextmanager
@@ -89,23 +90,26 @@ def await_keys(
             transaction.set_rollback(True, using=connection.alias)
 
 
-def _in_halves(
+def _write_in_halves(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], write: Writer
 ) -> None:
     middle = len(requests) // 2
     for half in (requests[:middle], requests[middle:]):
-        if not _try(connection, half, write):
-            _in_halves(connection, half, write)
+        if not _try_write(connection, half, write):
+            _write_in_halves(connection, half, write)
 
 
-def _try(
+def _try_write(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], write: Writer
 ) -> bool:
-    """Return whether the requests were resolved. If not, split them. One is never split."""
+    """Try to resolve the requests together. Return False if the caller has to split them.
+
+    A single request can't be split, so it is retried instead.
+    """
     if len(requests) > INSERT_AT_MOST:
         return False
     is_single = len(requests) == 1
-    # A single plain insert that fails has taken nothing.
+    # A single insert without a key policy holds no key after it fails, so it needs no rollback.
     needs_savepoint = not is_single or requests[0].job.key_policy is not None
     for _ in range(_TRIES):
         try:
@@ -132,6 +136,6 @@ def _sort_key(request: EnqueueRequest) -> tuple[int, str, bool, str]:
     return (job.tenant_id, job.job_name, key is None, key or "")
 
 
-def _pin(job: NewJob, job_id: JobId, now: datetime) -> NewJob:
+def _with_id_and_due_time(job: NewJob, job_id: JobId, now: datetime) -> NewJob:
     due = job.scheduled_at or now + (job.delay or timedelta(0))
     return replace(job, id=job_id, scheduled_at=due)

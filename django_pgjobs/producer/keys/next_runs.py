@@ -1,6 +1,6 @@
 """A job that enqueues its own key: as its next run, or as a side effect that may loop.
 
-Each such job is linked to the run before it, whose cancellation then reaches it.
+The new job is linked to the run that enqueued it, so cancelling that run also cancels it.
 
 With ``UNIQUE_NEXT_RUN``, a job without a key policy shares its key with its next run. That
 supersedes nothing, so the job keeps its retries and steps.
@@ -35,7 +35,11 @@ from .origins import Origin, find_origin, own_caller
 
 
 def note_origin(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> None:
-    """Mark a job with what becomes of it, should the running job turn out to have its key."""
+    """Record how to treat a new job if the running job turns out to have the same key.
+
+    That depends on which code enqueues it. It may be a next run that the handler asked for
+    (``may_be_next_run``), or a side effect that could loop (``may_repeat_caller``).
+    """
     if job.dependencies or (caller := own_caller(definition)) is None:
         return
     if options.allow_rerun:
@@ -83,14 +87,16 @@ def resolve_own_keys(connection: BaseDatabaseWrapper, requests: Sequence[Enqueue
     if definition is None:
         return
     contexts = {context.id: context for context in running_with(caller)}
-    for request, own in _find_own_jobs(connection, requests, definition, list(contexts)).items():
-        next_run = _as_next_run(request.job, own, contexts[own.id], definition)
+    for request, own_job in _find_own_jobs(
+        connection, requests, definition, list(contexts)
+    ).items():
+        next_run = _as_next_run(request.job, own_job, contexts[own_job.id], definition)
         if next_run is None:
-            request.resolve(own.id, "found")
+            request.resolve(own_job.id, "found")
             continue
         request.job = next_run
         if next_run.key_policy:
-            rerun_state(caller).replaced_ids.add(own.id)
+            rerun_state(caller).replaced_ids.add(own_job.id)
 
 
 def running_with(caller: JobContext) -> Sequence[JobContext]:
@@ -104,7 +110,7 @@ def _find_own_jobs(
     definition: JobDefinition,
     ids: list[int],
 ) -> dict[EnqueueRequest, OwnJob]:
-    """Return which of the running jobs ``ids`` each request would follow, in the same order."""
+    """Map each request that has the key of a running job in ``ids`` to that job, in order."""
     lookups = under_all_names(
         request
         for request in requests
@@ -129,38 +135,40 @@ def _may_add_run(job: NewJob) -> bool:
 
 
 def _as_next_run(
-    job: NewJob, own: OwnJob, caller: JobContext, definition: JobDefinition
+    job: NewJob, own_job: OwnJob, caller: JobContext, definition: JobDefinition
 ) -> NewJob | None:
     """Return a job with its link to the running one, or None if it must not be written."""
     meta = parse_meta(job.meta)
-    if own.is_cancelled and not _is_rescheduling(job, own):
+    if own_job.is_cancelled and not _is_rescheduling(job, own_job):
         return None
-    if not own.is_cancelled:
-        meta[PREVIOUS_RUN] = str(own.id)
+    if not own_job.is_cancelled:
+        meta[PREVIOUS_RUN] = str(own_job.id)
     if job.may_repeat_caller:
-        if (streak := _next_streak(job, own, caller, definition)) is None:
-            warn_absorbed(job, own.id)
+        if (streak := _next_streak(job, own_job, caller, definition)) is None:
+            warn_absorbed(job, own_job.id)
             return None
         rerun_state(caller).has_rerun = True
         meta[RERUNS] = asdict(streak)
     return replace(job, meta=encode(meta))
 
 
-def _is_rescheduling(job: NewJob, own: OwnJob) -> bool:
+def _is_rescheduling(job: NewJob, own_job: OwnJob) -> bool:
     """Return whether the handler has cancelled its own job, to put this one in its place."""
     caller = running_job()
-    return bool(job.key_policy and caller and own.id in rerun_state(caller).cancelled_ids)
+    return bool(job.key_policy and caller and own_job.id in rerun_state(caller).cancelled_ids)
 
 
 def _next_streak(
-    job: NewJob, own: OwnJob, caller: JobContext, definition: JobDefinition
+    job: NewJob, own_job: OwnJob, caller: JobContext, definition: JobDefinition
 ) -> Streak | None:
     streak = streak_in(caller._meta)
     at = job.scheduled_at.timestamp() if job.scheduled_at else None
-    # A first job may have been enqueued without its row's time, so any other may be the next one.
-    if streak.at is None and at in {streak.enqueued_for, own.enqueued_for}:
+    # The first job of a streak may have been enqueued without the time from the saved row. So only
+    # the time that it was enqueued for counts as a repeat, and any other may be the next run's.
+    if streak.at is None and at in {streak.enqueued_for, own_job.enqueued_for}:
         streak = replace(streak, at=at)
-    # A save that restores the claimed arguments must reach the rerun that an earlier save wrote.
+    # After one save has enqueued a rerun, a later save counts as a change even if it restores the
+    # claimed arguments, because it must update that rerun.
     is_changed = rerun_state(caller).has_rerun or has_other_values(job, caller, definition)
     return extend_streak(
         streak,
@@ -175,7 +183,7 @@ def is_next_run(connection: BaseDatabaseWrapper, job: NewJob, holder_id: JobId) 
     """Return whether the holder of a job's key is the caller, and isn't superseded."""
     if (caller := running_job()) is None or caller.id != holder_id:
         return False
-    found = find_duplicates(
+    duplicates = find_duplicates(
         connection, [job, *aliases_of(job)], starts_within=timedelta(0), own_id=None
     )
-    return any(other.id == holder_id and not other.is_superseded for other in found)
+    return any(other.id == holder_id and not other.is_superseded for other in duplicates)

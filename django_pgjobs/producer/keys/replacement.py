@@ -147,19 +147,19 @@ class _DuplicateSearch:
             starts_within=STARTS_WITHIN,
             own_id=running.id if running else None,
         )
-        successor_ids = {other.id for other in rows if other.state == "successor"}
+        successor_ids = {row.id for row in rows if row.state == "successor"}
         outgoing = read_outgoing(self._connection, successor_ids)
-        found = []
-        for other in rows:
-            match = at_position(lookups, other.position)
+        duplicates = []
+        for row in rows:
+            match = at_position(lookups, row.position)
             # An entry in the unique index under a former name isn't in the new job's way.
-            holds_key = other.holds_key and match.job is match.request.job
-            state = other.state
+            holds_key = row.holds_key and match.job is match.request.job
+            state = row.state
             if state == "successor":
-                state = state_of_successor(match.job, outgoing.get(other.id))
+                state = state_of_successor(match.job, outgoing.get(row.id))
             position = positions[match.request]
-            found.append(replace(other, position=position, state=state, holds_key=holds_key))
-        return found
+            duplicates.append(replace(row, position=position, state=state, holds_key=holds_key))
+        return duplicates
 
     def _mark_followers(self, duplicates: list[Duplicate]) -> list[Duplicate]:
         waiting_ids = [other.id for other in waiting(duplicates)]
@@ -172,14 +172,16 @@ class _DuplicateSearch:
             for other in duplicates
         ]
 
-    def _finished(self, jobs: Sequence[NewJob], found: Sequence[Duplicate]) -> list[Duplicate]:
+    def _finished(
+        self, jobs: Sequence[NewJob], unfinished: Sequence[Duplicate]
+    ) -> list[Duplicate]:
         seen = [self._seen[key_gate(job)] for job in jobs]
-        for other in found:
+        for other in unfinished:
             at_position(seen, other.position).add(other.id)
         positions = {job_id: number for number, ids in enumerate(seen, 1) for job_id in ids}
-        gone = positions.keys() - {other.id for other in found}
-        ended = find_started(self._connection, gone) if gone else []
-        return [Duplicate(positions[job_id], job_id, "finished") for job_id in ended]
+        missing_ids = positions.keys() - {other.id for other in unfinished}
+        ended_ids = find_started(self._connection, missing_ids) if missing_ids else []
+        return [Duplicate(positions[job_id], job_id, "finished") for job_id in ended_ids]
 
 
 def _insert_or_replace(
@@ -199,6 +201,7 @@ def _insert_or_replace(
     is_single = len(requests) == 1
     replacing = [request for request in requests if request.job.key_policy]
     duplicates = _find_settled(search, replacing, may_wait=is_single)
+    # The requests whose keys are free, and those that have to deal with their duplicates.
     free = [
         request for request in requests if takes_free_key(request.job, duplicates.get(request, ()))
     ]
@@ -214,10 +217,16 @@ def _insert_or_replace(
         return
 
     _lock(connection, taken, may_wait=is_single)
-    new = [_latest(request, taken.get(request, ())) for request in free if request.job.key_policy]
-    _record_new(connection, new, contended)
-    own_ids = {request.handle.id for request in free if request.handle.created}
-    if _states(search.find(replacing), own_ids) != _states(duplicates, own_ids):
+    new_records = [
+        _latest_record(request, taken.get(request, ()))
+        for request in free
+        if request.job.key_policy
+    ]
+    _record_new(connection, new_records, contended)
+    inserted_ids = {request.handle.id for request in free if request.handle.created}
+    if _state_snapshot(search.find(replacing), inserted_ids) != _state_snapshot(
+        duplicates, inserted_ids
+    ):
         raise ContendedKeyError
 
     _resolve(connection, taken)
@@ -232,8 +241,9 @@ def _await_open_writes(
     contended: set[str],
 ) -> None:
     """Wait for the transactions that may be adding a duplicate that this one can't see yet."""
-    # No open replace has added a job beside a holder that is still waiting. For a free key that is
-    # rare enough to find out when its record is written.
+    # While a key's holder is still waiting, no open replace can have added a job beside it. For a
+    # free key that is so rare that it is only detected when the key's record is written: the key
+    # is then in `contended` at the next try.
     unsure = [
         request.job
         for request in replacing
@@ -259,11 +269,13 @@ def _become_latest(
     """Record the jobs that supersede their duplicates, and let them take over from those."""
     superseding = [request for request in taken if supersedes(request.job, taken[request])]
     records = [
-        _latest(request, taken[request]) for request in superseding if request not in recorded
+        _latest_record(request, taken[request])
+        for request in superseding
+        if request not in recorded
     ]
     if records:
         with nullcontext() if may_wait else giving_way(connection):
-            _record(connection, records)
+            _write_records(connection, records)
     for request in superseding:
         take_over(connection, request.handle, taken[request])
 
@@ -271,12 +283,15 @@ def _become_latest(
 def _record_new(
     connection: BaseDatabaseWrapper, records: Sequence[_Latest], contended: set[str]
 ) -> None:
-    """Record jobs that took free keys as the latest, or have the next try wait for that."""
+    """Record jobs that took free keys as the latest jobs of those keys.
+
+    If a record is locked, add the keys to ``contended``, so that the next try waits for them.
+    """
     if not records:
         return
     try:
         with giving_way(connection):
-            _record(connection, records)
+            _write_records(connection, records)
     except ContendedKeyError:
         contended.update(key_gate(record.job) for record in records)
         raise
@@ -307,13 +322,13 @@ def _find_settled(
         time.sleep(_PAUSE)
 
 
-def _latest(request: EnqueueRequest, duplicates: Sequence[Duplicate]) -> _Latest:
+def _latest_record(request: EnqueueRequest, duplicates: Sequence[Duplicate]) -> _Latest:
     job_id = request.handle.id
     peer_ids = [other.id for other in unstarted(duplicates) if other.id != job_id]
     return _Latest(request.job, job_id, peer_ids)
 
 
-def _record(connection: BaseDatabaseWrapper, records: Sequence[_Latest]) -> None:
+def _write_records(connection: BaseDatabaseWrapper, records: Sequence[_Latest]) -> None:
     jobs = []
     ids = []
     for record in records:
@@ -325,7 +340,7 @@ def _record(connection: BaseDatabaseWrapper, records: Sequence[_Latest]) -> None
 
 def _lock_keys(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:
     """Keep other calls of replace out, by writing the record that each of them writes."""
-    _record(connection, [_Latest(job, JobId(0), peer_ids=[]) for job in jobs])
+    _write_records(connection, [_Latest(job, JobId(0), peer_ids=[]) for job in jobs])
 
 
 def _confirm_inserted(requests: Sequence[EnqueueRequest], duplicates: Duplicates) -> None:
@@ -391,7 +406,10 @@ def _resolve(connection: BaseDatabaseWrapper, duplicates: Duplicates) -> None:
 def _add_beside_holders(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], duplicates: Duplicates
 ) -> None:
-    """Insert jobs whose keys were taken. A holder that keeps its key shares it until commit."""
+    """Insert jobs whose keys were taken.
+
+    If the holder keeps the key in the unique index, the new job shares the key until the commit.
+    """
     # Separate requests, because a retry after a rollback needs the jobs with their keys.
     additions = {}
     for request in requests:
@@ -460,6 +478,12 @@ def _leave_alone(job: NewJob, blockers: Sequence[Duplicate]) -> EnqueuedJob:
     return handle_of(job_id, job, "found")
 
 
-def _states(duplicates: Duplicates, own: set[JobId]) -> set[tuple[JobId, str, bool]]:
-    others = [other for found in duplicates.values() for other in found if other.id not in own]
-    return {(other.id, other.state, other.holds_key) for other in others}
+def _state_snapshot(
+    duplicates: Duplicates, ignored_ids: set[JobId]
+) -> set[tuple[JobId, str, bool]]:
+    return {
+        (other.id, other.state, other.holds_key)
+        for others in duplicates.values()
+        for other in others
+        if other.id not in ignored_ids
+    }

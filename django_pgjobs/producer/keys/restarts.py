@@ -63,7 +63,7 @@ def prepare_successor(
         if is_stopping and _may_await(connection, job, holder_id):
             _lock(connection, holder_id, may_wait=may_wait)
             yield_key(connection, job.tenant_id, job.job_name, job.idempotency_key)
-            return _after(job, holder_id) if state is Outgoing.STOPPING else job
+            return _as_successor(job, holder_id) if state is Outgoing.STOPPING else job
     return None
 
 
@@ -88,9 +88,12 @@ def _read_states(
 def _may_await(connection: Executor, job: NewJob, holder_id: JobId) -> bool:
     """Return whether a job may be written as the successor of the one that has its key."""
     # A job that could follow itself would outlive every cancellation.
-    if (caller := running_job()) and any(own.id == holder_id for own in running_with(caller)):
+    if (caller := running_job()) and any(
+        context.id == holder_id for context in running_with(caller)
+    ):
         return False
-    # A job runs if any one of the failures that it waits for occurs, so it can't require another.
+    # A job runs if any one of the failures that it waits for occurs, so a job that already waits
+    # for a failure can't also require the holder's.
     if any(dependency.wants == "failure" for dependency in job.dependencies):
         return False
     # Nor can it have two conditions on one parent.
@@ -104,7 +107,7 @@ def _lock(connection: Executor, holder_id: JobId, *, may_wait: bool) -> None:
         raise ContendedKeyError
 
 
-def _after(job: NewJob, predecessor_id: JobId) -> NewJob:
+def _as_successor(job: NewJob, predecessor_id: JobId) -> NewJob:
     return replace(
         job,
         # A job can wait only for a lower id, and this one may have been reserved long ago.

@@ -42,29 +42,32 @@ def take_over(
     connection: BaseDatabaseWrapper, successor: EnqueuedJob, duplicates: Sequence[Duplicate]
 ) -> None:
     """Stop the work of the started duplicates, and give their parents to a job that was added."""
-    old = [duplicate.id for duplicate in started(duplicates)]
+    started_ids = [duplicate.id for duplicate in started(duplicates)]
     caller = running_job()
-    if caller is not None and caller.id in old:
+    if caller is not None and caller.id in started_ids:
         caller._has_replaced_itself = True  # noqa: SLF001
-    if not (old and get_settings().full_replace) or _is_called_by(old):
+    if not (started_ids and get_settings().full_replace) or _is_called_by(started_ids):
         return
-    _cancel_children(connection, old, successor.id)
+    _cancel_children(connection, started_ids, successor.id)
     if not successor.created:
         return
-    parents = set(list_parent_ids(connection, old))
+    parents = set(list_parent_ids(connection, started_ids))
     if parents:
-        # A parent that waits for an old job is going to wait for the new one.
+        # Skip a parent that waits for an old job: it is going to wait for the new one, so the new
+        # one can't also wait for it.
         unfinished = [
             duplicate.id for duplicate in started(duplicates) if duplicate.state != "finished"
         ]
         parents -= set(find_followers(connection, parents, [*unfinished, successor.id]))
-        unblock_after_commit(inherit_parents(connection, successor.id, old, parents))
+        unblock_after_commit(inherit_parents(connection, successor.id, started_ids, parents))
 
 
 def disown_cancelled(
     connection: BaseDatabaseWrapper, holders: Collection[JobId], *, may_wait: bool
 ) -> list[JobId]:
-    """Take the keys from the children that are about to be cancelled, and return those.
+    """Release the keys of holders that are about to be cancelled with their workflows.
+
+    Returns their ids.
 
     An enqueue that returned such a child would keep it alive, with its old arguments.
 
@@ -83,17 +86,21 @@ def disown_cancelled(
 
 
 def follow_successors(
-    connection: BaseDatabaseWrapper, wanted: Sequence[tuple[JobId, Dependency]]
+    connection: BaseDatabaseWrapper, dependencies: Sequence[tuple[JobId, Dependency]]
 ) -> Sequence[tuple[JobId, Dependency]]:
-    """Return new jobs' dependencies, with its successor in place of each superseded parent.
+    """Return new jobs' dependencies, with each superseded parent replaced by its successor.
 
     Raises:
         InvalidOption: a successor would have to both succeed and fail.
     """
     if not get_settings().full_replace:
-        return wanted
-    edges: _Edges = {(job_id, dependency.parent_id): dependency for job_id, dependency in wanted}
-    parent_ids = {dependency.parent_id for _, dependency in wanted if not dependency.is_batch}
+        return dependencies
+    edges: _Edges = {
+        (job_id, dependency.parent_id): dependency for job_id, dependency in dependencies
+    }
+    parent_ids = {
+        dependency.parent_id for _, dependency in dependencies if not dependency.is_batch
+    }
     if parent_ids:
         parent_ids -= find_unfinished_parents(connection, parent_ids)
     for _ in range(_SUCCESSORS_AT_MOST):
@@ -122,13 +129,13 @@ def follow_successors(
 def _add_edge(edges: _Edges, job_id: JobId, dependency: Dependency) -> None:
     """Add a dependency. If the job has that parent already, the stricter condition applies."""
     parent_id = dependency.parent_id
-    known = edges.get((job_id, parent_id), dependency)
-    if {known.wants, dependency.wants} == {"success", "failure"}:
+    existing = edges.get((job_id, parent_id), dependency)
+    if {existing.wants, dependency.wants} == {"success", "failure"}:
         raise InvalidOption(
             f"A job can't wait for job {parent_id} both to succeed and to fail. That "
             "job has superseded another of the parents, so pass only one of them."
         )
-    edges[job_id, parent_id] = known.stricter(dependency)
+    edges[job_id, parent_id] = existing.stricter(dependency)
 
 
 def _is_called_by(ids: Sequence[JobId]) -> bool:
@@ -141,7 +148,7 @@ def _is_called_by(ids: Sequence[JobId]) -> bool:
 def _cancel_children(
     connection: BaseDatabaseWrapper, ids: Sequence[JobId], successor_id: JobId
 ) -> None:
-    """Leave a request for workers and maintenance, because a producer may not finish jobs."""
+    """Ask workers and maintenance to cancel the children, because a producer may not end jobs."""
     token = token_urlsafe(6)
     request_cancellation(connection, ids, token=token, tenants=None)
     schedule_sweeps(connection)

@@ -43,7 +43,8 @@ def _write(
     may_be_children = _find_holders(connection, requests, released)
     while reopen_if_unneeded(connection, requests, may_wait=is_single):
         may_be_children = _find_holders(connection, requests, released)
-    # The enqueue that inserts a callback looks at its holder again.
+    # Reopen a reservation whose holder may be about to end. The enqueue that inserts the callback
+    # later checks that holder again.
     reopen(_reservations(request for request in requests if request.may_be_outgoing))
     # A successor gets its period when it starts, because its predecessor may still complete.
     if insert_successor(connection, requests, may_wait=is_single):
@@ -63,16 +64,19 @@ def _reservations(requests: Iterable[EnqueueRequest]) -> list[EnqueueRequest]:
 def _find_holders(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], released: list[JobId]
 ) -> list[EnqueueRequest]:
-    """Resolve the duplicates, and take the other keys. Return those that may be children."""
+    """Resolve the duplicates, and take the other keys.
+
+    Returns the requests whose holders may be children of a workflow.
+    """
     resolve_renamed(connection, requests)
     may_be_children = [request for request in requests if request.result is not None]
-    if not (left := unresolved(requests)):
+    if not (remaining := unresolved(requests)):
         return may_be_children
-    jobs = jobs_of(left)
+    jobs = jobs_of(remaining)
     holders = _take_keys(connection, jobs, released)
     warn_if_run_skipped(jobs, holders)
     for holder in holders:
-        request = at_position(left, holder.position)
+        request = at_position(remaining, holder.position)
         if holder.job_id is not None:
             request.resolve(holder.job_id, "found", may_be_outgoing=holder.may_be_outgoing)
         if holder.is_child:
@@ -83,7 +87,10 @@ def _find_holders(
 def _take_keys(
     connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], released: list[JobId]
 ) -> Sequence[KeyHolder]:
-    """Take the free keys. Add the holders that no longer count to ``requeued``, for a retry."""
+    """Take the free keys, and return the holder of each key.
+
+    Holders that no longer count are added to ``released``, so that the next try ignores them.
+    """
     holders = take_keys(connection, jobs, released=released)
     child_ids = [holder.job_id for holder in holders if holder.job_id and holder.is_child]
     if disowned := disown_cancelled(connection, child_ids, may_wait=len(jobs) == 1):
@@ -91,14 +98,16 @@ def _take_keys(
             raise ContendedKeyError
         holders = take_keys(connection, jobs, released=released + disowned)
     # A dead or cancelled job must not keep a new one from trying.
-    gone = _released(connection, holders)
-    released += gone
-    if gone or len(holders) < len(jobs):
+    unsuccessful = _unsuccessful_holders(connection, holders)
+    released += unsuccessful
+    if unsuccessful or len(holders) < len(jobs):
         raise ContendedKeyError
     return holders
 
 
-def _released(connection: BaseDatabaseWrapper, holders: Sequence[KeyHolder]) -> list[JobId]:
+def _unsuccessful_holders(
+    connection: BaseDatabaseWrapper, holders: Sequence[KeyHolder]
+) -> list[JobId]:
     """Return the finished jobs that did not succeed, or are no longer in the history."""
     finished = {
         holder.job_id: holder.taken_at for holder in holders if holder.job_id and holder.taken_at

@@ -49,12 +49,10 @@ def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
     if options.delay is None and options.at is None:
         job.delay = definition.debounce
     if options.replace:
-        job.key_policy = _policy_of_replace(job, definition, options)
+        job.key_policy = _replace_policy(job, definition, options)
 
 
-def _policy_of_replace(
-    job: NewJob, definition: JobDefinition, options: EnqueueOptions
-) -> KeyPolicy:
+def _replace_policy(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> KeyPolicy:
     policy = definition.key_policy
     if job.idempotency_key is None:
         raise InvalidOption(
@@ -85,7 +83,9 @@ def _policy_of_replace(
 
 
 def as_callback(job: NewJob, batch: Dependency, member_ids: Iterable[int]) -> NewJob:
-    """Return a job that waits for a batch. A batch with the same members is the same parent.
+    """Return a copy of a job that waits for a batch.
+
+    For its unique key, two batches with the same members count as the same parent.
 
     Raises:
         InvalidOption: the job may only change another one.
@@ -178,7 +178,7 @@ def write_by_policy(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueR
 
 
 def _merge_by_key(requests: Sequence[EnqueueRequest]) -> dict[EnqueueRequest, EnqueueRequest]:
-    """Map each request to a new one, which has the effect of all requests with that key."""
+    """Map each request to a merged one, which has the effect of all requests with that key."""
     by_key: dict[Hashable, EnqueueRequest] = {}
     merged = {}
     for request in requests:
