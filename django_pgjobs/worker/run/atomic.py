@@ -59,18 +59,18 @@ def run_atomically(attempt: Attempt, call: Callable[[], object]) -> Recorded | S
     # That statement couldn't see the receipt, so look for it before calling the handler again.
     if attempt.job.claims > 1 and (committed := read_receipt(connection, *attempt.key)):
         return committed
-    own = HandlerTransaction(attempt.context)
+    handler_transaction = HandlerTransaction(attempt.context)
     outcome = None
     try:
-        with own.open():
+        with handler_transaction.open():
             # The job's timeout ends when this returns, so it can't interrupt the commit.
             success = end_attempt.success(attempt, call())
-            own.note_returned()
+            handler_transaction.note_returned()
             outcome = _record(connection, success, attempt.context)
     except BaseException as error:
-        if own.may_repeat_after(error):
+        if handler_transaction.may_repeat_after(error):
             raise Snooze(0) from error
-        if outcome is None or not own.is_committed:
+        if outcome is None or not handler_transaction.is_committed:
             raise
         log(
             logging.ERROR,
@@ -100,17 +100,17 @@ def _record(
         if _save_receipt(connection, success):
             return success
         raise
-    _check(success, [job.status != JobStatus.COMPLETED for job in written])
+    _check_may_commit(success, [job.status != JobStatus.COMPLETED for job in written])
     return Recorded(success.id, success.fence_token, written[0].batch_id)
 
 
 def _save_receipt(connection: BaseDatabaseWrapper, success: Success) -> bool:
     key = success.id, success.fence_token
     with unless_changed(connection):
-        _check(success, hold_job(connection, *key))
+        _check_may_commit(success, hold_job(connection, *key))
         save_receipt(connection, success)
         return True
-    _check(success, recheck_job(connection, *key))
+    _check_may_commit(success, recheck_job(connection, *key))
     return False
 
 
@@ -125,17 +125,18 @@ def _complete(recorder: Recorder, success: Success, worker_id: WorkerId) -> list
     return recorder.complete(success, worker_id)
 
 
-def _check(success: Success, found: list[bool]) -> None:
+def _check_may_commit(success: Success, cancel_flags: list[bool]) -> None:
     """Raise unless the job may commit.
 
-    ``found`` is empty if the lease is lost. Otherwise, its item says whether the job is cancelled.
+    ``cancel_flags`` is empty if the lease is lost. Otherwise it has one value, which says whether
+    the job is cancelled.
     """
-    if not found:
+    if not cancel_flags:
         raise LeaseLost(
             f"Job {success.id} lost its lease before its transaction could commit. The handler's "
             "changes were rolled back.",
             job_id=success.id,
             fence_token=success.fence_token,
         )
-    if any(found):
+    if any(cancel_flags):
         raise Cancel("The job was cancelled before its transaction could commit.")

@@ -1,4 +1,4 @@
-"""Set up the event loops in which handlers run, and follow those that they start."""
+"""Set up the event loops in which handlers run, and track the loops that handlers start."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def prepare_loop(loop: AbstractEventLoop) -> None:
 
 
 def _report_error(loop: AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Log an error that no task has retrieved, unless it has only ended a stopped attempt's call.
+    """Log an error that no task has retrieved, unless it only ended a call of a stopped attempt.
 
     That attempt has been reported already. And the garbage collector calls this, where logging can
     crash Python 3.11 if a log handler uses a context variable, as Sentry's does.
@@ -38,7 +38,7 @@ def _report_error(loop: AbstractEventLoop, context: dict[str, Any]) -> None:
 
 
 def track_async_to_sync() -> None:
-    """Make the task of an ``async_to_sync()`` call its attempt's, to be cancelled with it.
+    """Assign the task of an ``async_to_sync()`` call to its attempt, so it is cancelled with it.
 
     asgiref runs that task in another thread, in a new loop that lacks our task factory.
     """

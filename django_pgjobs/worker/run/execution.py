@@ -89,7 +89,6 @@ from .validators import (
 #: The attempts that share one handler call. The first one represents them in the pool.
 Chunk = Sequence[Attempt]
 
-
 #: Seconds to wait before each try to record a start. The heartbeat may briefly lock the job's row.
 _PAUSES: Final = (0.0, 0.01, 0.05, 0.2)
 
@@ -457,18 +456,20 @@ def _requeue_unknown(chunk: Chunk, error: UnknownJob) -> None:
     end(chunk, lambda attempt: for_newer_code(attempt, class_path(error), str(error)))
 
 
-# Record the start of jobs that run at most once. See store/sql/fragments/starts.sql.
-
-
 def needing_start(attempts: Sequence[Attempt]) -> list[Attempt]:
     """Return the attempts whose start the worker must record before it calls the handler."""
-    return [one for one in attempts if one.job.max_attempts == 1 and not one.acknowledges_early]
+    return [
+        attempt
+        for attempt in attempts
+        if attempt.job.max_attempts == 1 and not attempt.acknowledges_early
+    ]
 
 
 def record_starts(attempts: Sequence[Attempt]) -> None:
-    """Record the start of attempts that share a handler call.
+    """Record the start of jobs that run at most once, and share a handler call.
 
     This uses the handler's connection. If that is broken, the job keeps its only attempt.
+    See store/sql/fragments/starts.sql.
 
     Raises:
         JobInterrupted: The handler must not be called.

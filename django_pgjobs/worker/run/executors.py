@@ -30,8 +30,8 @@ _process_pools: Final = WeakKeyDictionary[Future[Any], int]()
 @once
 def track_calls() -> None:
     """Patch the executors, so that they record which attempt submits each call."""
-    for kind in (ThreadPoolExecutor, ProcessPoolExecutor):
-        patch(kind, "submit", _tracked(kind.submit))
+    for executor_class in (ThreadPoolExecutor, ProcessPoolExecutor):
+        patch(executor_class, "submit", _tracked(executor_class.submit))
     patch(ThreadCall, "__call__", noting_awaits(ThreadCall.__call__))
     track_async_to_sync()
 
@@ -58,11 +58,17 @@ def cancel_late_calls(job: JobContext) -> None:
 def cancel_calls(job: JobContext) -> None:
     """Cancel an attempt's queued calls, unless other jobs can wait for them. Never raises."""
     with errors_logged("Could not cancel the queued calls of an attempt"):
-        queued = [one for one in started_by(job, Future) if not (one.running() or one.done())]
+        queued = [
+            future for future in started_by(job, Future) if not (future.running() or future.done())
+        ]
         shared = find_shared(job) if queued else {}
         # Skip the calls of a process pool that isn't shared: the worker kills its processes. On
         # Python 3.11, a cancelled call would then crash the executor before it fails the others.
-        own = (one for one in queued if one not in _process_pools or _process_pools[one] in shared)
-        if count := sum(one.cancel() for one in own if id(one) not in shared):
+        cancellable = (
+            future
+            for future in queued
+            if future not in _process_pools or _process_pools[future] in shared
+        )
+        if count := sum(future.cancel() for future in cancellable if id(future) not in shared):
             message = "cancelled the queued calls of an interrupted job: id=%s name=%s calls=%s"
             log_in_thread(logging.WARNING, message, job.id, job.name, count)

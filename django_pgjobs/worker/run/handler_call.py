@@ -181,13 +181,13 @@ async def acall(definition: JobDefinition, context: JobContext) -> Any:
     At its timeout the handler is cancelled. CancelledError becomes JobTimeout only here, outside
     the handler, because a task group in the handler cancels its tasks only on CancelledError.
     """
-    before = _forks.count
+    forks_before = _forks.count
     try:
         if (timeout := definition.effective_timeout) is None:
             return await _await(_bind(definition, context)(), definition.lifecycle, context)
         return await _acall_in_time(definition, context, timeout)
     finally:
-        _exit_if_forked(before)
+        _exit_if_forked(forks_before)
 
 
 async def _acall_noted(definition: JobDefinition, context: JobContext) -> Any:
@@ -230,11 +230,11 @@ class _LoopTimer:
         self._limit = limit
         self._at = at
         self._timeout_extension = timeout_extension
-        self.handle = asyncio.get_running_loop().call_at(at, self._ring)
+        self.handle = asyncio.get_running_loop().call_at(at, self._expire_or_extend)
 
-    def _ring(self) -> None:
+    def _expire_or_extend(self) -> None:
         if (at := self._at + self._timeout_extension.seconds) > self.handle.when():
-            self.handle = asyncio.get_running_loop().call_at(at, self._ring)
+            self.handle = asyncio.get_running_loop().call_at(at, self._expire_or_extend)
         else:
             self._limit.reschedule(at)
 
@@ -259,8 +259,15 @@ def _exit_if_forked(forks_before: int) -> None:
         return
     error = sys.exc_info()[1]
     # Use the exit code that the interpreter would use.
-    code = error.code if isinstance(error, SystemExit) else int(error is not None)
-    os._exit(code if isinstance(code, int) else int(code is not None))
+    if isinstance(error, SystemExit):
+        code = error.code
+    elif error is None:
+        code = 0
+    else:
+        code = 1
+    if not isinstance(code, int):
+        code = 0 if code is None else 1
+    os._exit(code)
 
 
 def sync_chain(paths: Sequence[str], registry: Registry) -> GetResult | None:

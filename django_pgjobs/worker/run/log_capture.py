@@ -43,16 +43,20 @@ class LogCapture(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         """Buffer a record if a job logged it."""
-        last = logging.lastResort
-        if last and record.levelno >= last.level and self._is_only_handler_of(record.name):
+        last_resort = logging.lastResort
+        if (
+            last_resort
+            and record.levelno >= last_resort.level
+            and self._is_only_handler_of(record.name)
+        ):
             # Without this handler, logging would have printed the record to stderr.
-            last.handle(record)
+            last_resort.handle(record)
         # Skip the line that reports an attempt's outcome: the attempt's log is already stored.
         if is_report(record) or (context := running_job()) is None:
             return
         log = captured_log(context)
         if log is None:
-            log = AttemptLog(self._kept_of(context.name))
+            log = AttemptLog(self._keep_logs_for(context.name))
             set_captured_log(context, log)
         if log.kept != "none":
             try:
@@ -61,7 +65,7 @@ class LogCapture(logging.Handler):
                 # The arguments don't match the format string. Logging reports that on stderr.
                 self.handleError(record)
 
-    def _kept_of(self, job_name: str) -> str:
+    def _keep_logs_for(self, job_name: str) -> str:
         definition = self._registry.find(job_name)
         return (definition and definition.keep_logs) or self._kept
 

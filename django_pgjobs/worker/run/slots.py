@@ -66,9 +66,12 @@ def _kill_programs_of(loop: asyncio.AbstractEventLoop, attempt: Attempt) -> None
     owner = JobContext(id=attempt.job.id, name=attempt.job.job_name)
     # The programs have no origin yet, because a greenlet doesn't inherit the context variables.
     # Avoid gc.get_objects(): its references break the tuples that other threads are building.
-    for one in gc.get_referrers(*BaseSubprocessTransport.__subclasses__()):
-        if issubclass(type(one), asyncio.SubprocessTransport) and vars(one).get("_loop") is loop:
-            origins[one.get_extra_info("subprocess")] = Origin(owner.id, owner._fence_token)
+    for referrer in gc.get_referrers(*BaseSubprocessTransport.__subclasses__()):
+        if (
+            issubclass(type(referrer), asyncio.SubprocessTransport)
+            and vars(referrer).get("_loop") is loop
+        ):
+            origins[referrer.get_extra_info("subprocess")] = Origin(owner.id, owner._fence_token)
     kill_programs(owner)
 
 

@@ -64,8 +64,8 @@ def stack_of_task(task: asyncio.Task[Any], thread_id: int | None) -> str:
 
 def stack_of_dump(dump: str) -> str:
     """Convert the last stack that faulthandler wrote to the format of a traceback."""
-    found = _DUMPED.findall(dump.rpartition("(most recent call first):")[2])
-    frames = [traceback.FrameSummary(path, int(line), name) for path, line, name in found]
+    matches = _DUMPED.findall(dump.rpartition("(most recent call first):")[2])
+    frames = [traceback.FrameSummary(path, int(line), name) for path, line, name in matches]
     return "".join(traceback.StackSummary.from_list(frames[::-1]).format())
 
 
@@ -88,7 +88,7 @@ class Snapshot:
 def take_snapshot(attempt: Attempt, stack: str) -> Snapshot:
     """Return the snapshot of a handler in this process, given the stack of its thread or task."""
     # A chunk's handler runs in the context of the first job whose arguments could be decoded.
-    contexts = [one.context for one in attempt.chunk_members]
+    contexts = [member.context for member in attempt.chunk_members]
     stack = next(filter(None, map(stack_of_noted_task, contexts)), stack)
     log = next(filter(None, map(captured_log, contexts)), None)
     return Snapshot(storable(stack, MAX_TRACEBACK), log.text(has_failed=True) if log else None)

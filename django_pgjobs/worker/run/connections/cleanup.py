@@ -73,7 +73,7 @@ class _Thread(threading.local):
     is_untouched: bool | None = None
     #: The connections that stayed open after the last job. None before the first job.
     kept: Sequence[BaseDatabaseWrapper] | None = None
-    #: Whether async jobs that run at the same time take turns on this thread's connections.
+    #: Whether async jobs that run at the same time share this thread's connections.
     is_shared = False
 
     def note_connection(self, **kwargs: Any) -> None:
@@ -181,7 +181,8 @@ def _close_if_spoiled(connection: BaseDatabaseWrapper) -> None:
 
 def _drop(connection: BaseDatabaseWrapper) -> None:
     # Inside an atomic block, close() would keep the closed connection until the block exits.
-    connection.in_atomic_block = connection.closed_in_transaction = False
+    connection.in_atomic_block = False
+    connection.closed_in_transaction = False
     connection.close()
 
 
@@ -219,7 +220,7 @@ def cut_off(job: JobContext) -> None:
     go on with the query of a killed process.
     """
     fence(job)
-    for wrapper in _used_by(job):
+    for wrapper in _connections_used_by(job):
         if isinstance(connection := wrapper.connection, psycopg.Connection):
             # The handler's thread may close it at any moment.
             with suppress(psycopg.Error, OSError):
@@ -228,14 +229,14 @@ def cut_off(job: JobContext) -> None:
 
 def cancel_queries(job: JobContext) -> None:
     """Cancel the queries that an attempt is running. Safe in any thread."""
-    for wrapper in _used_by(job):
+    for wrapper in _connections_used_by(job):
         _cancel_query(wrapper.connection)
 
 
-def _used_by(job: JobContext) -> list[Any]:
+def _connections_used_by(job: JobContext) -> list[Any]:
     wrappers = [reference() for reference in _watched.valuerefs()]
-    used = [(one, getattr(one, "pgjobs_origin", None)) for one in wrappers]
-    return [one for one, origin in used if origin and origin.is_in(job)]
+    with_origins = [(wrapper, getattr(wrapper, "pgjobs_origin", None)) for wrapper in wrappers]
+    return [wrapper for wrapper, origin in with_origins if origin and origin.is_in(job)]
 
 
 def _cut_off(wrapper: Any, connection: psycopg.Connection[Any], job: JobContext) -> None:
@@ -248,10 +249,10 @@ def _cut_off(wrapper: Any, connection: psycopg.Connection[Any], job: JobContext)
     if is_busy or wrapper.close_at == _SPOILED:
         wrapper.close_at = _SPOILED
         # psycopg's own methods would wait for the lock that the handler's thread holds.
-        with socket.socket(fileno=os.dup(connection.fileno())) as link:
-            if wrapper in _used_by(job):
+        with socket.socket(fileno=os.dup(connection.fileno())) as sock:
+            if wrapper in _connections_used_by(job):
                 _cancel_query(connection)
-                link.shutdown(socket.SHUT_RDWR)
+                sock.shutdown(socket.SHUT_RDWR)
 
 
 def _cancel_query(connection: Any) -> bool:

@@ -35,11 +35,13 @@ def keep_alive(connection: BaseDatabaseWrapper, **kwargs: Any) -> None:
     if _OPTION is None or not isinstance(session, psycopg.Connection):
         return
     # A Unix socket has no such option.
-    with suppress(OSError), socket.socket(fileno=os.dup(session.fileno())) as link:
-        if link.getsockopt(socket.IPPROTO_TCP, _OPTION) > _IDLE and not _is_configured(session):
-            link.setsockopt(socket.IPPROTO_TCP, _OPTION, _IDLE)
+    with suppress(OSError), socket.socket(fileno=os.dup(session.fileno())) as sock:
+        if sock.getsockopt(socket.IPPROTO_TCP, _OPTION) > _IDLE and not _is_configured(session):
+            sock.setsockopt(socket.IPPROTO_TCP, _OPTION, _IDLE)
 
 
 def _is_configured(session: psycopg.Connection[Any]) -> bool:
     # libpq has merged the project's OPTIONS with its service file.
-    return any(one.val for one in session.pgconn.info if one.keyword.startswith(_SITE_OPTIONS))
+    return any(
+        option.val for option in session.pgconn.info if option.keyword.startswith(_SITE_OPTIONS)
+    )

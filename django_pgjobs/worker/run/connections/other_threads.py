@@ -66,23 +66,26 @@ class ConnectionCheck:
         self._check_as_django = wrapper.close_if_health_check_failed
         self._session: object = None
         self._checked_after = 0
-        self._has_state = self._was_refused = False
+        self._has_state = False
+        self._was_refused = False
 
     @classmethod
     def install(cls, wrapper: Any, is_slot: Callable[[], bool]) -> None:
         """Add the check to a connection that this thread has just opened, if it needs one."""
-        is_other = may_serve_jobs() and not is_slot()
-        if is_other and not isinstance(wrapper.close_if_health_check_failed, cls):
-            wrapper.close_if_health_check_failed = check = cls(wrapper, is_slot)
+        needs_check = may_serve_jobs() and not is_slot()
+        if needs_check and not isinstance(wrapper.close_if_health_check_failed, cls):
+            check = cls(wrapper, is_slot)
+            wrapper.close_if_health_check_failed = check
             wrapper.execute_wrappers.insert(0, check.execute)
-        if isinstance(check := wrapper.close_if_health_check_failed, cls):
-            check.reset()
+        if isinstance(installed := wrapper.close_if_health_check_failed, cls):
+            installed.reset()
 
     def reset(self) -> None:
         """Note that the connection has a new session."""
         self._session = self._wrapper.connection
         self._checked_after = _jobs.started
-        self._has_state = self._was_refused = False
+        self._has_state = False
+        self._was_refused = False
 
     def __call__(self) -> None:
         """Close the connection if it is dead. Django then opens a new one."""

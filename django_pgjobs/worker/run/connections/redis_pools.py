@@ -1,4 +1,4 @@
-"""Let the jobs of a thread or ORM thread share the connections of Django's ``RedisCache``.
+"""Let the jobs of a worker thread or an ORM thread share ``RedisCache`` connections.
 
 Django keeps cache backends in a context variable, so each job gets new ones. A new ``RedisCache``
 would open a connection, which only the garbage collector closes.
@@ -38,8 +38,9 @@ class RedisPools(threading.local):
 
     def __init__(self) -> None:
         self._by_alias: dict[str, _Shared] = {}
-        #: Gives these pools to the backends that the current context and its copies create. It
-        #: runs for every job, and a partial costs no Python call.
+        #: Makes the backends that are created in the current context, or in a copy of it, use
+        #: these pools. It is a partial because it runs for every job, and a partial costs no
+        #: Python call.
         self.activate: Callable[[], object] = partial(_active.set, self._by_alias)
 
     def discard(self) -> None:

@@ -66,7 +66,7 @@ _CALLS_FOR_STATE: Final = re.compile(
     r"|\bwith hold\b"
     r"|\bset_config\s*\((?![^()]*,\s*true\s*\))"
 )
-_WORDS: Final = ("advisory_lock", "with hold", "set_config")
+_STATE_KEYWORDS: Final = ("advisory_lock", "with hold", "set_config")
 
 #: How many queries ``is_stateless`` caches, and the most characters of each: 1 MB of ASCII.
 _CACHED_QUERIES: Final = 256
@@ -74,7 +74,7 @@ _LONGEST_CACHED: Final = 4096
 
 
 class _Session:
-    """A server session, and the psycopg connection that currently stands for it."""
+    """A server session, and the psycopg connection that currently wraps it."""
 
     def __init__(self, connection: psycopg.Connection[Any], params: dict[str, Any]) -> None:
         self.connection = connection
@@ -349,7 +349,9 @@ def leaves_state(query: str) -> bool:
         return True
     folded = query.lower()
     # Looking for the words first is ten times faster than the regular expression.
-    return any(word in folded for word in _WORDS) and bool(_CALLS_FOR_STATE.search(folded))
+    return any(word in folded for word in _STATE_KEYWORDS) and bool(
+        _CALLS_FOR_STATE.search(folded)
+    )
 
 
 def is_stateless(query: str, params: object) -> bool:

@@ -64,7 +64,7 @@ def detect_pgpool(wrapper: BaseDatabaseWrapper) -> None:
         try:
             _uses_pgpool[wrapper.alias] = may_be_proxied(connection) and is_pgpool(connection)
         except (psycopg.ProgrammingError, psycopg.NotSupportedError, psycopg.InternalError):
-            # A server that only speaks PostgreSQL's protocol may not understand the question.
+            # A server that merely speaks PostgreSQL's protocol may reject the query.
             _uses_pgpool[wrapper.alias] = False
 
 
@@ -126,9 +126,11 @@ class _Watch:
             # job's timeout, the server may still be running the query.
             is_unanswered = connection.closed or self._is_waiting()
             if was_open and is_unanswered and not getattr(error, "sqlstate", None):
-                loss = self._comment(), monotonic()
                 Thread(
-                    target=self._end_orphan, args=loss, name="pgjobs-orphan", daemon=True
+                    target=self._end_orphan,
+                    args=(self._comment(), monotonic()),
+                    name="pgjobs-orphan",
+                    daemon=True,
                 ).start()
             raise
 
@@ -140,6 +142,7 @@ class _Watch:
         return None if job is None or self._connection.autocommit else comment_of(job.id)
 
     def _is_lost(self) -> bool:
+        """Return whether this check and the previous one have both found the session missing."""
         was_missing = self._was_missing
         self._was_missing = False
         # A failed check proves nothing: the server may only be out of connections.
@@ -148,10 +151,10 @@ class _Watch:
         return was_missing and self._was_missing
 
     def _is_missing(self) -> bool:
-        with self._inquiry(self._comment()) as (other, pid, comment):
+        with self._inquiry(self._comment()) as (inspector, pid, comment):
             if pid is None and may_use_replica.get():
                 return False
-            return not is_session_working(other, pid, comment, age=self._interval / 2)
+            return not is_session_working(inspector, pid, comment, age=self._interval / 2)
 
     def _end_orphan(self, comment: str | None, lost_at: float) -> None:
         while monotonic() - lost_at < LONGEST_OUTAGE:
@@ -165,6 +168,7 @@ class _Watch:
 
     def _cancel_or_terminate(self, comment: str | None, lost_at: float) -> None:
         def ages() -> tuple[timedelta, timedelta]:
+            """Return the time since the connection was opened, and since it was lost."""
             return _since(self._opened_at), _since(lost_at)
 
         with self._inquiry(comment) as session:
@@ -178,10 +182,14 @@ class _Watch:
     @contextmanager
     def _inquiry(self, comment: str | None) -> Iterator[tuple[Any, int | None, str | None]]:
         """Yield a new connection, and the pid or else the comment that identifies the session."""
-        with connect_beside(self._alias) as other, other.transaction():
+        with connect_beside(self._alias) as inspector, inspector.transaction():
             # After SET ROLE, a session may be unable to see or signal those of its login role.
-            other.execute("SET LOCAL ROLE NONE")
-            yield (other, self._pid, None) if is_direct(other) else (other, None, comment)
+            inspector.execute("SET LOCAL ROLE NONE")
+            yield (
+                (inspector, self._pid, None)
+                if is_direct(inspector)
+                else (inspector, None, comment)
+            )
 
 
 def _since(moment: float) -> timedelta:

@@ -1,4 +1,7 @@
-"""The endings of jobs whose chunk has failed as a whole. ``chunk_splits.py`` has the method."""
+"""Decide the endings of jobs whose chunk has failed as a whole.
+
+``definitions/attempts/chunk_splits.py`` explains how a chunk is split to find the job at fault.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ from ....store.finish import UnsuccessfulEnding
 from ...attempts import Attempt
 from .reporting import log
 
-#: The rest of a chunk is due this long after its samples, whose verdict it needs.
+#: The rest of a chunk is due this long after its sample jobs, because it needs their verdict.
 _HEAD_START: Final = timedelta(seconds=1)
 
 
@@ -37,14 +40,15 @@ def isolated(
     if split and split.verdict:
         return replace(failure, split=replace(split, verdict=Verdict.FAILED).as_json())
     failed = _list_failed_together(attempt)
-    # A handler that names a delay speaks of the service, as after a 429.
+    # A handler that asks for a delay is reporting on the service, as after a 429, and not on one
+    # job.
     names_delay = isinstance(error, Retry) and error.delay is not None
     if job.id not in failed or names_delay or is_final_error(job, error):
         return failure
     if failure.may_retry and split is None:
-        ending = _sampled(failure, failed)
+        ending = _requeue_with_samples(failure, failed)
     elif failure.may_retry and split and attempt.job.verdict in {Verdict.UNTRIED, Verdict.FAILED}:
-        return _kept_together(attempt, failure, split)
+        return _retry_together(attempt, failure, split)
     else:
         ending = _requeued(failure, timedelta(0), halve(failure.id, failed))
     if job.id == failed[0]:
@@ -63,15 +67,16 @@ def _list_failed_together(attempt: Attempt) -> list[JobId]:
     )
 
 
-def _sampled(failure: UnsuccessfulEnding, failed: list[JobId]) -> UnsuccessfulEnding:
+def _requeue_with_samples(failure: UnsuccessfulEnding, failed: list[JobId]) -> UnsuccessfulEnding:
     split = take_samples(failure.id, failed)
     delay = failure.delay or timedelta(0)
     ending = _requeued(failure, delay + _HEAD_START if split.samples else delay, split)
-    # One failure for the breaker, whose probe this may be. One for each job would open it.
+    # Report one failure to the circuit breaker, because this call may be its probe. A failure for
+    # each job would open the breaker.
     return replace(ending, retries_call=failure.id == failed[0])
 
 
-def _kept_together(
+def _retry_together(
     attempt: Attempt, failure: UnsuccessfulEnding, split: Split
 ) -> UnsuccessfulEnding:
     """Retry jobs in one call, because the service may be down."""
@@ -82,7 +87,7 @@ def _kept_together(
     failure = replace(failure, split=split.as_json())
     if failure.delay is not None or attempt.definition is None:
         return failure
-    # They share one random backoff. With one each, they would come back as single calls.
+    # The jobs share one random backoff. With one each, they would be retried in separate calls.
     number = attempt.chunk[0].job.attempt
     longest = longest_backoff(*backoff_bounds(attempt.definition.backoff), number)
     jitter = Random(f"{split.part} {number}").random()  # noqa: S311

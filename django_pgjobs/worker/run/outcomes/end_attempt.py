@@ -67,16 +67,18 @@ def end(
         is_running: The handler may still be running and hold any lock, so nothing waits for it.
     """
     for attempt in attempts:
-        if not _scope_of(attempt).run(decide_own, attempt):
+        if not _copy_scope(attempt).run(decide_own, attempt):
             decide(attempt, outcome_of(attempt), error)
-    if owing := [one for one in attempts if one.unsent_signals]:
-        delay, within = (_RETURN_WITHIN, 0.0) if is_running else (0.0, _RECEIVE_WITHIN)
-        run_in_thread(_send_later, owing, delay, within=within)
+    if with_signals := [attempt for attempt in attempts if attempt.unsent_signals]:
+        if is_running:
+            run_in_thread(_send_later, with_signals, _RETURN_WITHIN, within=0.0)
+        else:
+            run_in_thread(_send_later, with_signals, 0.0, within=_RECEIVE_WITHIN)
     submitted = [attempt.submit() for attempt in attempts]
-    return any(submitted[:1])
+    return submitted[0] if submitted else False
 
 
-def _scope_of(attempt: Attempt) -> Context:
+def _copy_scope(attempt: Attempt) -> Context:
     return Context() if attempt.scope is None else attempt.scope.copy()
 
 
@@ -85,12 +87,12 @@ def decide_own(attempt: Attempt) -> bool:
 
     Return whether the attempt has an outcome now.
     """
-    own = attempt.context.outcome if isinstance(attempt.context, ChunkedJob) else None
-    if own is not None and attempt.outcome is None:
-        if isinstance(own, Completion):
-            decide(attempt, success(attempt, own.result))
+    own_outcome = attempt.context.outcome if isinstance(attempt.context, ChunkedJob) else None
+    if own_outcome is not None and attempt.outcome is None:
+        if isinstance(own_outcome, Completion):
+            decide(attempt, success(attempt, own_outcome.result))
         else:
-            decide(attempt, classify(attempt, own), own)
+            decide(attempt, classify(attempt, own_outcome), own_outcome)
     return attempt.outcome is not None
 
 
@@ -162,7 +164,7 @@ def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
     if job is not None and job.atomic:
         # It has committed a receipt.
         return False
-    # An outage stops all jobs of a chunk, so its handler may have asked only one of them.
+    # An outage tells all jobs of a chunk to stop, but the handler may have checked only one.
     is_seen = any(has_seen_stop(member.context) for member in attempt.chunk)
     return is_seen or not outcome.overrides_cancellation
 
@@ -183,18 +185,18 @@ def _signals(
     attempt: Attempt, decided: AttemptOutcome, error: BaseException | None
 ) -> Iterator[tuple[Signal, dict[str, Any]]]:
     outcome, will_retry = _forecast(attempt, decided)
-    named = {
+    arguments = {
         "context": attempt.context,
         "outcome": outcome,
         "error": error,
         "duration": attempt.seconds,
         "will_retry": will_retry,
     }
-    yield signals.job_finished, named
+    yield signals.job_finished, arguments
     # isinstance() would read the error's __class__, which the project can override.
-    has_asked = will_retry and issubclass(type(error), Retry)
-    if outcome in FAILURES and decided.outcome in FAILURES and not has_asked:
-        yield signals.job_failed, named
+    is_requested_retry = will_retry and issubclass(type(error), Retry)
+    if outcome in FAILURES and decided.outcome in FAILURES and not is_requested_retry:
+        yield signals.job_failed, arguments
 
 
 def _forecast(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]:
@@ -208,8 +210,8 @@ def _forecast(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]
     reason = context._stop_reason
     has_attempts = context.attempt < context.max_attempts
     is_committed = attempt.lifecycle.is_external or (definition and definition.atomic)
-    stands = isinstance(decided, Success) and decided.overrides_cancellation
-    is_irrevocable = stands or (outcome is Outcome.COMPLETED and is_committed)
+    overrides_cancellation = isinstance(decided, Success) and decided.overrides_cancellation
+    is_irrevocable = overrides_cancellation or (outcome is Outcome.COMPLETED and is_committed)
     if reason is StopReason.LEASE_LOST:
         return Outcome.LOST, has_attempts
     if reason is StopReason.FORCE_STOP or outcome is Outcome.CANCELLED:
@@ -226,16 +228,16 @@ def _forecast(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]
 def send_signals(attempts: Sequence[Attempt]) -> None:
     """Send ``job_finished`` and ``job_failed``, unless another thread has. Never raises."""
     for attempt in attempts:
-        for signal, named in attempt.take_signals():
-            send(signal, attempt.definition, **named)
+        for signal, arguments in attempt.take_signals():
+            send(signal, attempt.definition, **arguments)
 
 
 async def asend_signals(attempts: Sequence[Attempt]) -> None:
     """Like ``send_signals``, in an event loop. Ignores cancellation: the outcomes are decided."""
     for attempt in attempts:
-        for signal, named in attempt.take_signals():
+        for signal, arguments in attempt.take_signals():
             with suppress(asyncio.CancelledError):
-                await asend(signal, attempt.definition, **named)
+                await asend(signal, attempt.definition, **arguments)
 
 
 def _send_later(attempts: Sequence[Attempt], delay: float) -> None:
@@ -243,6 +245,6 @@ def _send_later(attempts: Sequence[Attempt], delay: float) -> None:
     while monotonic() < deadline and attempts[-1].unsent_signals:
         sleep(0.01)
     for attempt in attempts:
-        _scope_of(attempt).run(send_signals, [attempt])
+        _copy_scope(attempt).run(send_signals, [attempt])
     # The receivers may have used the ORM.
     close_connections()

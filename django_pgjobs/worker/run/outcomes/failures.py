@@ -92,8 +92,8 @@ def classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
         ending = _uninspectable(attempt, failure)
     with suppress(BaseException):
         ending = attempt.lifecycle.amend(ending, attempt.context, error)
-    kept = log_to_store(attempt.context, has_failed=ending.outcome in FAILURES)
-    return ending if kept is None else replace(ending, log=kept)
+    stored_log = log_to_store(attempt.context, has_failed=ending.outcome in FAILURES)
+    return ending if stored_log is None else replace(ending, log=stored_log)
 
 
 def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
@@ -121,7 +121,7 @@ def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
 
 def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> UnsuccessfulEnding:
     job_id, fence_token = attempt.key
-    delay = _checked(error.delay)
+    delay = _checked_delay(error.delay)
     ending = UnsuccessfulEnding(
         id=job_id, fence_token=fence_token, outcome=Outcome.SNOOZED, delay=delay
     )
@@ -168,9 +168,9 @@ def _exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnding:
     """Return an ending that snoozes the job, and blocks the other jobs under the same limit."""
     job = attempt.job
     name = error.limit_name
-    duration = _checked(error.delay)
-    own = next((gate for gate in job.gates if gate.partition("/")[0] == LIMIT + name), None)
-    if own is None:
+    duration = _checked_delay(error.delay)
+    own_gate = next((gate for gate in job.gates if gate.partition("/")[0] == LIMIT + name), None)
+    if own_gate is None:
         message = "The job reports limit %r as exhausted. Add it to its limits: id=%s name=%s"
         log(logging.WARNING, message, name, job.id, job.job_name)
     retry = count_retry(attempt.context, "exhausted")
@@ -183,12 +183,12 @@ def _exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnding:
         fence_token=job.fence_token,
         outcome=Outcome.SNOOZED,
         # Without a delay, admission blocks the job with the others, and they all resume together.
-        delay=delay if own else max(delay, duration),
+        delay=delay if own_gate else max(delay, duration),
         error_class=None if error.__cause__ is None else class_path(error.__cause__),
         error_message=storable(message_of(error) + cause, MAX_MESSAGE),
         traceback=traceback_of(error) if delay else None,
         outages=retry.counts,
-        exhausted_gate=own or _unkeyed_gate(name),
+        exhausted_gate=own_gate or _unkeyed_gate(name),
         exhausted_for=duration,
     )
 
@@ -196,7 +196,9 @@ def _exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnding:
 def _unkeyed_gate(name: str) -> str | None:
     """Return the gate of a limit that other jobs declare; None if it is unknown or has keys."""
     limits = (limit for job in registry for limit in job.limits if limit.name == name)
-    return next((one.gate_of(0, {}) for one in limits if not (one.by or one.per_tenant)), None)
+    return next(
+        (limit.gate_of(0, {}) for limit in limits if not (limit.by or limit.per_tenant)), None
+    )
 
 
 def _interrupted(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | None:
@@ -313,11 +315,15 @@ def _under_breaker(
     number = attempt.context.attempt
     # Only the database knows whether a failure counts as an attempt. So count every failure, and
     # subtract the earlier attempts, which did count.
-    least = slowdown(retry.number - (number - 1))
-    usual = failure.delay
-    if usual is None:
-        usual = longest_backoff(*backoff_bounds(definition.backoff), number)
-    return replace(failure, delay=least if least > usual else failure.delay, outages=retry.counts)
+    minimum_delay = slowdown(retry.number - (number - 1))
+    usual_delay = failure.delay
+    if usual_delay is None:
+        usual_delay = longest_backoff(*backoff_bounds(definition.backoff), number)
+    return replace(
+        failure,
+        delay=minimum_delay if minimum_delay > usual_delay else failure.delay,
+        outages=retry.counts,
+    )
 
 
 def _until_migrated(
@@ -339,11 +345,11 @@ def _until_migrated(
 
 def _delay(definition: JobDefinition, attempt: Attempt, error: BaseException) -> timedelta | None:
     if isinstance(error, Retry) and error.delay is not None:
-        return _checked(error.delay)
+        return _checked_delay(error.delay)
     return chosen_delay(definition.backoff, attempt.context.attempt, error)
 
 
-def _checked(delay: timedelta) -> timedelta:
+def _checked_delay(delay: timedelta) -> timedelta:
     """Validate and clamp a delay: a subclass of Retry or Snooze may have skipped our checks."""
     if not isinstance(delay, timedelta):
         raise TypeError(f"delay must be a timedelta, not {delay!r}.")

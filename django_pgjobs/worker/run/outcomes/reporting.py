@@ -50,15 +50,15 @@ def _sentry_scope(definition: JobDefinition, attempt: Attempt) -> Iterator[None]
     encrypts = get_settings().encrypt if definition.encrypt is None else definition.encrypt
     # The payload may be encrypted although this code no longer asks for that.
     is_private = bool(encrypts) or any(
-        has_encrypted(one.job.payload) for one in attempt.chunk_members
+        has_encrypted(member.job.payload) for member in attempt.chunk_members
     )
-    contexts = [one.context for one in attempt.chunk_members]
+    contexts = [member.context for member in attempt.chunk_members]
     stack = ExitStack()
     with errors_logged(_SENTRY_FAILED):
         if reporter := find_reporter():
             stack.enter_context(reporter.attempt(contexts, is_private=is_private))
-    for one in attempt.chunk_members:
-        one.scope = copy_context()
+    for member in attempt.chunk_members:
+        member.scope = copy_context()
     try:
         yield
     finally:
@@ -117,9 +117,16 @@ def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> N
     # isinstance() would read the error's __class__, which the project can override.
     is_error = outcome in FAILURES and not issubclass(type(error), Retry)
     if is_expected(attempt.outcome):
-        is_dead = is_error = False
+        is_dead = False
+        is_error = False
+    if is_dead:
+        level = logging.ERROR
+    elif is_error:
+        level = logging.WARNING
+    else:
+        level = logging.INFO
     log(
-        logging.ERROR if is_dead else logging.WARNING if is_error else logging.INFO,
+        level,
         "job %s: id=%s name=%s attempt=%s/%s queue=%s tenant=%s duration_ms=%.1f worker=%s",
         str(outcome),
         context.id,

@@ -1,4 +1,4 @@
-"""A step's own retry is stored as a snooze, but reported as a failure of its job would be."""
+"""Report a step's retry like a failure of its job, although it is stored as a snooze."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ def add_handler_frames(step_error: BaseException, error: BaseException) -> None:
     step's last failure, which the handler does get.
     """
     suspension = suspension_in(error) or error
-    own = {frame for frame, _ in traceback.walk_tb(step_error.__traceback__)}
+    step_frames = {frame for frame, _ in traceback.walk_tb(step_error.__traceback__)}
     for frame, line in reversed(list(traceback.walk_tb(suspension.__traceback__))):
-        if frame not in own and not frame.f_code.co_filename.startswith(BETWEEN):
+        if frame not in step_frames and not frame.f_code.co_filename.startswith(BETWEEN):
             # -1 makes Python show the line without marking columns.
             step_error.__traceback__ = TracebackType(step_error.__traceback__, frame, -1, line)

@@ -75,7 +75,8 @@ def _find_damage(chunk: Sequence[Attempt], error: SystemExit) -> str | None:
     if any(frame.f_code in _STEP_CALLS for frame, _ in walk_tb(error.__traceback__)):
         return "left a step unfinished"
     if len(chunk) > 1 and any(
-        isinstance(one.context, ChunkedJob) and one.context.outcome is None for one in chunk
+        isinstance(attempt.context, ChunkedJob) and attempt.context.outcome is None
+        for attempt in chunk
     ):
         return "left jobs of its chunk without an outcome"
     return None

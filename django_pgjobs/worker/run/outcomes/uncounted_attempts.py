@@ -25,7 +25,7 @@ from ...attempts import Attempt
 from ...outages import describe
 from .reporting import log
 
-#: The delay grows by a second with each free retry, up to this many.
+#: The delay grows by a second with each free retry, up to this many seconds.
 _LONGEST_DELAY: Final = 30
 
 #: The shortest delay in seconds after no process could be started for a job.
@@ -36,10 +36,10 @@ def uncounted(
     attempt: Attempt, failure: UnsuccessfulEnding, error: BaseException
 ) -> UnsuccessfulEnding:
     """Return an ending that requeues the job after an outage, or else ``failure`` unchanged."""
-    outage = next((one for one in chain_of(error) if _is_outage(one, attempt)), None)
-    if (kind := _kind_of(attempt, failure, error, outage)) is None:
+    outage = next((cause for cause in chain_of(error) if _is_outage(cause, attempt)), None)
+    if (retry_cause := _free_retry_cause(attempt, failure, error, outage)) is None:
         return failure
-    retry = count_retry(attempt.context, kind)
+    retry = count_retry(attempt.context, retry_cause)
     if not retry.is_allowed:
         return failure
     message = (
@@ -104,7 +104,7 @@ def may_repeat(attempt: Attempt, failure: UnsuccessfulEnding) -> bool:
     return failure.may_retry and not attempt.runs_once
 
 
-def _kind_of(
+def _free_retry_cause(
     attempt: Attempt,
     failure: UnsuccessfulEnding,
     error: BaseException,
@@ -120,9 +120,11 @@ def _kind_of(
 def _is_outage(error: BaseException, attempt: Attempt) -> bool:
     if not is_unavailable(error) or (connection := connection_of(error)) is None:
         return False
-    failed = connection.settings_dict
-    own = connections.settings[attempt.context.database]
-    is_own = all(failed[key] == own[key] for key in ("HOST", "PORT", "NAME", "USER"))
+    failed_settings = connection.settings_dict
+    job_settings = connections.settings[attempt.context.database]
+    is_job_database = all(
+        failed_settings[key] == job_settings[key] for key in ("HOST", "PORT", "NAME", "USER")
+    )
     # A timeout that interrupts a query breaks the connection.
-    is_timeout = any(isinstance(one, JobTimeout) for one in chain_of(error))
-    return is_own and not (is_timeout or attempt.handler_context._is_cut_short)
+    is_timeout = any(isinstance(cause, JobTimeout) for cause in chain_of(error))
+    return is_job_database and not (is_timeout or attempt.handler_context._is_cut_short)

@@ -3,9 +3,10 @@
 The exception arrives in the project's code (interrupts.py). A handler that is still running after
 the grace period is reported as overdue, and pools/stuck_handlers.py abandons and halts it.
 
-A library that has called the project's code, or that kept going, may discard the timeout. So does
-Python after a destructor or a garbage collector callback, which ``sys.unraisablehook`` reveals.
-Such a lost timeout is raised again. One that the project catches is not.
+A library may discard the timeout, if it had called the project's code or was itself interrupted.
+Python also discards it after a destructor or a garbage collector callback, which
+``sys.unraisablehook`` reveals. Such a lost timeout is raised again. A timeout that the project's
+code catches is not.
 
 Known limit on Python 3.11: a thread that fails to start leaves its state registered under the id
 of the thread that tried to start it, and receives that thread's exceptions. A handler in that
@@ -90,7 +91,7 @@ class Deadline:
         self.has_passed = False
 
     def start(self, seconds: float, timeout_extension: TimeoutExtension) -> None:
-        """Start the timer, with a limit that progress extends. The block starts it over."""
+        """Start the timer, with a limit that progress extends. Entering the block restarts it."""
         with self._lock:
             self.seconds, self._timeout_extension = seconds, timeout_extension
             self._at = monotonic() + seconds
@@ -99,7 +100,8 @@ class Deadline:
     def stop(self) -> bool:
         """Stop the timer. Return whether it may be started again.
 
-        Once its time was up it may not, because an interrupt or a callback can be on its way.
+        A timer that has expired can't be reused, because its interrupt or one of its callbacks may
+        still be on its way.
         """
         with self._lock:
             self._at, self._thread_id = math.inf, None
@@ -131,7 +133,7 @@ class Deadline:
             self._watch.drop(self._alarm)
 
     def _schedule(self, at: float) -> None:
-        # An alarm that rings too early sets itself again, so most starts leave the watch alone.
+        # An alarm that rings too early reschedules itself, so most starts needn't touch the watch.
         if at < self._rings_at:
             self._rings_at = at
             self._watch.add(at, self._alarm)
@@ -160,8 +162,8 @@ class Deadline:
     def raise_again(self, frame: FrameType) -> None:
         """Raise JobTimeout again, after this thread has lost it in ``frame`` or a callback."""
         interrupt = self._interrupt_for(threading.get_ident())
-        # Until the alarm, the handler would go on as if a killed program had finished, or an
-        # interrupted condition were false.
+        # Set the trace hook now. If this waited for the alarm, the handler would meanwhile go on
+        # as if a killed program had finished, or an interrupted condition were false.
         self._trace_hooks.append(interrupt.trace_hook)
         interrupt.set_own_trace_hook(frame)
         alarm = Alarm(lambda: run_in_thread(self._send, interrupt))
@@ -294,7 +296,10 @@ def _catch_lost_timeouts() -> None:
 
 @uninterruptible
 def _raise_again_if_swallowed(error: JobTimeout) -> None:
-    """Finalize a timeout. Its traceback starts at the frame that caught it last."""
+    """Finalize a JobTimeout: if a library has discarded it, raise it again.
+
+    Its traceback starts at the frame that caught it last.
+    """
     deadline = _interrupted.get(threading.get_ident())
     if deadline is None or error.__traceback__ is None:
         return

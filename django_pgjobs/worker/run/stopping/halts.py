@@ -32,12 +32,13 @@ from .origins import Origin, current_branch
 from .safe_points import can_raise
 from .trace_hooks import TraceHook
 
-#: Seconds between looks at what an attempt is still running.
+#: Seconds between checks of what an attempt is still running.
 _CHECK_EVERY: Final = 0.05
 
 #: Seconds before the exception is sent again.
 _REPEAT_AFTER: Final = 1.0
 
+#: The ``Haltable`` blocks that are running in this process.
 _blocks: Final[set[Haltable]] = set()
 
 
@@ -47,12 +48,14 @@ class Halted(BaseException):
     @uninterruptible
     def __init__(self, *args: object) -> None:
         super().__init__(*args)
-        # Another thread that has looked at the stack may hold the last reference.
+        # Remember the thread, because __del__ may run in another one that has inspected the stack
+        # and holds the last reference.
         self._thread_id = threading.get_ident()
 
     @uninterruptible
     def __del__(self) -> None:
-        # A bare except discards the exception as it ends, so the next one arrives outside its try.
+        # The code may have discarded this exception. A bare except does that as it ends, so a new
+        # one that is raised now arrives outside its try.
         for block in _blocks.copy():
             if block.halted_at and block.thread_id == self._thread_id and block.is_executing():
                 block.halt_again()
@@ -97,7 +100,8 @@ class Haltable:
     def halt(self) -> None:
         """Raise Halted in the block. Safe in any thread."""
         self.halted_at = monotonic()
-        # A new interrupt would wait for cleanup code all over again.
+        # Let an interrupt in progress finish: a new one would wait for cleanup code all over
+        # again.
         if self._sending is None or self._sending.done():
             interrupt = Interrupt(self.thread_id, Halted, threading.Lock(), self.is_executing)
             self._sending = run_in_thread(interrupt.send, within=_CHECK_EVERY)
@@ -106,15 +110,15 @@ class Haltable:
         """Raise Halted at the next safe point, after the block has discarded it."""
         if self._trace_hook is None:
             self._trace_hook, self._first_caught_at = (
-                TraceHook(self.thread_id, self._spring),
+                TraceHook(self.thread_id, self._raise_if_safe),
                 monotonic(),
             )
-        # Not the frames of this call, which would keep the exception alive.
+        # Leave out the frames of this call, which would keep the exception alive.
         self._trace_hook.set(list(dropwhile(_is_ours, frames_of_thread(self.thread_id))))
         if self not in _blocks:
             self._trace_hook.remove()
 
-    def _spring(self, frame: FrameType) -> None:
+    def _raise_if_safe(self, frame: FrameType) -> None:
         is_safe = can_raise(frame) and may_raise_in(frame, self._first_caught_at)
         if is_safe and self._trace_hook and self.is_executing():
             self._trace_hook.set(())
@@ -131,7 +135,7 @@ class _HaltableCoroutine(Haltable):
     def __init__(self, job: JobContext, coroutine: Any) -> None:
         super().__init__(job)
         self._task = asyncio.current_task()
-        # Under a coroutine's names, so that stacks.py can follow it.
+        # Use a coroutine's attribute names, so that stacks.py can follow this object.
         self.cr_await = coroutine
         self.send, self.close = coroutine.send, coroutine.close
 
@@ -208,27 +212,27 @@ async def end_calls(job: JobContext) -> None:
     grace = get_settings().timeout_grace.total_seconds()
     if has_timed_out(job):
         with suppress(asyncio.CancelledError):
-            while _blocks_of(job):
+            while _running_blocks(job):
                 if has_timed_out(job, since=grace):
                     await asyncio.wrap_future(run_in_thread(halt, job))
                     return
                 await asyncio.sleep(_CHECK_EVERY)
-    if _blocks_of(job):
+    if _running_blocks(job):
         asyncio.get_running_loop().call_later(grace, run_in_thread, halt, job)
 
 
 def is_running(job: JobContext) -> bool:
     """Return whether this process is still running an attempt's handler, or one of its calls."""
-    return bool(_blocks_of(job))
+    return bool(_running_blocks(job))
 
 
-def _blocks_of(job: JobContext) -> list[Haltable]:
-    return [one for one in _blocks.copy() if one.job is job and one.origin.is_in(job)]
+def _running_blocks(job: JobContext) -> list[Haltable]:
+    return [block for block in _blocks.copy() if block.job is job and block.origin.is_in(job)]
 
 
 def _halt_blocks(job: JobContext) -> bool:
     """Halt the attempt's blocks that are due. Return whether it has any blocks."""
-    for block in (blocks := _blocks_of(job)):
+    for block in (blocks := _running_blocks(job)):
         if block.origin.is_fenced(job) and monotonic() - block.halted_at > _REPEAT_AFTER:
             block.halt()
     return bool(blocks)

@@ -1,16 +1,18 @@
 """Have another thread raise an exception in the project's code, where that skips no cleanup.
 
-A library would take the exception for a failure of its own, and retry a request, reject valid
-input or keep a lock that other jobs need. So a library call may finish, and a trace hook raises
-the exception at the next safe point after it (safe_points.py). A library gets it only if:
+A library would mistake the exception for a failure of its own. It might then retry a request,
+reject valid input or keep a lock that other jobs need. So a library call may finish, and a trace
+hook raises the exception at the next safe point after it (safe_points.py). The exception is raised
+inside a library only in these cases:
 
-- It keeps going (library_calls.py), or sleeps before its next try.
-- It waits for something that the worker is about to end, which it would take for the result.
-- The exception is final, that is, no ``Exception``. Only such a one interrupts an import.
+- The library keeps going (library_calls.py), or sleeps before its next try.
+- It waits for something that the worker is about to end, and would take that end for a result.
+- The exception is *final*: it isn't a subclass of ``Exception``. Only those interrupt an import.
 
-If the library then wraps or discards it, its caller gets a second one in place of the result.
+If the library then wraps or discards the exception, its caller gets a second one in place of the
+library's result.
 
-A thread that waits in C code reaches no trap. It gets the exception as that call returns.
+A thread that waits in C code triggers no trace hook. It gets the exception as that call returns.
 """
 
 from __future__ import annotations
@@ -48,9 +50,10 @@ from .trace_hooks import TraceHook, without_trace_hook
 #: Seconds that an exception waits for cleanup code, which may be what hangs.
 CLEANUP_WITHIN: Final = 1.0
 
-#: These are no failures, so the exception doesn't replace them.
+#: These exceptions are control flow and not failures, so an interrupt doesn't replace them.
 _CONTROL_FLOW: Final = (StopIteration, StopAsyncIteration, Snooze, Retry, Cancel)
 
+#: The interrupt that each thread has yet to raise, by thread id.
 _waiting: Final[dict[int, Interrupt]] = {}
 
 # These hold a lock that all threads need, while they may call the project's own log handler.
@@ -68,14 +71,17 @@ interruptible(BaseDatabaseWrapper.run_and_clear_commit_hooks)
 
 @dataclass(eq=False)
 class Interrupt:
-    """An exception for a thread. The sender holds ``lock`` from ``is_wanted`` until it is set."""
+    """An exception to raise in a thread.
+
+    The sender holds ``lock`` from its call of ``is_wanted`` until it has set the exception.
+    """
 
     thread_id: int
     kind: type[BaseException]
     lock: threading.Lock
     is_wanted: Callable[[], bool]
     since: float = field(default_factory=monotonic)
-    #: Called once the trap is set, and before the thread can raise the exception.
+    #: Called once the trace hook is set, and before the thread can raise the exception.
     on_set: Callable[[], None] | None = None
 
     def __post_init__(self) -> None:
@@ -85,19 +91,20 @@ class Interrupt:
             self.thread_id, self._on_instruction, self._on_error, self._on_return
         )
         self._is_final = not issubclass(self.kind, Exception)
-        #: From when the exception has been due in libraries too.
+        #: When the exception became due in library code too. None while libraries are spared.
         self._anywhere_since: float | None = None
         self._library_call = LibraryCall()
         self._last_seen: list[Frame] = []
         self._second: _SecondInterrupt | None = None
         # Decides whether the sender or the thread raises it. Without the GIL, the sender's
         # exception can arrive just as the thread takes this lock, which then stays held.
-        self._turn = threading.Lock()
+        self._raising = threading.Lock()
 
     def set_own_trace_hook(self, frame: FrameType) -> None:
         """Have the calling thread raise the exception in ``frame`` or one of its callers.
 
-        Then call ``send``, in case the trap is never reached. Later, remove it in this thread.
+        Then call ``send``, in case the trace hook is never reached. Later, remove the hook in this
+        thread.
         """
         _waiting[self.thread_id] = self
         self._anywhere_since = self.since
@@ -105,7 +112,7 @@ class Interrupt:
 
     def send(self) -> None:
         """Wait until the exception is raised, or no longer wanted."""
-        with self.lock, self._turn:
+        with self.lock, self._raising:
             if not self.is_raised and self.is_wanted():
                 _waiting[self.thread_id] = self
         self.wait()
@@ -114,7 +121,7 @@ class Interrupt:
             run_in_thread(self._second.wait)
 
     def wait(self) -> None:
-        """Keep looking at the thread until the exception is done with, and remove the trap."""
+        """Inspect the thread until the exception is raised or unwanted, then remove the hook."""
         try:
             while not self.look():
                 sleep(LOOK_EVERY)
@@ -124,8 +131,11 @@ class Interrupt:
 
     @uninterruptible
     def look(self, *, spares_libraries: bool = True) -> bool:
-        """Move the trap to where the thread is, or send the exception. Return True when done."""
-        with self.lock, self._turn:
+        """Move the trace hook to where the thread is, or send the exception.
+
+        Return True when there is nothing left to do.
+        """
+        with self.lock, self._raising:
             if _waiting.get(self.thread_id) is not self:
                 return True
             if not ((frames := frames_of_thread(self.thread_id)) and self.is_wanted()):
@@ -140,12 +150,12 @@ class Interrupt:
 
     def _raise_from_outside(self, frames: list[Frame]) -> bool:
         def is_due() -> bool:
-            # The thread may have run meanwhile. After this, the GIL keeps it from that, or else
-            # the trap stops it in raise_here().
+            # The thread may have run since its stack was read. After this check, the GIL keeps it
+            # from running. Without the GIL, the trace hook stops it in raise_here().
             is_same = frames_of_thread(self.thread_id) == frames
             return is_same and frames[0].live.f_lasti == frames[0].f_lasti
 
-        # Beforehand, so that it can't miss the first exception.
+        # Set up the second interrupt beforehand, so that it can't miss the first exception.
         second = self._second_for(frames)
         if is_sent := raise_in_thread(self.thread_id, self.kind, is_due):
             self._hand_over_to(second)
@@ -154,7 +164,10 @@ class Interrupt:
         return is_sent
 
     def _second_for(self, frames: list[Frame]) -> _SecondInterrupt | None:
-        """Watch the project's frames, if the exception is about to be raised in a library."""
+        """Return a second interrupt, if the exception is about to be raised in a library.
+
+        It watches the project's frames, in case the library discards the first exception.
+        """
         if self._is_final or is_project_code(frames[0]):
             return None
         second = _SecondInterrupt(self.thread_id, self.kind, self.lock, self.is_wanted, self.since)
@@ -167,10 +180,10 @@ class Interrupt:
             _waiting[self.thread_id] = second
 
     def _prepare(self, frames: list[Frame]) -> bool:
-        """Set the trap. Return whether to send the exception too."""
+        """Set the trace hook. Return whether to send the exception from outside too."""
         has_moved = frames != self._last_seen
         self._last_seen = frames
-        exposed = _exposed(frames, in_imports=self._is_final)
+        exposed = _interruptible_frames(frames, in_imports=self._is_final)
         if (stack := without_trace_hook(frames))[0] in exposed:
             self._library_call.note(stack, has_moved=has_moved)
         if self._library_call.is_overdue() or (self._is_final and not has_moved):
@@ -181,7 +194,7 @@ class Interrupt:
         if is_waiting and is_futile_wait(frames):
             self._anywhere_since = self.since
         if not self._set_trace_hook(frames):
-            # Without a trap, the handler would go on after the library call.
+            # Without a trace hook, the handler would go on after the library call.
             return may_send
 
         since = self._due_since(frames[0])
@@ -191,13 +204,16 @@ class Interrupt:
 
     def _set_trace_hook(self, frames: list[Frame]) -> bool:
         is_anywhere = self._anywhere_since is not None
-        # Watched code is slow, so a short loop in a library would become a long one.
+        # Watch libraries only after a while: watched code is slow, so a short loop in a library
+        # would become a long one.
         is_slow = monotonic() - self.since > self._library_call.patience
         return self.watch(frames, in_libraries=is_anywhere or is_slow)
 
     def watch(self, frames: list[Frame], *, in_libraries: bool) -> bool:
-        """Set the trap on those frames that may be interrupted. Return whether that works."""
-        watched = _exposed(frames, in_imports=self._is_final and self._anywhere_since is not None)
+        """Set the trace hook on the frames that may be interrupted. Return whether that works."""
+        watched = _interruptible_frames(
+            frames, in_imports=self._is_final and self._anywhere_since is not None
+        )
         if not in_libraries:
             watched = list(filter(is_project_code, watched))
         calls = [callee for callee, caller in pairwise(frames) if caller in watched]
@@ -206,7 +222,7 @@ class Interrupt:
 
     def _pause_while_waiting(self, frames: list[Frame]) -> None:
         """Keep a thread's wait from slowing down other jobs that run the same functions."""
-        # The trap's own call causes no events, so nothing would end a pause there.
+        # The trace hook's own call causes no events, so nothing would end a pause there.
         may_wait = self.thread_id != threading.get_ident() and frames == without_trace_hook(frames)
         if may_wait and safe_points.is_in_call(frames[0]):
             self.trace_hook.pause_in(frames[0])
@@ -214,7 +230,7 @@ class Interrupt:
             self.trace_hook.resume()
 
     def _stop_sparing(self) -> None:
-        # The library's cleanup code gets its time from now on.
+        # Start the time that the library's cleanup code gets.
         self._anywhere_since = self._anywhere_since or monotonic()
 
     def _due_since(self, frame: Frame | FrameType) -> float | None:
@@ -225,7 +241,8 @@ class Interrupt:
             if self._library_call.is_looping(frame):
                 self._stop_sparing()
             elif self._library_call.is_retrying(frame):
-                # Not from now on: a retry in an except block would pass for cleanup.
+                # Don't restart the time for cleanup: a retry in an except block would pass for
+                # cleanup.
                 self._anywhere_since = self.since
         if self._due_since(frame) and safe_points.can_raise(frame):
             self.raise_here(frame)
@@ -243,7 +260,7 @@ class Interrupt:
         """Raise the exception in its own thread, if it is due in that frame and wasn't sent."""
         is_pending = _waiting.get(self.thread_id) is self
         if is_pending and (since := self._due_since(frame)) and may_raise_in(frame, since):
-            with self._turn:
+            with self._raising:
                 if not (_waiting.get(self.thread_id) is self and self.is_wanted()):
                     self._stop_waiting()
                     return
@@ -254,7 +271,10 @@ class Interrupt:
                 raise self.kind from cause
 
     def _stop_waiting(self) -> bool:
-        """Return whether this was waiting. If its exception was lost, another may be instead."""
+        """Stop being the thread's pending interrupt, and return whether this was it.
+
+        If this exception was lost, another interrupt may have taken its place.
+        """
         # The frames would keep the handler's variables alive.
         self._last_seen, self._library_call = [], LibraryCall()
         self.trace_hook.frames = self.trace_hook.calls = frozenset()
@@ -267,8 +287,9 @@ class Interrupt:
 class _SecondInterrupt(Interrupt):
     """Waits in the project's code for an exception that was raised in a library.
 
-    It is raised only if the library returns, or fails with an error of its own. Its trap stays
-    where it is, so that neither the library's cleanup nor its callbacks are interrupted again.
+    It is raised only if the library returns, or fails with an error of its own. Its trace hook
+    stays where it is, so that neither the library's cleanup nor its callbacks are interrupted
+    again.
     """
 
     def look(self, *, spares_libraries: bool = True) -> bool:
@@ -294,10 +315,12 @@ def may_raise_in(frame: FrameType, since: float) -> bool:
     if safe_points.is_in_cleanup_block(frame) and not _is_late(since):
         return False
     frames = own_frames(frame)
-    return frames[0] in _exposed(frames, in_imports=True) and _spares_cleanup(frames[1:], since)
+    return frames[0] in _interruptible_frames(frames, in_imports=True) and _spares_cleanup(
+        frames[1:], since
+    )
 
 
-def _exposed(frames: list[Frame], *, in_imports: bool) -> list[Frame]:
+def _interruptible_frames(frames: list[Frame], *, in_imports: bool) -> list[Frame]:
     """Return those frames of a stack that may be interrupted."""
     exposed, is_allowed = [], True
     for frame in reversed(frames):
@@ -317,7 +340,10 @@ def _spares_cleanup(frames: list[Frame], since: float) -> bool:
 
 
 def release_logging_locks() -> None:
-    """Release those that this thread holds. An exception from a signal handler can leave them."""
+    """Release the logging locks that this thread holds.
+
+    An exception from a signal handler can leave them locked.
+    """
     module: Any = logging
     handlers = [reference() for reference in module._handlerList.copy()]
     for lock in (module._lock, *(getattr(handler, "lock", None) for handler in handlers)):

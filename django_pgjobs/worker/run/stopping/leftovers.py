@@ -33,13 +33,14 @@ _FAILED: Final = "Could not end what an attempt has started"
 def leftovers_ended(job: JobContext) -> Iterator[None]:
     """End an attempt's leftovers after the block. Safe in any thread, and may take seconds.
 
-    A handler that still runs must get its outcome first, before it sees them fail.
+    A handler that is still running must get its outcome in the block, before it sees its programs
+    and queries fail.
     """
     with errors_logged(_FAILED):
         try:
             with awaited_programs_killed(job):
                 yield
-                # Before any search, during which the handler would go on.
+                # Fence before the search for shared objects, during which the handler would go on.
                 fence(job, with_tasks=False)
         finally:
             cancel_tasks(job)
@@ -71,7 +72,7 @@ def _running_tasks(job: JobContext) -> list[asyncio.Task[Any]]:
 
 
 def cancel_tasks(job: JobContext) -> None:
-    """Cancel an attempt's own tasks, and release the shared ones from it."""
+    """Cancel an attempt's own tasks, and mark the shared ones as no longer belonging to it."""
     with errors_logged(_FAILED):
         tasks, names = started_by(job, asyncio.Task), []
         shared = {} if all(task.done() for task in tasks) else find_shared(job)
@@ -92,10 +93,10 @@ def cancel_tasks(job: JobContext) -> None:
 
 
 def needs_new_process(job: JobContext, threads: list[threading.Thread]) -> bool:
-    """Return whether an attempt has left what only the end of its pool process can stop.
+    """Return whether an attempt has left threads or programs that end only with its process.
 
     Args:
-        threads: Those that ran before the attempt.
+        threads: The threads that were running before the attempt.
     """
     if not _has_untracked(threads, {}):
         return False
@@ -111,5 +112,11 @@ def needs_new_process(job: JobContext, threads: list[threading.Thread]) -> bool:
 
 
 def _has_untracked(threads: list[threading.Thread], shared: Mapping[int, Any]) -> bool:
-    new = [one for one in threading.enumerate() if one not in threads and id(one) not in shared]
-    return any(not one.name.startswith("pgjobs-") for one in new) or has_programs_in_group(shared)
+    new_threads = [
+        thread
+        for thread in threading.enumerate()
+        if thread not in threads and id(thread) not in shared
+    ]
+    return any(
+        not thread.name.startswith("pgjobs-") for thread in new_threads
+    ) or has_programs_in_group(shared)

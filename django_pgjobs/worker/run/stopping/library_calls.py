@@ -14,7 +14,7 @@ from ...frames import Frame
 from ...project_code import is_project_code
 from .safe_points import is_recursing, is_sleeping
 
-#: Seconds between looks at a thread's stack. A call that two looks find counts as waiting.
+#: Seconds between looks at a thread's stack. A call that two looks in a row find is waiting.
 LOOK_EVERY: Final = 0.05
 
 #: Names and not code objects, because Sentry replaces methods of Popen with wrappers.
@@ -23,7 +23,10 @@ _QUERY_WAITS: Final = ("Connection.wait", "Connection.connect")
 
 
 class LibraryCall:
-    """A call may finish with one wait of any length, and ``patience`` seconds for all the rest."""
+    """Tracks how long a library call has kept running after an interrupt became due.
+
+    The call may finish with one wait of any length, plus ``patience`` seconds for everything else.
+    """
 
     def __init__(self) -> None:
         # Most of a short grace period is left for cleanup.
@@ -38,8 +41,9 @@ class LibraryCall:
         self._same_looks = 1 if has_moved else self._same_looks + 1
         self._most_same_looks = max(self._most_same_looks, self._same_looks)
         self._seen_at = {
-            one.live: {(one.f_lineno, one.f_lasti): monotonic()} | self._seen_at.get(one.live, {})
-            for one in frames
+            frame.live: {(frame.f_lineno, frame.f_lasti): monotonic()}
+            | self._seen_at.get(frame.live, {})
+            for frame in frames
         }
 
     def is_overdue(self) -> bool:

@@ -1,6 +1,7 @@
-"""Which attempt has started a program, a task or a call, and whether its code is fenced.
+"""Track which attempt has started each program, task or call, and whether its code is fenced.
 
-Attempts share a process, so this is noted at the start.
+Attempts share a process, so the origin is recorded when each of these starts. The code of a
+*fenced* attempt, which has ended early, may no longer run queries or programs.
 """
 
 from __future__ import annotations
@@ -43,12 +44,12 @@ class Origin:
     thread_id: int = field(default_factory=threading.get_ident)
 
     def is_in(self, job: JobContext) -> bool:
-        """Return whether that was in an attempt, and not in a task that is known to be shared."""
+        """Return whether this origin is in the attempt, and not in a task known to be shared."""
         is_same = (self.job_id, self.fence_token) == (job.id, job._fence_token)
         return is_same and not (self.branch and self.branch.is_shared)
 
     def is_fenced(self, job: JobContext) -> bool:
-        """Return whether ``fence`` applies to what was started there."""
+        """Return whether ``fence`` applies to what was started at this origin."""
         return _is_fenced(job, self.branch)
 
 
@@ -61,15 +62,20 @@ executor_processes: Final = WeakSet[Any]()
 #: The contexts of attempts that have ended early, whose code may still run, by their ``id()``.
 _fenced: Final = WeakValueDictionary[int, JobContext]()
 
-#: Those whose tasks are fenced too, which has to wait until the shared ones are known.
+#: The fenced attempts whose tasks are fenced too. That has to wait until the shared tasks are
+#: known.
 _fenced_with_tasks: Final = WeakValueDictionary[int, JobContext]()
 
 
 def started_by(job: JobContext, *kinds: type) -> dict[Any, Origin]:
     """Return the objects of these types that an attempt has started."""
     # keyrefs() is safe while other threads add keys.
-    found = [one for key in origins.keyrefs() if isinstance(one := key(), kinds)]
-    return {one: origin for one in found if (origin := origins.get(one)) and origin.is_in(job)}
+    resources = [resource for key in origins.keyrefs() if isinstance(resource := key(), kinds)]
+    return {
+        resource: origin
+        for resource in resources
+        if (origin := origins.get(resource)) and origin.is_in(job)
+    }
 
 
 def create_task(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> asyncio.Task[Any]:

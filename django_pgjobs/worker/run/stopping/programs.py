@@ -41,7 +41,8 @@ _INTERRUPTS: Final = (JobTimeout, Halted, SystemExit)
 #: In the command lines of the processes that multiprocessing starts once, for all of its users.
 _HELPERS: Final = (b"from multiprocessing.resource_tracker ", b"from multiprocessing.forkserver ")
 
-#: Keeps the running programs of a context alive, by its ``id()``, though the handler drops them.
+#: Each attempt's running programs, by the ``id()`` of its context. This keeps them from being
+#: garbage collected when the handler drops them.
 _kept: Final[dict[int, list[Popen[Any]]]] = {}
 
 #: The programs that this process has signaled. Their exit codes are no sign of a shutdown.
@@ -51,9 +52,11 @@ _signaled: Final[WeakSet[Any]] = WeakSet()
 def kill_programs(job: JobContext) -> None:
     """Kill an attempt's own programs, which wakes a handler that reads from one."""
     kill_awaited_programs(job)
-    if programs := [one for one, origin in _running(job).items() if not _is_pooled(one, origin)]:
+    if programs := [
+        program for program, origin in _running(job).items() if not _is_pooled(program, origin)
+    ]:
         shared = find_shared(job)
-        _kill(job, [one for one in programs if not _is_shared(one, shared)])
+        _kill(job, [program for program in programs if not _is_shared(program, shared)])
 
 
 def kill_awaited_programs(job: JobContext) -> None:
@@ -62,15 +65,15 @@ def kill_awaited_programs(job: JobContext) -> None:
 
 
 def awaited_programs_killed(job: JobContext) -> AbstractContextManager[None]:
-    """Suspend those programs, and kill them after the block."""
+    """Suspend the programs that an attempt waits for, and kill them after the block."""
     return _killed(job, _awaited(job))
 
 
 @contextmanager
 def waits_ended(job: JobContext) -> Iterator[None]:
-    """If an attempt waits for a program, suspend that, and kill its own ones after the block.
+    """If an attempt waits for a program, suspend it. Kill all its own programs after the block.
 
-    The handler can't see an exception until then.
+    The handler can't receive an exception until its wait has ended.
     """
     with _killed(job, awaited := _awaited(job)):
         yield
@@ -80,11 +83,11 @@ def waits_ended(job: JobContext) -> Iterator[None]:
 
 def _running(job: JobContext) -> dict[Any, Origin]:
     started = started_by(job, Popen, BaseProcess)
-    return {one: origin for one, origin in started.items() if _pid_of(one)}
+    return {program: origin for program, origin in started.items() if _live_pid(program)}
 
 
-def _pid_of(program: Any) -> int | None:
-    """Return None once the program's exit is known, because its id may be reused."""
+def _live_pid(program: Any) -> int | None:
+    """Return a program's process id, or None once it has exited, because the id may be reused."""
     # It may not have started yet, or be closed.
     with suppress(AttributeError, ValueError):
         code = program.returncode if isinstance(program, Popen) else program.exitcode
@@ -93,7 +96,11 @@ def _pid_of(program: Any) -> int | None:
 
 
 def _awaited(job: JobContext) -> list[Any]:
-    return [one for one, origin in _running(job).items() if _waits_for(origin.thread_id, one)]
+    return [
+        program
+        for program, origin in _running(job).items()
+        if _waits_for(origin.thread_id, program)
+    ]
 
 
 def _waits_for(thread_id: int, program: object) -> bool:
@@ -113,7 +120,7 @@ def _is_pooled(program: object, origin: Origin) -> bool:
 
 def _is_shared(program: object, shared: Mapping[int, Any]) -> bool:
     pipes = (program.stdin, program.stdout) if isinstance(program, Popen) else ()
-    return any(id(one) in shared for one in (program, *pipes))
+    return any(id(resource) in shared for resource in (program, *pipes))
 
 
 def _kill(job: JobContext, programs: list[Any]) -> None:
@@ -124,13 +131,13 @@ def _kill(job: JobContext, programs: list[Any]) -> None:
 @contextmanager
 def _killed(job: JobContext, programs: list[Any]) -> Iterator[None]:
     """Suspend programs and their descendants, and kill them after the block."""
-    pids, names = list(filter(None, map(_pid_of, programs))), []
+    pids, names = list(filter(None, map(_live_pid, programs))), []
     # A suspended process starts no more children. The loop also visits those that it appends.
     for pid in pids:
         _signal(pid, signal.SIGSTOP)
         _wait_until_suspended(pid)
-        pids.extend(_children_of(pid))
-        # Not its arguments, which may be secret.
+        pids.extend(_child_pids(pid))
+        # Log only the command's name, because its arguments may be secret.
         names.append(f"{pid} {_read(pid, 'comm').decode(errors='replace')}".strip())
     try:
         yield
@@ -141,7 +148,7 @@ def _killed(job: JobContext, programs: list[Any]) -> Iterator[None]:
         for pid in pids:
             _signal(pid, signal.SIGKILL)
         # Several threads may be killing the same programs. One of them logs it.
-        if [one for one in programs if origins.pop(one, None)] and names:
+        if [program for program in programs if origins.pop(program, None)] and names:
             message = "killed the programs of an interrupted job: id=%s name=%s programs=%s"
             log_in_thread(logging.WARNING, message, job.id, job.name, names)
 
@@ -149,7 +156,7 @@ def _killed(job: JobContext, programs: list[Any]) -> Iterator[None]:
 def _wait_until_suspended(pid: int) -> None:
     """Let a process finish a fork that it has begun, so that the child is listed."""
     for _ in range(100):
-        if _state_of(pid) not in {b"R", b"D"}:
+        if _process_state(pid) not in {b"R", b"D"}:
             return
         sleep(0.005)
 
@@ -166,34 +173,36 @@ def _read(pid: int, name: str) -> bytes:
     return b""
 
 
-def _state_of(pid: int) -> bytes:
+def _process_state(pid: int) -> bytes:
     return _read(pid, "stat").rpartition(b") ")[2][:1]
 
 
-def _children_of(pid: int) -> Iterator[int]:
+def _child_pids(pid: int) -> Iterator[int]:
     with suppress(OSError):
         for thread in Path(f"/proc/{pid}/task").iterdir():
             yield from map(int, _read(pid, f"task/{thread.name}/children").split())
 
 
 def has_programs_in_group(shared: Mapping[int, Any]) -> bool:
-    """Return whether the group that this process leads may have others than shared programs."""
-    known = [*shared.values(), *(key() for key in origins.keyrefs())]
-    programs = [one for one in known if isinstance(one, (Popen, BaseProcess))]
-    spared = [pid for one in programs if _is_shared(one, shared) and (pid := _pid_of(one))]
+    """Return whether this process's group may contain programs that aren't shared."""
+    tracked = [*shared.values(), *(key() for key in origins.keyrefs())]
+    programs = [resource for resource in tracked if isinstance(resource, (Popen, BaseProcess))]
+    spared = [
+        pid for program in programs if _is_shared(program, shared) and (pid := _live_pid(program))
+    ]
     for pid in spared:
-        spared.extend(_children_of(pid))
+        spared.extend(_child_pids(pid))
     for pid in {int(path.name) for path in Path("/proc").glob("[0-9]*")}.difference(spared):
         with suppress(OSError):
             is_member = os.getpgid(pid) == os.getpid() != pid
-            if is_member and _state_of(pid) != b"Z" and not _is_helper(pid):
+            if is_member and _process_state(pid) != b"Z" and not _is_helper(pid):
                 return True
     return sys.platform != "linux"
 
 
 def _is_helper(pid: int) -> bool:
     # The children of a fork server have its command line.
-    is_child = pid in _children_of(os.getpid())
+    is_child = pid in _child_pids(os.getpid())
     return is_child and any(text in _read(pid, "cmdline") for text in _HELPERS)
 
 
@@ -201,11 +210,11 @@ def _is_helper(pid: int) -> bool:
 def track_programs() -> None:
     """Note the attempt of each program that starts from now on. Python has no hook for that."""
     if os.name == "posix":
-        for kind, name in ((Popen, "__init__"), (BaseProcess, "start")):
-            patch(kind, name, _tracked(getattr(kind, name)))
+        for cls, name in ((Popen, "__init__"), (BaseProcess, "start")):
+            patch(cls, name, _tracked(getattr(cls, name)))
         patch(Popen, "kill", _with_descendants(Popen.kill))
-        for kind, name in ((Popen, "send_signal"), (BaseProcess, "terminate")):
-            patch(kind, name, _noting_signal(getattr(kind, name)))
+        for cls, name in ((Popen, "send_signal"), (BaseProcess, "terminate")):
+            patch(cls, name, _noting_signal(getattr(cls, name)))
         exit_code_readers.add(_exit_codes)
 
 
@@ -255,7 +264,8 @@ def _tracked(start: Callable[..., None]) -> Callable[..., None]:
 
 def _keep(job: JobContext, program: Popen[Any]) -> None:
     if id(job) not in _kept:
-        # With a method of _kept as the callback, all programs would count as shared.
+        # Use a plain function as the callback. With a method of _kept, the search in sharing.py
+        # would reach all programs, and count them as shared.
         finalize(job, _forget, id(job))
     programs = _kept.setdefault(id(job), [])
     for ended in filter(_has_exited, programs.copy()):

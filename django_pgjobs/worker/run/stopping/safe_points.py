@@ -1,4 +1,4 @@
-"""Where an exception skips no ``with``, ``finally`` or ``except`` of a frame.
+"""Find safe points: where an exception skips no ``with``, ``finally`` or ``except`` of a frame.
 
 Python finds the handler of an exception in a table of bytecode offsets. That table is reliable
 only for instructions that can fail, and an interrupt can arrive at others too:
@@ -7,8 +7,8 @@ only for instructions that can fail, and an interrupt can arrive at others too:
 - Since 3.13, a thread that waits for the GIL gets an interrupt only at its next check for one.
 - On 3.14, an interrupt can arrive between the call of ``__enter__()`` and its block.
 
-Add no more patterns of bytecode. A case that these miss belongs in the table of
-docs/guide/timeouts.md, and its job in the process pool.
+Add no more patterns of bytecode. If these miss a case, list it in the table of
+docs/guide/timeouts.md: such a job should run in the process pool.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ from typing import Final, NamedTuple
 from ...frames import Frame
 from ...project_code import expects_timeout
 
-#: These have the right handler, and never lie between a block and its ``__exit__()``.
+#: Instructions that have the right exception handler, and never lie between a block and its
+#: ``__exit__()``.
 _READING: Final = ("LOAD_FAST", "LOAD_GLOBAL", "LOAD_NAME", "LOAD_DEREF", "FOR_ITER")
 
 _CALLS: Final = ("CALL", "CALL_KW", "CALL_FUNCTION_EX")
@@ -43,7 +44,7 @@ _AWAITING: Final = ("RESUME", "CLEANUP_THROW", "END_ASYNC_FOR")
 
 _CONDITIONAL: Final = ("POP_JUMP", "NOT_TAKEN")
 
-#: These may have no entry in the table.
+#: Instructions that may have no entry in the exception table.
 _UNLISTED: Final = ("NOP", "EXTENDED_ARG", *_CONDITIONAL)
 
 
@@ -55,22 +56,25 @@ class _Guard(NamedTuple):
 
     call: int
     jump: int
-    #: The first steps of the branches that are still in the call's block.
+    #: The first instructions of the branches that skip the ``try`` and stay in the call's block.
     others: list[int]
 
 
 class _Layout:
-    """The blocks and loops of a code object, by bytecode offset."""
+    """The blocks and loops of a code object, by bytecode offset.
+
+    Here a *handler* is the code that the exception table names for an offset, and not a job's.
+    """
 
     def __init__(self, code: CodeType) -> None:
         bytecode = dis.Bytecode(code)
         steps = list(bytecode)
-        self.names = {one.offset: one.opname for one in steps}
-        self.arguments = {one.offset: one.argval for one in steps}
+        self.names = {step.offset: step.opname for step in steps}
+        self.arguments = {step.offset: step.argval for step in steps}
         self.end = len(code.co_code)
         self.may_catch_timeout = expects_timeout(code) or "Exception" in code.co_names
         self.previous = {at: before for before, at in pairwise(self.names)}
-        self.jumps = {one.offset: one.argval for one in steps if "JUMP_BACKWARD" in one.opname}
+        self.jumps = {step.offset: step.argval for step in steps if "JUMP_BACKWARD" in step.opname}
         self.lines = {at: line for low, end, line in code.co_lines() for at in range(low, end, 2)}
         self.handlers: dict[int | None, int] = {
             at: entry.target
@@ -83,15 +87,17 @@ class _Layout:
         self.with_lines = {
             self.lines.get(at) for at, name in self.names.items() if name == "WITH_EXCEPT_START"
         }
-        self.sleep_lines = {self.lines.get(one.offset) for one in steps if one.argval == "sleep"}
+        self.sleep_lines = {
+            self.lines.get(step.offset) for step in steps if step.argval == "sleep"
+        }
         self.recursions = {
-            one.offset
-            for one, following in pairwise(steps)
-            if (one.argval, following.argval) == ("self", code.co_name)
-            or (one.opname, one.argval) == ("LOAD_GLOBAL", code.co_qualname)
+            step.offset
+            for step, following in pairwise(steps)
+            if (step.argval, following.argval) == ("self", code.co_name)
+            or (step.opname, step.argval) == ("LOAD_GLOBAL", code.co_qualname)
         }
         calls = [at for at, name in self.names.items() if name in _CALLS]
-        self.guards = list(filter(None, map(self._guard_of, calls)))
+        self.guards = list(filter(None, map(self._find_guard, calls)))
 
     def _is_handling(self, at: int | None) -> bool:
         # The code of a handler is guarded by a block that begins with COPY.
@@ -122,10 +128,10 @@ class _Layout:
         at = self._step_after(call)
         if self.names[at].startswith(_PASSING) or self._has_more_cleanup(at, than=call):
             return True
-        return self._guard_of(call) is not None
+        return self._find_guard(call) is not None
 
-    def _guard_of(self, call: int) -> _Guard | None:
-        if (jump := self._test_of(call)) is None:
+    def _find_guard(self, call: int) -> _Guard | None:
+        if (jump := self._find_test(call)) is None:
             return None
         branches = [self._step_after(jump), self._step_after(self.arguments[jump] - 1)]
         others = [at for at in branches if not self._has_more_cleanup(at, than=call)]
@@ -135,7 +141,7 @@ class _Layout:
             return None
         return _Guard(call, jump, in_block)
 
-    def _test_of(self, call: int) -> int | None:
+    def _find_test(self, call: int) -> int | None:
         """Return the jump that tests a call's result, directly or in a variable."""
         variable = None
         for at in self.after(call):
@@ -153,14 +159,14 @@ class _Layout:
         return bool(self._cleanups(at) - self._cleanups(than))
 
     def _cleanups(self, at: int | None) -> set[int]:
-        """Return the handlers around an instruction that are no ``except``."""
-        found = set()
+        """Return the handlers around an instruction that belong to a ``with`` or a ``finally``."""
+        cleanups = set()
         while (at := self.handlers.get(at)) is not None:
-            names = (self.names[one] for one in self.after(at))
+            names = (self.names[offset] for offset in self.after(at))
             test = next(name for name in names if not name.startswith(("LOAD_", "BUILD_TUPLE")))
             if self.names[at] == "PUSH_EXC_INFO" and not test.startswith(("CHECK_E", "POP_TOP")):
-                found.add(at)
-        return found
+                cleanups.add(at)
+        return cleanups
 
     def should_fail(self, call: int) -> bool:
         """Return whether to raise in place of a call's result, instead of at the next safe point.
@@ -182,8 +188,8 @@ class _Layout:
 
     def is_cleanup(self, at: int) -> bool:
         """Return whether ``at`` is in cleanup. A loop's jump back to a ``with`` is outside it."""
-        own, line = self.lines.get(at), self.line_at(at)
-        return (own if own and line in self.with_lines else line) in self.cleanup_lines
+        own_line, line = self.lines.get(at), self.line_at(at)
+        return (own_line if own_line and line in self.with_lines else line) in self.cleanup_lines
 
     def has_right_handler(self, jump: int) -> bool:
         """Return whether a backward jump has the handler of its loop."""
@@ -223,7 +229,7 @@ def is_recursing(frame: FrameType) -> bool:
 
 
 def can_receive(frame: Frame, *, is_late: bool) -> bool:
-    """Return whether another thread may interrupt a call. The frame needs a trap too."""
+    """Return whether another thread may interrupt a call. The frame needs a trace hook too."""
     layout, call = _layout_of(frame.f_code), frame.f_lasti
     is_exact = sys.version_info < (3, 13) or layout.is_same_block(call, next(layout.after(call)))
     return (is_exact or is_late) and not layout.may_need_release(call)

@@ -29,7 +29,7 @@ from ...watchdog import IS_FREE_THREADED
 #: The middleware in use, which serves all jobs although no module of the project refers to it.
 middleware_in_use: Final[dict[object, object]] = {}
 
-#: These packages list everything that is running, whichever job it belongs to.
+#: The search skips these packages, which list everything that is running, whatever its job.
 _BOOKKEEPERS: Final = (
     "anyio.",
     "asyncio.",
@@ -40,7 +40,7 @@ _BOOKKEEPERS: Final = (
     "threading.",
 )
 
-#: These lead to the variables and pending calls of single attempts.
+#: The search doesn't enter these, which lead to the variables and pending calls of one attempt.
 _OPAQUE: Final = (FrameType, Context, JobContext, asyncio.AbstractEventLoop)
 _OPAQUE_NAMES: Final = (
     "asgiref.current_thread_executor.",
@@ -75,29 +75,31 @@ class _Search:
         if accelerator := modules.get("_asyncio"):
             self._seen[id(accelerator)] = accelerator
         yield from self._follow([modules, middleware_in_use])
-        # A thread may serve other jobs with what it holds. That says nothing about the thread.
-        for found in self._follow(one for one in threading.enumerate() if _may_serve_jobs(one)):
-            if not isinstance(found, threading.Thread):
-                yield found
+        # What a thread refers to may serve other jobs. That doesn't make the thread itself shared.
+        for resource in self._follow(
+            thread for thread in threading.enumerate() if _may_serve_jobs(thread)
+        ):
+            if not isinstance(resource, threading.Thread):
+                yield resource
 
     def _follow(self, roots: Iterable[object]) -> Iterator[object]:
         seen, is_plain = self._seen, dict[int, bool]()
         pending: list[object] = [list(roots)]
         while batch := pending[-_BATCH:]:
             del pending[-_BATCH:]
-            for one in filter(gc.is_tracked, gc.get_referents(*batch)):
-                if (key := id(one)) in seen:
+            for referent in filter(gc.is_tracked, gc.get_referents(*batch)):
+                if (key := id(referent)) in seen:
                     continue
-                seen[key] = one
+                seen[key] = referent
                 # By type, because isinstance() would evaluate a lazy object.
-                if id(kind := type(one)) not in is_plain:
+                if id(kind := type(referent)) not in is_plain:
                     is_plain[id(kind)] = not (_is_opaque(kind) or issubclass(kind, _NOTABLE))
                 if is_plain[id(kind)]:
-                    pending.append(one)
-                elif not _is_opaque(kind) and not _runs_handler(one):
-                    pending.extend(_parts_to_follow(one))
-                    if isinstance(one, _RESOURCES):
-                        yield one
+                    pending.append(referent)
+                elif not _is_opaque(kind) and not _runs_handler(referent):
+                    pending.extend(_parts_to_follow(referent))
+                    if isinstance(referent, _RESOURCES):
+                        yield referent
 
 
 def _is_opaque(kind: type) -> bool:
@@ -105,27 +107,27 @@ def _is_opaque(kind: type) -> bool:
     return issubclass(kind, _OPAQUE) or name.startswith(_OPAQUE_NAMES)
 
 
-def _runs_handler(one: object) -> bool:
+def _runs_handler(value: object) -> bool:
     """Return whether this is the task of a handler or a step, which is never shared."""
-    if not isinstance(one, asyncio.Task) or one.done():
+    if not isinstance(value, asyncio.Task) or value.done():
         return False
-    # Not its frame, which is safe to read only while all threads are paused.
-    code = getattr(one.get_coro(), "cr_code", None)
+    # Inspect the code and not the frame, which is safe to read only while all threads are paused.
+    code = getattr(value.get_coro(), "cr_code", None)
     if not isinstance(code, CodeType):
         return False
     is_ours = code.co_filename.startswith(PACKAGE_FOLDER)
     return is_ours or code.co_qualname.startswith("AsyncToSync.")
 
 
-def _parts_to_follow(one: Any) -> list[object]:
-    if isinstance(one, asyncio.Task) and not one.done():
+def _parts_to_follow(value: Any) -> list[object]:
+    if isinstance(value, asyncio.Task) and not value.done():
         # Not its callbacks, which lead to the tasks that wait for it.
-        return [one.get_coro()]
-    if isinstance(one, asyncio.Queue):
+        return [value.get_coro()]
+    if isinstance(value, asyncio.Queue):
         # A task that waits for the items of a shared queue works for all jobs.
-        return [one, *getattr(one, "_getters", ())]
-    # One that waits for a shared lock or connection doesn't.
-    return [] if type(one) is asyncio.Future and not one.done() else [one]
+        return [value, *getattr(value, "_getters", ())]
+    # A task that only waits for a shared lock or connection isn't shared because of that.
+    return [] if type(value) is asyncio.Future and not value.done() else [value]
 
 
 def _may_serve_jobs(thread: threading.Thread) -> bool:
@@ -134,7 +136,7 @@ def _may_serve_jobs(thread: threading.Thread) -> bool:
 
 
 class _Searches:
-    """Lets attempts that end together use the same search, so each waits for two at most."""
+    """Lets attempts that end together share one search, so that each waits for at most two."""
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
@@ -152,7 +154,9 @@ class _Searches:
                     return self._found
                 self._searcher = caller
             began_at = monotonic()
-            self._found = WeakValueDictionary({id(one): one for one in _Search().run()})
+            self._found = WeakValueDictionary(
+                {id(resource): resource for resource in _Search().run()}
+            )
             self._began_at = began_at
             return self._found
         finally:
@@ -169,10 +173,16 @@ _last: Final = WeakValueDictionary[int, JobContext]()
 
 
 def find_shared(job: JobContext) -> Mapping[int, Any]:
-    """Return what must outlast an attempt, by ``id()``. Takes longer the larger the process."""
+    """Return the objects that must outlast an attempt, by ``id()``.
+
+    The search takes longer the more objects the process has.
+    """
     return {} if id(job) in _last else _searches.find()
 
 
 def share_nothing(job: JobContext) -> None:
-    """Note that no job follows this one. The process might exit before a search has ended."""
+    """Skip the search for this job, because no other follows it in this process.
+
+    The process might exit before a search has ended.
+    """
     _last[id(job)] = job

@@ -30,10 +30,10 @@ _trace_hooks: Final[set[TraceHook]] = set()
 
 
 class TraceHook:
-    """Calls functions in a thread. What they raise is raised in the frame that they get.
+    """Calls functions in a watched thread. What they raise is raised in the watched frame.
 
     Args:
-        spring: Called before each instruction of a watched frame.
+        on_instruction: Called before each instruction of a watched frame.
         on_error: Called when an exception reaches a watched frame.
         on_return: Called when one of the watched calls ends.
     """
@@ -41,16 +41,16 @@ class TraceHook:
     def __init__(
         self,
         thread_id: int,
-        spring: Callable[[FrameType], None],
+        on_instruction: Callable[[FrameType], None],
         on_error: Callable[[FrameType, BaseException], None] = lambda frame, error: None,
         on_return: Callable[[FrameType], None] = lambda frame: None,
     ) -> None:
         self.thread_id = thread_id
-        self.spring, self.on_error, self.on_return = spring, on_error, on_return
+        self.on_instruction, self.on_error, self.on_return = on_instruction, on_error, on_return
         self.frames = self.calls = frozenset[FrameType]()
         #: The events of each code object, by ``id()``, because different ones can be equal.
         self.events: dict[int, int] = {}
-        #: The only code that has events while the trap is paused.
+        #: The only code that has events while the hook is paused.
         self.paused_in: CodeType | None = None
         self._codes: list[CodeType] = []
         self._restore: Callable[[], None] | None = None
@@ -73,9 +73,10 @@ class TraceHook:
     def pause_in(self, caller: Frame) -> None:
         """Watch only the thread's innermost frame, until its call returns or raises.
 
-        Events belong to code, so they slow down every thread that runs a watched function. The
-        thread resumes the trap itself, at its next event. If that happens during this call, one
-        function can lack its events for a moment, which only delays the trap.
+        Events are enabled per code object, so they slow down every thread that runs a watched
+        function. The watched thread resumes the hook itself, at its next event. If that happens
+        during this call, one function can lack its events for a moment, which only delays the
+        hook.
         """
         if _tool_id() is None or self.paused_in is caller.f_code:
             return
@@ -84,7 +85,8 @@ class TraceHook:
         self.paused_in = caller.f_code
         _trace_hooks.add(self)
         _update_events(caller.f_code)
-        # The thread may have left before that frame had events. Until now, the others had theirs.
+        # The thread may have left that frame before it had events. The other frames have kept
+        # theirs until now, so nothing was missed.
         if frames_of_thread(self.thread_id)[:1] != [caller]:
             self.paused_in = None
         self._update_codes()
@@ -96,7 +98,7 @@ class TraceHook:
             self._update_codes()
 
     def events_of(self, code: CodeType) -> int:
-        """Return the local events that the trap needs now."""
+        """Return the local events that the hook needs now."""
         if (paused_in := self.paused_in) is None:
             return self.events.get(id(code), 0)
         return _all_local_events() if code is paused_in else 0
@@ -126,15 +128,15 @@ class TraceHook:
 
 
 def without_trace_hook(frames: list[Frame]) -> list[Frame]:
-    """Return a stack without the call of a trap, in which watched code spends most of its time."""
-    own = [index for index, frame in enumerate(frames) if frame.f_globals is globals()]
-    return frames[max(own, default=-1) + 1 :]
+    """Return a stack without the hook's own frames, where watched code spends most of its time."""
+    hook_indexes = [index for index, frame in enumerate(frames) if frame.f_globals is globals()]
+    return frames[max(hook_indexes, default=-1) + 1 :]
 
 
 @cache
 def _claim_tool_id(name: str) -> int | None:
     for tool in _TOOL_IDS if _monitoring else ():
-        # It may be taken, if only by another thread that is here.
+        # The id may be taken, possibly by another thread that is running this function.
         with suppress(ValueError):
             _monitoring.use_tool_id(tool, name)
         if _monitoring.get_tool(tool) == name:
@@ -152,7 +154,7 @@ def _tool_id() -> int | None:
 
 
 def _prepare_for_other_tools(code: CodeType) -> None:
-    """Keep a debugger, coverage or a profiler that starts later from disabling a trap.
+    """Keep a debugger, coverage or a profiler that starts later from disabling a trace hook.
 
     When two tools first want the same event of a code object, CPython forgets who has enabled its
     instruction events. So a second tool of ours, which has no callbacks, is there before them.
@@ -163,10 +165,11 @@ def _prepare_for_other_tools(code: CodeType) -> None:
 
 
 def _update_events(code: CodeType) -> None:
-    """Enable the events that any trap needs, and no others. All threads get them."""
+    """Enable the events that any trace hook needs, and no others. All threads get them."""
     tool = _tool_id()
-    # Loops, because another thread may be here too. Without the GIL, each call stops all threads.
-    while _monitoring.get_local_events(tool, code) != (events := _events_of(code)):
+    # Loop, because another thread may be running this too. Check before setting, because without
+    # the GIL each call stops all threads.
+    while _monitoring.get_local_events(tool, code) != (events := _needed_events(code)):
         _monitoring.set_local_events(tool, code, events)
     while _monitoring.get_events(tool) != (
         events := _monitoring.events.RAISE if _trace_hooks else 0
@@ -174,7 +177,7 @@ def _update_events(code: CodeType) -> None:
         _monitoring.set_events(tool, events)
 
 
-def _events_of(code: CodeType) -> int:
+def _needed_events(code: CodeType) -> int:
     return max((trace_hook.events_of(code) for trace_hook in _trace_hooks.copy()), default=0)
 
 
@@ -215,7 +218,10 @@ def _is_watched() -> bool:
 
 
 class _TraceAgain:
-    """Python uninstalls a trace function that raises, and then frees the frame's ``f_trace``."""
+    """Reinstalls the trace function when it is freed.
+
+    Python uninstalls a trace function that raises, and then frees the frame's ``f_trace``.
+    """
 
     def __del__(self) -> None:
         if _is_watched():
@@ -226,7 +232,7 @@ def _interrupt_here(frame: FrameType, event: str, error: Any) -> None:
     try:
         for trace_hook in _trace_hooks.copy():
             if event == "opcode" and frame in trace_hook.frames:
-                trace_hook.spring(frame)
+                trace_hook.on_instruction(frame)
             elif event == "return" and frame in trace_hook.calls:
                 trace_hook.on_return(frame)
             elif event == "exception" and frame in trace_hook.frames:
