@@ -16,7 +16,10 @@ _set_async_exception: Final = ctypes.pythonapi.PyThreadState_SetAsyncExc
 
 
 def raise_in_thread(thread_id: int, kind: type[BaseException], is_due: Callable[[], bool]) -> bool:
-    """Have a thread raise an exception as its C call returns, if ``is_due``. Return the latter."""
+    """Have a thread raise an exception as its C call returns, if ``is_due()`` is true.
+
+    Return whether the exception was sent.
+    """
     target, exception = ctypes.c_ulong(thread_id), ctypes.py_object(kind)
     sender, own_exception = ctypes.c_ulong(threading.get_ident()), ctypes.py_object(_Received)
     # The GIL isn't released between the return from a Python function and the next call.
@@ -58,15 +61,16 @@ def _own_state() -> _ThreadState:
     return _ThreadState.from_address(get_state())
 
 
-#: By thread id. A state is freed with its thread, so never keep one in a variable.
+#: Each thread's state, by thread id. It is freed with its thread, so never keep it in a variable.
 _states: Final[dict[int, _ThreadState]] = {}
 
 
 class _Registration:
-    """Lists the state of a thread for as long as that has its thread-local data."""
+    """Keeps a thread's state in ``_states`` for as long as the thread's local data exists."""
 
     def __init__(self) -> None:
-        self._states, self._thread_id = _states, threading.get_ident()
+        self._states = _states
+        self._thread_id = threading.get_ident()
         _states[self._thread_id] = _own_state()
 
     def __del__(self) -> None:
@@ -80,15 +84,15 @@ class _ThisThread(threading.local):
         self.registration = _Registration() if sys.version_info < (3, 12) else None
 
 
-#: Lets other threads pass the calling one to ``trace_thread``. Every job calls it, so it runs no
-#: Python code after the first time.
+#: Registers the calling thread, so that other threads can pass it to ``trace_thread``. Every job
+#: calls this, so it runs no Python code after the first time.
 allow_tracing: Final = partial(getattr, _ThisThread(), "registration")
 
 
 def trace_thread(thread_id: int, function: Callable[..., object]) -> bool:
     """Do what ``sys.settrace`` would in that thread. Return False if it can't be traced.
 
-    A thread has only one trace function, so one that a debugger or coverage.py traces can't.
+    A thread has only one trace function, so this fails if a debugger or coverage.py traces it.
     """
     if thread_id not in _states:
         return False
@@ -107,7 +111,8 @@ def _tracing_functions() -> tuple[Callable[..., int], int]:
     signature = ctypes.PYFUNCTYPE(
         ctypes.c_int, ctypes.POINTER(_ThreadState), ctypes.c_void_p, ctypes.py_object
     )
-    state, previous = _own_state(), sys.gettrace()
+    state = _own_state()
+    previous = sys.gettrace()
     sys.settrace(lambda *event: None)
     trampoline = state.c_tracefunc
     sys.settrace(previous)

@@ -18,7 +18,8 @@ from . import Assumption
 
 
 def _connection_has(*names: str) -> bool:
-    # A new one, because a connection in use has the names that we have set. It never connects.
+    # Use a new connection object, because one in use also has the names that we have set. It never
+    # connects.
     attrgetter(*names)(DatabaseWrapper({}))
     return True
 

@@ -14,6 +14,10 @@ def run_exit_functions() -> None:
 
 
 def leave_finalizers_to_parent() -> None:
-    """Keep this process's exit from removing what all still use, such as a TemporaryDirectory."""
+    """Keep a forked process from running its parent's ``weakref.finalize`` callbacks at exit.
+
+    They would remove what the parent and its other children still use, such as a
+    TemporaryDirectory.
+    """
     for finalizer in list(getattr(weakref.finalize, "_registry", ())):
         finalizer.atexit = False

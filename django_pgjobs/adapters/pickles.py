@@ -17,7 +17,7 @@ C = TypeVar("C", bound=type[Any])
 
 @dataclass(frozen=True)
 class _Import:
-    """Is unpickled as the object at ``path``."""
+    """A placeholder that is unpickled as the object at ``path``."""
 
     path: str
 
@@ -56,7 +56,7 @@ def pickled_from(module: str) -> Callable[[C], C]:
     return decorate
 
 
-def _default_of(field: Field[Any]) -> Any:
+def _default_value(field: Field[Any]) -> Any:
     factory = field.default_factory
     return field.default if factory is MISSING else factory()
 
@@ -71,7 +71,7 @@ def unpickled_with_defaults(cls: C) -> C:
         names = [field.name for field in fields(self)]
         values = dict(zip(names, state, strict=False)) if isinstance(state, list) else state[1]
         for field in fields(self):
-            object.__setattr__(self, field.name, values.get(field.name, _default_of(field)))
+            object.__setattr__(self, field.name, values.get(field.name, _default_value(field)))
         if isinstance(state, tuple) and state[0]:
             # The attributes of a subclass without slots.
             vars(self).update(state[0])
@@ -86,14 +86,14 @@ def pickled_with(attribute: str) -> Callable[[C], C]:
     A release without the attribute ignores it. What a pickle lacks keeps the class's default.
     """
 
-    def names_of(instance: Any) -> list[str]:
+    def pickled_names(instance: Any) -> list[str]:
         return [*(field.name for field in fields(instance)), attribute]
 
     def save(self: Any) -> list[Any]:
-        return [getattr(self, name) for name in names_of(self)]
+        return [getattr(self, name) for name in pickled_names(self)]
 
     def restore(self: Any, state: list[Any]) -> None:
-        for name, value in zip(names_of(self), state, strict=False):
+        for name, value in zip(pickled_names(self), state, strict=False):
             object.__setattr__(self, name, value)
 
     def decorate(cls: C) -> C:
@@ -117,7 +117,7 @@ def pickled_without_defaults(cls: C) -> C:
         changed = {}
         for field in fields(self):
             value = getattr(self, field.name)
-            default = _default_of(field)
+            default = _default_value(field)
             if default is MISSING:
                 required.append(value)
             if value != default:

@@ -21,7 +21,7 @@ Answer = TypeVar("Answer")
 
 
 def take_libpq(connection: psycopg.Connection[Any]) -> PGconn:
-    """Take the session out of a connection, which then is closed, as are its cursors."""
+    """Take the libpq session out of a connection. The connection and its cursors become closed."""
     libpq, connection.pgconn = connection.pgconn, _closed_libpq()
     return libpq
 
@@ -81,13 +81,18 @@ def bounded(
     seconds: float,
     is_lost: Callable[[], bool] = lambda: True,
 ) -> Generator[Any, Any, Answer]:
-    """Wrap a wait of psycopg. Call ``is_lost`` at intervals, and close the connection if it is."""
-    started = checked = monotonic()
+    """Wrap one of psycopg's waits, and close the connection if it is lost.
+
+    ``is_lost`` is called after every ``seconds`` without a response.
+    """
+    started = monotonic()
+    checked = started
     try:
-        wanted = next(gen)
+        awaited_event = next(gen)
         while True:
-            # Not ready: psycopg polls with a short timeout, so that it can be interrupted.
-            ready = yield wanted
+            # ``ready`` may be false: psycopg polls with a short timeout, so that it can be
+            # interrupted.
+            ready = yield awaited_event
             if ready:
                 checked = monotonic()
             elif monotonic() > checked + seconds:
@@ -97,7 +102,7 @@ def bounded(
                         f"the server has not responded for {monotonic() - started:.0f} seconds"
                     )
                 checked = monotonic()
-            wanted = gen.send(ready)
+            awaited_event = gen.send(ready)
     except StopIteration as end:
         answer: Answer = end.value
         return answer
@@ -131,7 +136,7 @@ def run_pipeline(
         except BaseException as error:
             connection.close()
             # A server that ends a session says why first, and the reason may be no outage.
-            has_reason = any(one.error_field(DiagnosticField.SQLSTATE) for one in results)
+            has_reason = any(result.error_field(DiagnosticField.SQLSTATE) for result in results)
             if not (has_reason and isinstance(error, psycopg.OperationalError)):
                 raise
     return results
@@ -180,7 +185,8 @@ def _probe_reuse() -> bool:
 
 def _probe_pipelines() -> bool:
     result = psycopg.pq.PGconn.connect_start(b"invalid").make_empty_result(ExecStatus.FATAL_ERROR)
-    values, waiting = Transformer(), psycopg.waiting
+    values = Transformer()
+    waiting = psycopg.waiting
     values.dump_sequence([1], [PyFormat.AUTO])
     with psycopg.Connection(_closed_libpq()).lock:
         used = values.types, values.formats, waiting.Wait.R, waiting.Wait.RW, waiting.Ready.R

@@ -140,4 +140,4 @@ def _as_declared(task: Task) -> Task:
 def _is_instance(value: object, class_name: str) -> bool:
     # Nothing can be an instance of a class whose module hasn't been imported.
     classes = (getattr(sys.modules.get(module), class_name, None) for module in _FRAMEWORKS)
-    return any(kind is not None and isinstance(value, kind) for kind in classes)
+    return any(cls is not None and isinstance(value, cls) for cls in classes)
