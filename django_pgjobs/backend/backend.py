@@ -75,8 +75,8 @@ class PgJobsBackend(BaseTaskBackend):
         Raises:
             InvalidTask: An option of the task or the backend is invalid.
         """
-        for problem in self._problems:
-            raise InvalidTask(problem)
+        if self._problems:
+            raise InvalidTask(self._problems[0])
         try:
             return define_job(task, self.options, name)
         except DeclarationError as error:

@@ -19,8 +19,8 @@ def send_signal(name: str, sender: type, result: compat.TaskResult[..., Any]) ->
     """Send the task signal of this name, once in each framework."""
     signal = getattr(compat, name)
     backported = getattr(sys.modules.get("django_tasks.signals"), name, signal)
-    for each in dict.fromkeys([signal, backported]):
-        notify(each, sender, task_result=result)
+    for distinct_signal in dict.fromkeys([signal, backported]):
+        notify(distinct_signal, sender, task_result=result)
 
 
 @contextmanager
@@ -29,11 +29,19 @@ def shared_exceptions() -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        kind, backport = type(error), sys.modules.get("django_tasks.exceptions")
-        name = kind.__name__
-        other = getattr(backport, name, None) or getattr(backport, f"{name}Error", None)
-        if kind.__module__ == "django.tasks.exceptions" and other and not isinstance(error, other):
+        error_class = type(error)
+        backport = sys.modules.get("django_tasks.exceptions")
+        name = error_class.__name__
+        counterpart = getattr(backport, name, None) or getattr(backport, f"{name}Error", None)
+        if (
+            error_class.__module__ == "django.tasks.exceptions"
+            and counterpart
+            and not isinstance(error, counterpart)
+        ):
             # It is still recorded and pickled as Django's class, which can be imported.
-            body = {"__module__": kind.__module__, "__reduce__": lambda self: (kind, self.args)}
-            error.__class__ = type(name, (kind, other), body)
+            body = {
+                "__module__": error_class.__module__,
+                "__reduce__": lambda self: (error_class, self.args),
+            }
+            error.__class__ = type(name, (error_class, counterpart), body)
         raise

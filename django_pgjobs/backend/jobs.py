@@ -69,9 +69,9 @@ def define_job(
     """
     name = name or job_name_of(task)
     with _defining:
-        known = registry.peek(name)
-        if isinstance(known, DjangoTaskDefinition):
-            return known
+        existing = registry.peek(name)
+        if isinstance(existing, DjangoTaskDefinition):
+            return existing
         definition = DjangoTaskDefinition(
             name=name,
             function=arun if iscoroutinefunction(task.func) else run,

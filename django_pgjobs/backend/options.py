@@ -18,21 +18,24 @@ from .tasks import POLICIES, find_task
 #: The key in ``OPTIONS`` under which single tasks have their options, by path.
 _TASKS: Final = "tasks"
 
-#: As a default for all tasks, these would merge or hold back tasks that nobody had in mind.
+#: Options only for single tasks. As defaults, they would merge or delay unintended tasks.
 _OF_SINGLE_TASKS: Final = ("unique_by", "concurrency", "limits")
 
 _DEFAULTS: Final = tuple(name for name in POLICIES if name not in _OF_SINGLE_TASKS)
 
 
 def options_of(task: Task[..., Any], options: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the options of a task's job. Its entry wins over its decorator, then the defaults."""
+    """Return the options of a task's job.
+
+    The task's entry in ``OPTIONS["tasks"]`` overrides its decorator, which overrides the defaults.
+    """
     declared = {name: getattr(task, name, None) for name in POLICIES}
     return _merge(options, {**declared, **options.get(_TASKS, {}).get(task.module_path, {})})
 
 
-def _merge(options: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
+def _merge(options: Mapping[str, Any], task_options: Mapping[str, Any]) -> dict[str, Any]:
     merged = {name: value for name, value in options.items() if name != _TASKS}
-    merged |= {name: value for name, value in own.items() if value is not None}
+    merged |= {name: value for name, value in task_options.items() if value is not None}
     merged["at_a_time"] = merged.pop("concurrency", None)
     return merged
 
@@ -56,21 +59,21 @@ def _find_malformed(entries: object) -> Iterator[str]:
         yield f"OPTIONS[{_TASKS!r}] must be a dict by task path, not {short_repr(entries)}."
         return
     valid = ", ".join(POLICIES)
-    for path, own in entries.items():
-        if isinstance(path, str) and isinstance(own, Mapping):
-            for option in sorted(own.keys() - POLICIES, key=str):
+    for path, task_options in entries.items():
+        if isinstance(path, str) and isinstance(task_options, Mapping):
+            for option in sorted(task_options.keys() - POLICIES, key=str):
                 yield f"Unknown option {option!r} for {path}. Valid options: {valid}."
         else:
             yield (
                 f"OPTIONS[{_TASKS!r}] must map the path of a task to a dict of options, "
-                f"not {short_repr(path)} to {short_repr(own)}."
+                f"not {short_repr(path)} to {short_repr(task_options)}."
             )
 
 
 def _find_invalid(options: Mapping[str, Any]) -> Iterator[str]:
-    for name, own in [("OPTIONS", {}), *options.get(_TASKS, {}).items()]:
+    for name, task_options in [("OPTIONS", {}), *options.get(_TASKS, {}).items()]:
         try:
-            JobDefinition(name=name, function=_any_task, **_merge(options, own))
+            JobDefinition(name=name, function=_any_task, **_merge(options, task_options))
         except DeclarationError as error:
             # An invalid default would be reported again for every task.
             yield str(error)
@@ -82,7 +85,7 @@ def _any_task(**arguments: Any) -> None:
 
 
 def check_keys(alias: str) -> Iterator[Warning]:
-    """Warn of each option that is beside ``OPTIONS``, where nothing reads it."""
+    """Warn about each option that is next to ``OPTIONS``, where it is ignored, and not inside."""
     for key in getattr(settings, "TASKS", {}).get(alias, ()):
         if (option := str(key).lower()) in {_TASKS, *_DEFAULTS}:
             yield Warning(
@@ -93,7 +96,7 @@ def check_keys(alias: str) -> Iterator[Warning]:
 
 
 def check_paths(alias: str, options: Mapping[str, Any]) -> Iterator[Warning]:
-    """Warn of each path in valid ``OPTIONS`` whose options no task gets."""
+    """Warn about each path in ``OPTIONS["tasks"]`` that names no task. Needs valid options."""
     for path in options.get(_TASKS, ()):
         # The task may be in one of JOB_MODULES.
         registry.discover()

@@ -89,7 +89,8 @@ def new_result(
 
 def running_result(context: JobContext) -> TaskResult[..., Any]:
     """Return a task's result at the start of an attempt. May raise like :func:`find_result`."""
-    task, meta = find_task(context.name), claimed_meta(context)
+    task = find_task(context.name)
+    meta = claimed_meta(context)
     is_known = context.attempt == 1 and ENQUEUED_AT in meta and "args" in context.arguments
     if task is None or not is_known:
         # Only the database has earlier attempts, or the arguments after a child process died.
@@ -124,7 +125,9 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
         for attempt in history.attempts
         if attempt.generation == job.generation and attempt.outcome not in _REQUEUED
     ]
-    failures: list[Failure] = [each for each in attempts if each.outcome not in _NO_FAILURE]
+    failures: list[Failure] = [
+        attempt for attempt in attempts if attempt.outcome not in _NO_FAILURE
+    ]
     status = _STATUSES.get(job.status, TaskResultStatus.READY)
     if status == TaskResultStatus.FAILED and not failures:
         # It was cancelled or expired before its first attempt, so the reason is on the job.
@@ -136,7 +139,7 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
         job.created_at,
         {} if is_erased(job.payload) else stored_arguments(job),
         attempts=[(attempt.worker_id, attempt.started_at) for attempt in attempts],
-        errors=[_error_of(failure) for failure in failures],
+        errors=[_task_error(failure) for failure in failures],
         finished_at=getattr(job, "completed_at", None),
     )
     if status == TaskResultStatus.SUCCESSFUL:
@@ -163,7 +166,7 @@ def _instant(text: str) -> datetime:
     return instant if settings.USE_TZ else timezone.make_naive(instant)
 
 
-def _error_of(row: Failure) -> TaskError:
+def _task_error(row: Failure) -> TaskError:
     return TaskError(
         exception_class_path=row.error_class or class_path(Cancel()),
         traceback=getattr(row, "traceback", None) or row.error_message or "",

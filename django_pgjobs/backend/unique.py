@@ -40,5 +40,7 @@ def brief_result(
     # It may have finished since the enqueue found it, which a refresh will show.
     row: Any = jobs.values_list("status", "created_at").first()
     status, created_at = row or (JobStatus.RUNNING, None)
-    shown = TaskResultStatus.RUNNING if status == JobStatus.RUNNING else TaskResultStatus.READY
-    return new_result(task, job_id, shown, created_at, arguments)
+    task_status = (
+        TaskResultStatus.RUNNING if status == JobStatus.RUNNING else TaskResultStatus.READY
+    )
+    return new_result(task, job_id, task_status, created_at, arguments)
