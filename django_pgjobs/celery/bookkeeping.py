@@ -24,46 +24,50 @@ from ..producer.guards.mistakes import is_test_run
 from .connections import clean_connection, is_in_test, is_sender, keeps_connections
 from .messages import task_id_of
 
-#: The attribute of Django's connection that holds the clean one which its thread has borrowed.
+#: The attribute of Django's connection that holds the clean connection its thread has borrowed.
 _BORROWED: Final = "pgjobs_borrowed"
 
-_OPEN: Final = {TransactionStatus.INTRANS, TransactionStatus.INERROR}
+_OPEN_STATUSES: Final = {TransactionStatus.INTRANS, TransactionStatus.INERROR}
 
 
-class _Return(NamedTuple):
-    """A task whose body has ended, and the blocks that it has left open."""
+class _ReturnedTask(NamedTuple):
+    """A task whose body has ended, and the ``atomic()`` blocks that it has left open."""
 
     context: JobContext
     blocks: list[Atomic]
 
 
-_last_return: Final[ContextVar[_Return | None]] = ContextVar("pgjobs_celery_return", default=None)
+_last_return: Final[ContextVar[_ReturnedTask | None]] = ContextVar(
+    "pgjobs_celery_return", default=None
+)
 
 
 def note_return() -> None:
     """Note that the running task's body has ended, and won't commit what it has left open."""
     if (context := running_job()) is not None:
         blocks = [block for alias in get_shards() for block in connections[alias].atomic_blocks]
-        _last_return.set(_Return(context, blocks))
+        _last_return.set(_ReturnedTask(context, blocks))
 
 
 def has_returned() -> bool:
     """Return whether the running task's body has ended."""
-    return _find_return() is not None
+    return _find_returned_task() is not None
 
 
 def joined_connection(alias: str) -> BaseDatabaseWrapper | None:
     """Return the connection whose transaction a send joins, or None if it commits at once."""
-    usual = connections[alias]
+    django_connection = connections[alias]
     # A chord's body is sent in the transaction that counts its last member.
-    borrowed: BaseDatabaseWrapper | None = getattr(usual, _BORROWED, None)
+    borrowed: BaseDatabaseWrapper | None = getattr(django_connection, _BORROWED, None)
     if borrowed is not None:
         return borrowed
-    if (returned := _find_return()) is None:
-        return usual if _has_transaction(usual) else None
+    if (returned := _find_returned_task()) is None:
+        return django_connection if _has_transaction(django_connection) else None
     # A handler such as on_success() may have a transaction of its own.
-    will_commit = usual.in_atomic_block and usual.commit_on_exit
-    return usual if will_commit and usual.atomic_blocks[0] not in returned.blocks else None
+    will_commit = django_connection.in_atomic_block and django_connection.commit_on_exit
+    if will_commit and django_connection.atomic_blocks[0] not in returned.blocks:
+        return django_connection
+    return None
 
 
 def joins_transaction() -> bool:
@@ -75,30 +79,33 @@ def connection_for_send(alias: str) -> AbstractContextManager[BaseDatabaseWrappe
     """Lend the connection for a write that belongs to the caller's transaction, if it has one."""
     if (joined := joined_connection(alias)) is not None:
         return nullcontext(joined)
-    usual = connections[alias]
-    if _is_in_task() or (usual.connection is None and (keeps_connections() or is_sender())):
+    django_connection = connections[alias]
+    if _is_in_task() or (
+        django_connection.connection is None and (keeps_connections() or is_sender())
+    ):
         return connection_outside_transaction(alias)
     # Row-level security may depend on the caller's session.
-    return nullcontext(usual)
+    return nullcontext(django_connection)
 
 
 @contextmanager
 def connection_outside_transaction(alias: str) -> Iterator[BaseDatabaseWrapper]:
     """Lend a connection that isn't in the caller's transaction, unless that is a TestCase's."""
-    usual = connections[alias]
-    if (borrowed := getattr(usual, _BORROWED, None)) is not None:
+    django_connection = connections[alias]
+    if (borrowed := getattr(django_connection, _BORROWED, None)) is not None:
         yield borrowed
-    elif _is_suitable(usual):
-        yield usual
+    elif _can_lend(django_connection):
+        yield django_connection
     else:
         with clean_connection(alias) as clean:
-            # Before any standing_in(), because it runs the receivers of connection_created.
+            # Connect before any standing_in(): connecting runs the project's receivers of
+            # connection_created, which must see Django's own connection.
             clean.ensure_connection()
             try:
-                setattr(usual, _BORROWED, clean)
+                setattr(django_connection, _BORROWED, clean)
                 yield clean
             finally:
-                setattr(usual, _BORROWED, None)
+                setattr(django_connection, _BORROWED, None)
 
 
 @contextmanager
@@ -115,19 +122,20 @@ def standing_in(connection: BaseDatabaseWrapper) -> Iterator[None]:
         connections[connection.alias] = previous
 
 
-def _is_suitable(usual: BaseDatabaseWrapper) -> bool:
-    if is_in_test(usual):
+def _can_lend(django_connection: BaseDatabaseWrapper) -> bool:
+    """Return whether Django's own connection will do for ``connection_outside_transaction``."""
+    if is_in_test(django_connection):
         return True
-    if _has_transaction(usual) or keeps_connections() or has_returned():
+    if _has_transaction(django_connection) or keeps_connections() or has_returned():
         return False
     # A test runner has to see the queries, to count or to forbid them.
-    return is_test_run() or (usual.connection is not None and not _is_in_task())
+    return is_test_run() or (django_connection.connection is not None and not _is_in_task())
 
 
 def _has_transaction(connection: BaseDatabaseWrapper) -> bool:
     """Like ``is_in_transaction``, and also after a ``BEGIN`` that Django doesn't know of."""
     session = connection.connection
-    is_open = session is not None and session.info.transaction_status in _OPEN
+    is_open = session is not None and session.info.transaction_status in _OPEN_STATUSES
     return is_open or is_in_transaction(connection)
 
 
@@ -136,6 +144,6 @@ def _is_in_task() -> bool:
     return context is not None and task_id_of(claimed_meta(context)) is not None
 
 
-def _find_return() -> _Return | None:
+def _find_returned_task() -> _ReturnedTask | None:
     last = _last_return.get()
     return last if last is not None and last.context is running_job() else None

@@ -39,7 +39,7 @@ _SENDER_NAME: Final = "pgjobs-celery"
 ONE_RETRY: Final = {"max_retries": 1}
 
 
-class _Kept(threading.local):
+class _KeptConnections(threading.local):
     """The connections that a worker's child process keeps open, and when each was last used."""
 
     def __init__(self) -> None:
@@ -47,7 +47,7 @@ class _Kept(threading.local):
         self.by_alias: dict[str, tuple[BaseDatabaseWrapper, float]] = {}
 
 
-_kept: Final = _Kept()
+_kept: Final = _KeptConnections()
 
 #: By process id and alias. A forked child neither uses nor closes its parent's.
 _shared_by_process: Final[dict[tuple[int, str], SharedConnections]] = {}
@@ -117,7 +117,7 @@ def clean_connection(alias: str) -> AbstractContextManager[BaseDatabaseWrapper]:
     if is_test_run():
         # The runner changes the settings, and copies and drops databases.
         return closing(_new_connection(alias))
-    return _shared(os.getpid(), alias).borrow()
+    return _get_shared_connections(os.getpid(), alias).borrow()
 
 
 @contextmanager
@@ -132,7 +132,7 @@ def _borrow_kept(alias: str) -> Iterator[BaseDatabaseWrapper]:
         raise
 
 
-def _shared(pid: int, alias: str) -> SharedConnections:
+def _get_shared_connections(pid: int, alias: str) -> SharedConnections:
     # Not functools.cache, which would give each of several first callers its own.
     return _shared_by_process.get((pid, alias)) or _shared_by_process.setdefault(
         (pid, alias), SharedConnections(partial(_new_connection, alias))
@@ -142,7 +142,8 @@ def _shared(pid: int, alias: str) -> SharedConnections:
 @contextmanager
 def closing_new_connections() -> Iterator[None]:
     """Close Django's connections to the shards after a block, if the block has opened them."""
-    unused = [one for alias in get_shards() if (one := connections[alias]).connection is None]
+    shard_connections = [connections[alias] for alias in get_shards()]
+    unused = [connection for connection in shard_connections if connection.connection is None]
     try:
         yield
     finally:
@@ -160,7 +161,7 @@ def call_retrying(function: Callable[[], T], policy: Mapping[str, Any]) -> T:
 
 
 def is_in_test(connection: BaseDatabaseWrapper) -> bool:
-    """Return whether a connection is in a TestCase's transaction, or a job that it runs."""
+    """Return whether a connection is in a TestCase's transaction, or borrows one that is."""
     blocks = getattr(connection, "_lender", connection).atomic_blocks
     return any(getattr(block, "_from_testcase", False) for block in blocks)
 
@@ -171,14 +172,15 @@ def is_in_hub() -> bool:
     # A hub is never a thread's first greenlet, and asking for it there would create one.
     if greenlet is None or (current := greenlet.getcurrent()).parent is None:
         return False
-    gevent, eventlet = sys.modules.get("gevent.hub"), sys.modules.get("eventlet.hubs")
+    gevent = sys.modules.get("gevent.hub")
+    eventlet = sys.modules.get("eventlet.hubs")
     if gevent and isinstance(current, gevent.Hub):
         return True
     return bool(eventlet and current is eventlet.get_hub().greenlet)
 
 
 def call_blocking(function: Callable[[], T]) -> T:
-    """Call a function that runs queries, even from a coroutine, where it commits at once."""
+    """Call a function that runs queries. From a coroutine, they commit in another thread."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:

@@ -92,7 +92,8 @@ def _run(job: NewJob, worker_id: WorkerId) -> None:
             stored = [EndedJob(success.id, JobStatus.COMPLETED, None)]
         case UnsuccessfulEnding() as ending:
             stored = _adopt(job, ending, worker_id, reserved.now)
-    report, attempt.report = attempt.report, None
+    report = attempt.report
+    attempt.report = None
     if stored and report:
         report(stored[0])
 

@@ -16,15 +16,15 @@ from .secret_arguments import mask_call
 
 def without_secrets(call: TaskCall) -> TaskCall:
     """Mask the values that look like secrets."""
-    return mask_call(call, _parameters_of(call))
+    return mask_call(call, _task_parameters(call))
 
 
 def show_call(call: TaskCall) -> dict[str, Any]:
     """Return the arguments for people to read: by name, and with their secrets masked."""
-    return readable_arguments(without_secrets(call), _parameters_of(call))
+    return readable_arguments(without_secrets(call), _task_parameters(call))
 
 
-def _parameters_of(call: TaskCall) -> Sequence[str]:
+def _task_parameters(call: TaskCall) -> Sequence[str]:
     definition = registry.load(call.name)
     return definition.task_parameters if definition else ()
 
@@ -50,11 +50,11 @@ def readable_arguments(call: TaskCall, parameters: Sequence[str] = ()) -> dict[s
     if call.args is not None and call.kwargs is not None:
         named = name_arguments(call.args, call.kwargs, parameters)
         with suppress(RecursionError):
-            return {name: _plain(value) for name, value in named.items()}
+            return {name: _unwrap(value) for name, value in named.items()}
     return {"argsrepr": call.args_repr, "kwargsrepr": call.kwargs_repr}
 
 
-def _plain(value: Any) -> Any:
+def _unwrap(value: Any) -> Any:
     """Replace kombu's wrappers for dates, decimals and UUIDs by their text."""
     match value:
         case {"__type__": "uuid", "__value__": {"hex": str(digits)}}:
@@ -63,7 +63,7 @@ def _plain(value: Any) -> Any:
         case {"__type__": "date" | "datetime" | "decimal" | "time", "__value__": str(text)}:
             return text
         case dict():
-            return {key: _plain(item) for key, item in value.items()}
+            return {key: _unwrap(nested) for key, nested in value.items()}
         case list():
-            return [_plain(item) for item in value]
+            return [_unwrap(element) for element in value]
     return value

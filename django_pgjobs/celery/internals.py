@@ -22,7 +22,8 @@ from celery.worker import state as worker_state
 
 from ..adapters import Assumption
 
-#: The attributes that we read, patch or override, by owner. An override would silently go unused.
+#: The attributes that we read, patch or override, by owner. They are checked, because an override
+#: of a method that Celery has renamed would silently go unused.
 CLIENT_NAMES: Final = {
     "celery.backends.base:KeyValueStoreBackend": "_store_result _get_result_meta",
     "celery.backends.base:Backend": "_ensure_not_eager",
@@ -139,7 +140,7 @@ def forbid_waiting() -> None:
 
 def build_tracer(task: Any, hostname: str) -> Any:
     """Return the function that runs a task, stores its result and sends its signals."""
-    # By the module's attribute, which Sentry replaces.
+    # Look it up on the module at each call, because Sentry replaces it there.
     return trace.build_tracer(task.name, task, task.app.loader, hostname, app=task.app)
 
 
@@ -210,7 +211,7 @@ def is_revoked(task_id: str) -> bool:
 
 
 def forget_revocation(task_id: str) -> None:
-    """Let such a task run."""
+    """Make this process forget that a task was revoked or has expired, so that it can run."""
     worker_state.revoked.discard(task_id)
 
 
@@ -258,8 +259,10 @@ def fail_chord_body(backend: Any, body: Any, error: BaseException) -> None:
         backend.chord_error_from_stack(body if body.id else body.clone(task_id=uuid()), error)
     elif hasattr(backend, "_handle_group_chord_error"):
         # Celery would also revoke the group's tasks, which then couldn't run after a redrive.
-        results, body = body.freeze(), copy(body)
-        results.revoke, body.freeze = lambda: None, lambda: results
+        results = body.freeze()
+        body = copy(body)
+        results.revoke = lambda: None
+        body.freeze = lambda: results
         backend.chord_error_from_stack(body, error)
     else:
         for member in body.tasks:
@@ -273,8 +276,9 @@ def is_lazy(members: Any) -> bool:
 
 def list_receivers(name: str) -> list[Any]:
     """Return the receivers of one of Celery's signals, for any sender."""
-    found = (one() if isinstance(one, ref) else one for _, one in getattr(signals, name).receivers)
-    return [one for one in found if one is not None]
+    entries = getattr(signals, name).receivers
+    receivers = (receiver() if isinstance(receiver, ref) else receiver for _, receiver in entries)
+    return [receiver for receiver in receivers if receiver is not None]
 
 
 def has_succeeded(backend: Any, task_id: str) -> bool:
@@ -314,7 +318,10 @@ def queue_of(task: Any) -> str:
 
 
 def _copy_amqp(app: Any) -> Any:
-    """The original caches its queues and routes when they are read, and ignores later settings."""
+    """Return a copy of ``app.amqp`` that is safe to read.
+
+    The original caches its queues and routes when they are read, and then ignores later settings.
+    """
     return copy(app.amqp)
 
 
@@ -359,12 +366,13 @@ def keep_sent_tasks(pool: Any) -> None:
     """
     if not _is_async_prefork(pool):
         return
-    flush, results = pool.flush, pool._pool._cache
+    flush = pool.flush
+    results = pool._pool._cache
 
     def flush_unsent() -> None:
-        sent = {key: one for key, one in results.items() if one._write_to}
+        sent = {key: result for key, result in results.items() if result._write_to}
         flush()
-        results.update({key: one for key, one in sent.items() if not one.ready()})
+        results.update({key: result for key, result in sent.items() if not result.ready()})
 
     pool.flush = flush_unsent
 
@@ -391,7 +399,7 @@ def read_results_promptly(pool: Any) -> None:
 
 
 def prevent_resending(pool: Any) -> None:
-    """Keep a started prefork pool from running a task again after it has killed its child.
+    """Keep a started prefork pool from resending a task that has killed the child that ran it.
 
     The pool resends a task that a dead child hasn't accepted. But if the child dies while the pool
     is replacing another one, its acceptance may still be unread.

@@ -48,7 +48,7 @@ logger = logging.getLogger("django_pgjobs")
 TASK: Final = "django_pgjobs.run"
 
 #: The fields of a job that are sent in its message.
-_SENT: Final = (
+_SENT_FIELDS: Final = (
     "job_name",
     "queue",
     "tenant_id",
@@ -96,7 +96,8 @@ def hand_over(get_result: GetResult) -> GetResult:
     """Middleware that sends a claimed job to the broker instead of running it."""
 
     def middleware(context: JobContext) -> Any:
-        return (_may_hand_over(context) and _hand_over(context)) or get_result(context)
+        receipt = _may_hand_over(context) and _hand_over(context)
+        return receipt or get_result(context)
 
     async def amiddleware(context: JobContext) -> Any:
         receipt = _may_hand_over(context) and await sync_to_async(_hand_over)(context)
@@ -107,8 +108,8 @@ def hand_over(get_result: GetResult) -> GetResult:
 
 def _may_hand_over(context: JobContext) -> bool:
     # A retry would restart its attempt count, and a schedule tracks the row of its last job.
-    is_wanted = context.queue in get_settings().celery_queues
-    return is_wanted and context.attempt == 1 and context.slot is None
+    is_celery_queue = context.queue in get_settings().celery_queues
+    return is_celery_queue and context.attempt == 1 and context.slot is None
 
 
 def _hand_over(context: JobContext) -> dict[str, str] | None:
@@ -128,22 +129,23 @@ def _hand_over(context: JobContext) -> dict[str, str] | None:
     # Each delivery of a message gets a new id.
     row["meta"] = (row["meta"] or {}) | {UID: context.uid}
     texts = {name: encode(row[name]) for name in ("payload", "meta") if row[name] is not None}
-    job, key = NewJob(**(row | texts)), f"celery-{context.uid}"
+    job = NewJob(**(row | texts))
+    key = f"celery-{context.uid}"
     return {"handed_over_as": key} if belongs_to_lane(job) and _publish(job, key) else None
 
 
 def belongs_to_lane(job: NewJob) -> bool:
     """Return whether this process's settings and job definitions route a job to Celery."""
     definition = registry.find(job.job_name)
-    is_wanted = job.queue in get_settings().celery_queues
-    return is_wanted and definition is not None and not _needs_row(job, definition)
+    is_celery_queue = job.queue in get_settings().celery_queues
+    return is_celery_queue and definition is not None and not _needs_row(job, definition)
 
 
 def _needs_row(job: NewJob, definition: JobDefinition) -> bool:
     """Return whether a job relies on a guarantee that a broker cannot provide."""
     return bool(
         # It has a start or expiry time, a key, a group, a batch, dependencies or dependents.
-        job != NewJob(**_message_of(job))
+        job != NewJob(**_message_fields(job))
         # It must never run twice, and a broker may deliver it twice.
         or job.max_attempts == 1
         # Without a row, the sweep for unused payload files would delete its file.
@@ -158,8 +160,8 @@ def _needs_row(job: NewJob, definition: JobDefinition) -> bool:
     )
 
 
-def _message_of(job: NewJob) -> dict[str, Any]:
-    return {name: getattr(job, name) for name in _SENT}
+def _message_fields(job: NewJob) -> dict[str, Any]:
+    return {name: getattr(job, name) for name in _SENT_FIELDS}
 
 
 def _publish_or_enqueue(job: NewJob) -> None:
@@ -191,8 +193,11 @@ def _publish(job: NewJob, key: str) -> bool:
 
 def _send_task(app: Any, job: NewJob, key: str) -> None:
     seconds = app.conf.broker_transport_options.get("socket_timeout") or _TIMEOUT_SECONDS
-    with _pool_of(app, seconds, os.getpid()).acquire(block=True, timeout=seconds) as connection:
-        was_open, started = connection.connected, monotonic()
+    with _connection_pool(app, seconds, os.getpid()).acquire(
+        block=True, timeout=seconds
+    ) as connection:
+        was_open = connection.connected
+        started = monotonic()
         try:
             _send_on(connection, app, job, key, seconds)
         except Exception:
@@ -208,7 +213,7 @@ def _send_on(connection: Any, app: Any, job: NewJob, key: str, seconds: float) -
         connect(connection, reply_seconds=seconds)
         app.send_task(
             TASK,
-            kwargs=_message_of(job),
+            kwargs=_message_fields(job),
             # Celery's logs and monitors show these in place of the task name and arguments.
             shadow=job.job_name,
             kwargsrepr="{…}",
@@ -228,8 +233,8 @@ def _send_on(connection: Any, app: Any, job: NewJob, key: str, seconds: float) -
 
 
 @cache
-def _pool_of(app: Any, seconds: float, pid: int) -> Any:
-    """Return a process's connections. Those in the app's own pool would wait forever."""
+def _connection_pool(app: Any, seconds: float, pid: int) -> Any:
+    """Return this process's pool of broker connections. Those of the app's pool never time out."""
     defaults = default_transport_options(connect_seconds=seconds, reply_seconds=seconds)
     options = {**defaults, **app.conf.broker_transport_options}
     return app.connection_for_write(transport_options=options).Pool(app.conf.broker_pool_limit)

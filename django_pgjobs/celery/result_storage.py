@@ -1,6 +1,6 @@
 """Store and await the states of Celery tasks, in the jobs' database on the first shard.
 
-One shard has them all, because a task id names none.
+One shard stores them all, because a task id doesn't say which shard the task is on.
 
 States are written outside the caller's transaction, as with any other backend: ``update_state()``
 is visible at once, and a rollback doesn't undo it. Only a revoke joins the transaction.
@@ -38,7 +38,7 @@ T = TypeVar("T")
 _PAUSE_SHARE: Final = 0.1
 _SHORTEST_PAUSE: Final = 0.005
 
-_joined: Final = UncommittedKeys("pgjobs_joined_results")
+_joined_keys: Final = UncommittedKeys("pgjobs_joined_results")
 
 
 class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
@@ -54,7 +54,7 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
         return "pgjobs://"
 
     def encode(self, data: Any) -> Any:
-        # Celery often stores a state without naming its task, so those of all tasks are sealed.
+        # Celery often stores a state without naming its task, so all states are encrypted.
         encoded = super().encode(data)
         return encrypt_bytes(ensure_bytes(encoded)) if encrypts_results() else encoded
 
@@ -65,25 +65,25 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
         return self.mget([key])[0]
 
     def mget(self, keys: Sequence[str]) -> list[bytes | None]:
-        texts = [_storable(key) for key in keys]
+        texts = [_escape_key(key) for key in keys]
         # One retry replaces a stale connection. More would hang a web request during an outage.
-        found = self._execute(
+        values = self._execute(
             lambda connection: read_results(connection, texts), keys, max_retries=1
         )
-        return [found.get(text) for text in texts]
+        return [values.get(text) for text in texts]
 
     def set(self, key: str, value: bytes | str) -> None:
         self._save(key, value, kept=expiry_of(self.expires))
 
     def delete(self, key: str) -> None:
-        self._execute(lambda connection: delete_result(connection, _storable(key)), [key])
+        self._execute(lambda connection: delete_result(connection, _escape_key(key)), [key])
 
     def join_transaction(self, connection: BaseDatabaseWrapper, task_id: str) -> None:
         """Read and write a task's state in the open transaction, until that ends.
 
         After the first write, ``forget()`` on another connection would wait forever for the row.
         """
-        _joined.add(connection, [self.get_key_for_task(task_id)])
+        _joined_keys.add(connection, [self.get_key_for_task(task_id)])
 
     def _store_result(
         self,
@@ -95,8 +95,9 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
         **kwargs: Any,
     ) -> Any:
         if state == states.RETRY and is_in_hub():
-            # A cold shutdown's signal handler is cancelling tasks, and an error would spare the
-            # rest. The end of the job decides the task's state.
+            # Celery's signal handler is cancelling tasks in a cold shutdown. The hub can't run a
+            # query, and an error would leave the other tasks running. The end of the job decides
+            # the task's state.
             return result
         # Celery's version reads the state first, and then may overwrite a concurrent success.
         meta = self._get_result_meta(result, state, traceback, request)
@@ -114,7 +115,7 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
     ) -> None:
         self._execute(
             lambda connection: save_result(
-                connection, _storable(key), ensure_bytes(value), is_success=is_success, kept=kept
+                connection, _escape_key(key), ensure_bytes(value), is_success=is_success, kept=kept
             ),
             [key],
         )
@@ -129,7 +130,7 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
 
         def execute() -> T:
             joined = joined_connection(first_shard())
-            if joined is not None and _joined.has_any(joined, keys):
+            if joined is not None and _joined_keys.has_any(joined, keys):
                 return statement(joined)
             with connection_outside_transaction(first_shard()) as connection:
                 return statement(repaired(connection))
@@ -152,7 +153,7 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
         self._ensure_not_eager()
         for _, meta in self.get_many([result.id], timeout, **options):
             if meta["status"] == states.FAILURE and (on_interval := options.get("on_interval")):
-                # It raises the error of a parent, which is the cause.
+                # Celery's callback raises the error of a failed parent, which is the real cause.
                 on_interval()
             result._maybe_set_cache(meta)
         return result.maybe_throw(propagate=propagate, callback=callback)
@@ -175,7 +176,8 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
             for (task_id, previous), value in zip(list(last_seen.items()), values, strict=True):
                 if value is None or value == previous:
                     continue
-                last_seen[task_id], meta = value, self.decode_result(value)
+                last_seen[task_id] = value
+                meta = self.decode_result(value)
                 if on_message:
                     on_message(meta)
                 if meta["status"] in states.READY_STATES:
@@ -195,7 +197,7 @@ def _pace(
         yield
         waited = monotonic() - started
         is_late = timeout is not None and waited >= timeout
-        # Not at every poll, because it reads the state of each parent.
+        # Not at every poll, because on_interval() reads the state of each parent.
         if on_interval and (is_late or monotonic() - ticked >= interval):
             on_interval()
             ticked = monotonic()
@@ -219,6 +221,6 @@ def expiry_of(seconds: float | None) -> timedelta | None:
     return timedelta(seconds=float(seconds)) if seconds else None
 
 
-def _storable(key: str) -> str:
+def _escape_key(key: str) -> str:
     """Escape what PostgreSQL's text can't hold. A task id often comes straight from a URL."""
     return key.encode(errors="backslashreplace").decode().replace("\0", "\\x00")

@@ -99,15 +99,17 @@ class ResultBackend(ResultStorage):
 
     @property
     def _chord_kept(self) -> timedelta | None:
-        if (given := self.app.conf.get("result_chord_expires")) is not None:
-            return expiry_of(self.prepare_expires(given))
+        if (expires := self.app.conf.get("result_chord_expires")) is not None:
+            return expiry_of(self.prepare_expires(expires))
         kept = expiry_of(self.expires)
         return kept and max(kept, _CHORD_KEPT)
 
     def apply_chord(self, header_result_args: Sequence[Any], body: Any, **kwargs: Any) -> None:
         group_id, members = header_result_args[:2]
-        if not internals.is_lazy(members) and any(isinstance(m, ResultSet) for m in members):
-            shape = self.encode([_shape_of(member) for member in members])
+        if not internals.is_lazy(members) and any(
+            isinstance(member, ResultSet) for member in members
+        ):
+            shape = self.encode([_nested_ids(member) for member in members])
             self._save(self.get_key_for_chord(group_id), shape, kept=self._chord_kept)
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
@@ -140,20 +142,20 @@ class ResultBackend(ResultStorage):
         body = maybe_signature(request.chord, app=self.app)
         try:
             try:
-                self._retry(lambda: self._count(part, body))
+                self._retry(lambda: self._count_member(part, body))
             except _MemberFailed as failed:
                 # The member isn't counted yet, so after a crash its next run reports this again.
-                self._fail(part.group_id, body, *failed.args)
-                self._retry(lambda: self._count(part, body, is_reported=True))
+                self._fail_chord(part.group_id, body, *failed.args)
+                self._retry(lambda: self._count_member(part, body, is_reported=True))
         except ChordError as error:
-            self._fail(part.group_id, body, error)
+            self._fail_chord(part.group_id, body, error)
             self._retry(lambda: self._delete_chord(part.group_id))
 
     def is_awaited_by_chord(self, request: Context) -> bool:
         """Return whether a running member has yet to report to its chord."""
         return not request.get("has_returned_to_chord")
 
-    def _count(self, part: ChordPart, body: Any, *, is_reported: bool = False) -> None:
+    def _count_member(self, part: ChordPart, body: Any, *, is_reported: bool = False) -> None:
         """Count a member, and send the body if all have succeeded.
 
         Raises:
@@ -181,9 +183,10 @@ class ResultBackend(ResultStorage):
         self._send_body(body, values, shape)
         self._retry(lambda: self._delete_chord(part.group_id))
 
-    def _fail(self, group_id: str, body: Any, error: ChordError) -> None:
+    def _fail_chord(self, group_id: str, body: Any, error: ChordError) -> None:
         """Fail the body and what waits for it. Errbacks run here, so don't hold the lock."""
-        # The member has reported its own error, unless that is in its ``throws``.
+        # A failed member has logged its own error, unless that is in its ``throws``. So a chord's
+        # error that only repeats it is logged as INFO.
         level = logging.INFO if vars(error).pop(_IS_ECHO, False) else logging.ERROR
         logger.log(level, "Chord %r raised: %r", group_id, error, exc_info=error)
         internals.fail_chord_body(self, _without_outer_errbacks(body), error)
@@ -200,13 +203,13 @@ class ResultBackend(ResultStorage):
     @contextmanager
     def _locked(self, group_id: str) -> Iterator[BaseDatabaseWrapper]:
         """Lock a chord in a transaction that ``delay()`` joins."""
-        usual = connections[first_shard()]
+        django_connection = connections[first_shard()]
         with (
-            connection_outside_transaction(usual.alias) as connection,
+            connection_outside_transaction(django_connection.alias) as connection,
             standing_in(repaired(connection)),
             locked_chord(connection, group_id, kept=self._chord_kept),
             # Sending the body runs the project's routers and receivers.
-            standing_in(usual),
+            standing_in(django_connection),
         ):
             yield connection
 
@@ -262,12 +265,18 @@ def _without_outer_errbacks(body: Any) -> Any:
     if not outer:
         return body
     linked = maybe_list(body.options.get("link_error")) or ()
-    return body.clone(link_error=[one for one in linked if one not in maybe_list(outer)])
+    return body.clone(
+        link_error=[errback for errback in linked if errback not in maybe_list(outer)]
+    )
 
 
-def _shape_of(result: Any) -> Any:
+def _nested_ids(result: Any) -> Any:
     """Return a task's id, or nested lists of ids for a group."""
-    return [_shape_of(m) for m in result.results] if isinstance(result, ResultSet) else result.id
+    return (
+        [_nested_ids(member) for member in result.results]
+        if isinstance(result, ResultSet)
+        else result.id
+    )
 
 
 def end_steps(
@@ -278,18 +287,23 @@ def end_steps(
     Celery leaves the members of groups pending, and a group's ``get()`` doesn't look at its
     parents, so it would wait forever: https://github.com/celery/celery/issues/6437
     """
-    for task in (task for step in chain or () for task in _awaited_tasks(step)):
-        backend.store_result(task.id, error, state, traceback, request=task)
-        # Celery may have counted it already, and other backends would count it twice.
-        if isinstance(backend, ResultBackend):
-            backend.on_chord_part_return(task, state, error)
+    for step in chain or ():
+        for task in _awaited_tasks(step):
+            backend.store_result(task.id, error, state, traceback, request=task)
+            # Celery may have counted it already, and other backends would count it twice.
+            if isinstance(backend, ResultBackend):
+                backend.on_chord_part_return(task, state, error)
 
 
 def _awaited_tasks(signature: Mapping[str, Any]) -> Iterator[Context]:
     """Yield a request for each task that the result of a signature may wait for."""
-    kind, inner = signature.get("subtask_type"), signature.get("kwargs") or {}
+    kind = signature.get("subtask_type")
+    inner = signature.get("kwargs") or {}
     if kind in {"chain", "chord", "group"}:
-        for member in [inner.get("body")] if kind == "chord" else inner.get("tasks", ()):
+        members = [inner.get("body")] if kind == "chord" else inner.get("tasks", ())
+        for member in members:
             yield from _awaited_tasks(member or {})
-    elif task_id := (options := signature.get("options", {})).get("task_id"):
+        return
+    options = signature.get("options", {})
+    if task_id := options.get("task_id"):
         yield Context({**signature, **options}, id=task_id, group=options.get("group_id"))

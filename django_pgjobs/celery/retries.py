@@ -29,7 +29,7 @@ logger: Final = logging.getLogger("django_pgjobs.worker")
 
 @dataclass(slots=True)
 class HeldRetry:
-    """A retry of the task that runs in ``context``. ``payload`` is its message as a job has it."""
+    """A retry of the task that runs in ``context``. ``payload`` encodes its message for a job."""
 
     context: JobContext
     outgoing: Outgoing
@@ -38,7 +38,7 @@ class HeldRetry:
     _replaced: str | None = None
 
     def save(self) -> None:
-        """Write it to the job's row. Don't wait out an outage: the job's outcome has it too."""
+        """Save the retry in the job's row. Give up in an outage: the job's outcome has it too."""
         if self._replaced is not None:
             return
         context = self.context
@@ -58,7 +58,10 @@ class HeldRetry:
         )
 
     def send(self) -> None:
-        """Send it as a new job, unless the lease is lost and the task's job has become it."""
+        """Send the retry as a new job.
+
+        If the lease is lost, the task's job continues with the saved retry, so nothing is sent.
+        """
         if self._replaced is not None:
             is_withdrawn = outlast_outage(self.context, partial(self._withdraw, self._replaced))
             if not is_withdrawn:

@@ -61,7 +61,8 @@ class TaskRun:
 
     def start(self, *, is_dry_run: bool = False) -> TaskState:
         """Acknowledge the task unless it has ``acks_late``. Raise the outcome if it can't run."""
-        context, headers = self.context, self.envelope["headers"]
+        context = self.context
+        headers = self.envelope["headers"]
         task = ClaimedTask(
             context.id, context._fence_token, str(headers["id"]), stamps_of(headers)
         )
@@ -87,7 +88,7 @@ class TaskRun:
 
     @contextmanager
     def protecting_retry(self) -> Iterator[None]:
-        """Let a retry stand although a handler or the result backend raises in the block."""
+        """Keep the task's retry even if a handler or the result backend raises in the block."""
         try:
             yield
         except Exception as error:
@@ -112,10 +113,11 @@ class TaskRun:
             self.replacement.delay()
         if (retry := self.retry) is not None:
             priority = self.envelope["properties"].get("priority") or 0
-            is_here = retry.outgoing.queue in {self.envelope["queue"], self.context.queue}
-            if isinstance(error, Retry) and is_here and retry.outgoing.priority == priority:
+            is_same_queue = retry.outgoing.queue in {self.envelope["queue"], self.context.queue}
+            if isinstance(error, Retry) and is_same_queue and retry.outgoing.priority == priority:
                 retry.continue_job(error)
-            # It goes elsewhere, or the task has gone on, as after retry(throw=False).
+            # The retry has another queue or priority, or the task kept running, as it does after
+            # retry(throw=False).
             retry.send()
         if self.is_requeued:
             raise Postponed(0) from error
@@ -134,8 +136,8 @@ def _note_stranded_chord(task: Any, task_id: str, retval: Any = None, **_: Any) 
     if run is None or not isinstance(retval, Ignore) or retval.args == (_REPLACED,):
         return
     request = task.request
-    later = (step.get("options", {}).get("chord") for step in request.chain or ())
-    if not (run.is_sent_again or request.is_eager) and (request.chord or any(later)):
+    later_chords = (step.get("options", {}).get("chord") for step in request.chain or ())
+    if not (run.is_sent_again or request.is_eager) and (request.chord or any(later_chords)):
         # The task may have called the backend itself. Only ours can tell that for certain.
         if hasattr(task.backend, "is_awaited_by_chord"):
             run.strands_chord = task.backend.is_awaited_by_chord(request)
@@ -162,7 +164,8 @@ def hold_retry(outgoing: Outgoing) -> bool:
 
     Inside ``atomic()``, the exception that ``retry()`` raises would roll back a new job.
     """
-    run, headers = current_run.get(), outgoing.headers
+    run = current_run.get()
+    headers = outgoing.headers
     if run is None or run.retry is not None:
         return False
     running = run.envelope["headers"]
@@ -204,7 +207,8 @@ def _wrap_retry() -> None:
             if run.is_encrypted:
                 error.args = (f"Can't retry {task.name}[{task.request.id}]",)
             raise
-        # The task goes on. With acks_late, a crash has to repeat this run, which then asks again.
+        # With throw=False the task keeps running. If it has acks_late, a crash must repeat this
+        # run, which calls retry() again, so the retry isn't saved.
         if not run.task.acks_late:
             run.save_retry()
         return unraised

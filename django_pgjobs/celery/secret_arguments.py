@@ -16,9 +16,9 @@ def find_in_call(call: TaskCall, parameters: Sequence[str]) -> str | None:
     """Name an argument that looks like a secret, including those of the tasks that follow."""
     if call.args is not None and call.kwargs is not None:
         return find_suspect(call.embed | name_arguments(call.args, call.kwargs, parameters))
-    if _reveals(call.args_repr, parameters):
+    if _reveals_secret(call.args_repr, parameters):
         return "args"
-    return "kwargs" if _reveals(call.kwargs_repr) else None
+    return "kwargs" if _reveals_secret(call.kwargs_repr) else None
 
 
 def mask_call(call: TaskCall, parameters: Sequence[str]) -> TaskCall:
@@ -26,10 +26,11 @@ def mask_call(call: TaskCall, parameters: Sequence[str]) -> TaskCall:
     if call.args is None or call.kwargs is None:
         return replace(
             call,
-            args_repr=REDACTED if _reveals(call.args_repr, parameters) else call.args_repr,
-            kwargs_repr=REDACTED if _reveals(call.kwargs_repr) else call.kwargs_repr,
+            args_repr=REDACTED if _reveals_secret(call.args_repr, parameters) else call.args_repr,
+            kwargs_repr=REDACTED if _reveals_secret(call.kwargs_repr) else call.kwargs_repr,
         )
-    args, kwargs = mask_positional(call.args, parameters), mask(call.kwargs)
+    args = mask_positional(call.args, parameters)
+    kwargs = mask(call.kwargs)
     kind = list if call.args_repr.startswith("[") else tuple
     return replace(
         call,
@@ -47,7 +48,7 @@ def _mask_summary(summary: str, values: object, masked: object) -> str:
     return repr(masked) if summary == repr(values) else REDACTED
 
 
-def _reveals(summary: str, parameters: Sequence[str] = ()) -> bool:
+def _reveals_secret(summary: str, parameters: Sequence[str] = ()) -> bool:
     # A summary can't be parsed, but its commas limit the number of arguments.
     passed = parameters[: summary.count(", ") + 1] if "'" in summary else ()
     like_json = re.sub(r" ?'", '"', summary).replace("(", "[")

@@ -17,8 +17,8 @@ SHARED_AT_MOST: Final = 4
 #: be waiting for a lock that the caller's own transaction holds.
 _LONGEST_WAIT: Final = 2.0
 
-#: Seconds that a connection may be idle. It is closed before twice as many have passed, which is
-#: within the five for which DROP DATABASE waits.
+#: Seconds that a connection may be idle. It is closed within twice this time, which is less than
+#: the five seconds for which DROP DATABASE waits for other sessions.
 _LINGER: Final = 2.0
 
 
@@ -26,7 +26,8 @@ class SharedConnections:
     """Lends the connections that ``create`` returns. A forked child needs its own instance."""
 
     def __init__(self, create: Callable[[], BaseDatabaseWrapper]) -> None:
-        self._create, self._pid = create, os.getpid()
+        self._create = create
+        self._pid = os.getpid()
         self._permits = threading.Semaphore(SHARED_AT_MOST)
         # Reentrant, because Celery stores results in signal handlers.
         self._lock = threading.RLock()
@@ -44,7 +45,8 @@ class SharedConnections:
                 yield connection
             except BaseException:
                 connection.close()
-                # After a restart of the server, each would use up one of the caller's retries.
+                # If the server has restarted, each idle connection is broken too, and would use up
+                # one of the caller's retries.
                 self._close_idle(0)
                 raise
             self._put_back(connection)

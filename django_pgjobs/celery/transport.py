@@ -58,7 +58,7 @@ def _as_broker() -> Iterator[None]:
         raise BrokerUnavailable(*error.args).with_traceback(error.__traceback__) from error
 
 
-def _ask(function: Callable[[], T]) -> T:
+def _run_retrying(function: Callable[[], T]) -> T:
     """Run a command that is safe to repeat."""
     with _as_broker():
         return call_blocking(lambda: call_retrying(function, ONE_RETRY))
@@ -69,11 +69,11 @@ def _job_queue(queue: str) -> str:
     return queue.replace("@", ":")[-63:].lstrip("_.:-") if queue.endswith(".dq2") else queue
 
 
-def _count(queue: str) -> int:
-    return _ask(lambda: control.count(_job_queue(queue)))
+def _count_ready(queue: str) -> int:
+    return _run_retrying(lambda: control.count(_job_queue(queue)))
 
 
-def _refusal(queue: str) -> ImproperlyConfigured:
+def _cannot_consume_error(queue: str) -> ImproperlyConfigured:
     return ImproperlyConfigured(
         f"Only celery worker can consume {queue!r} through the django-pgjobs transport. To see "
         "its tasks, use manage.py pgjobs_list."
@@ -96,7 +96,8 @@ class Channel(BusChannel):
             with _as_broker():
                 super().basic_publish(message, exchange, routing_key)
         elif "task" in message["headers"]:
-            for queue in self._route(exchange, routing_key) if exchange else [routing_key]:
+            queues = self._route(exchange, routing_key) if exchange else [routing_key]
+            for queue in queues:
                 outgoing = Outgoing(_job_queue(queue), message, self._options)
                 call_blocking(partial(self._send, outgoing))
         else:
@@ -130,10 +131,10 @@ class Channel(BusChannel):
                 super().basic_consume(queue, no_ack, *args, **kwargs)
             return
         if (worker := self.connection.worker) is None:
-            raise _refusal(queue)
-        for problem in queue_problems(_job_queue(queue)):
+            raise _cannot_consume_error(queue)
+        if (problem := next(iter(queue_problems(_job_queue(queue))), None)) is not None:
             raise ImproperlyConfigured(problem)
-        # As if without acks, so that kombu doesn't restore the messages: they have leases.
+        # Pass no_ack=True, so that kombu doesn't restore the messages: their leases cover that.
         super().basic_consume(queue, True, *args, **kwargs)
         worker.consume(
             _job_queue(queue), partial(self.connection.on_message_ready, self, queue=queue)
@@ -168,14 +169,14 @@ class Channel(BusChannel):
         queue = queue or f"amq.gen-{uuid4()}"
         if passive or queue in self._subscriptions:
             return queue_declare_ok_t(queue, self._size(queue), 0)
-        return Declaration(queue, _count)
+        return Declaration(queue, _count_ready)
 
     def queue_delete(
         self, queue: str, if_unused: bool = False, if_empty: bool = False, **kwargs: Any
     ) -> None:
         """Purge a queue and remove its bindings, unless a condition isn't met."""
         if not self.is_bus_queue(queue):
-            if if_unused and _ask(lambda: is_served(_job_queue(queue))):
+            if if_unused and _run_retrying(lambda: is_served(_job_queue(queue))):
                 return
             if not if_empty:
                 self._purge(queue)
@@ -184,16 +185,16 @@ class Channel(BusChannel):
     def basic_get(self, queue: str, no_ack: bool = False, **kwargs: Any) -> Any:
         """Return a message of the bus, or None if the queue is empty. Tasks can't be taken."""
         if not self.is_bus_queue(queue) and self._size(queue):
-            raise _refusal(queue)
+            raise _cannot_consume_error(queue)
         return super().basic_get(queue, no_ack, **kwargs)
 
     def _size(self, queue: str) -> int:
-        return len(self._inbox(queue)) if self.is_bus_queue(queue) else _count(queue)
+        return len(self._inbox(queue)) if self.is_bus_queue(queue) else _count_ready(queue)
 
     def _purge(self, queue: str) -> int:
         """Cancel the tasks that are ready to run in a queue, and return their number."""
         if not self.is_bus_queue(queue):
-            return _ask(lambda: revoking.purge(_job_queue(queue)))
+            return _run_retrying(lambda: revoking.purge(_job_queue(queue)))
         count = len(inbox := self._inbox(queue))
         inbox.clear()
         return count
@@ -217,6 +218,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         #: The ``CeleryWorker``, if this is the connection of a worker's consumer.
         self.worker: Any = None
         self._woken = threading.Event()
+        #: Writing a byte to this socket wakes Celery's event loop.
         self._bell: socket.socket | None = None
         self._registration = ExitStack()
 
@@ -230,7 +232,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
                     self._bell.send(b".")
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:
-        """Deliver one message in each turn of Celery's loop, which checks for shutdown between."""
+        """Deliver one message per turn of Celery's loop, which then checks for a shutdown."""
         self._registration.close()
         reader, self._bell = map(self._registration.enter_context, socket.socketpair())
 
@@ -265,13 +267,15 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         """Deliver one message. Raises TimeoutError if none arrives in time."""
         deadline = None if timeout is None else monotonic() + timeout
         while not self._deliver_one():
-            left = None if deadline is None else deadline - monotonic()
-            if any(one.has_all_replies for one in self.channels) or not self._woken.wait(left):
+            remaining = None if deadline is None else deadline - monotonic()
+            if any(channel.has_all_replies for channel in self.channels) or not self._woken.wait(
+                remaining
+            ):
                 raise TimeoutError
             self._woken.clear()
 
 
-# What the tables say to kombu's questions about a queue.
+# kombu's questions about a queue, answered from the tables.
 
 
 class Declaration(SimpleLazyObject, Sequence[Any]):  # type: ignore[type-arg]
@@ -280,7 +284,7 @@ class Declaration(SimpleLazyObject, Sequence[Any]):  # type: ignore[type-arg]
     Every sender declares its queues and ignores the answer. It must not have to count a backlog.
     """
 
-    #: As with Redis. A sender's database role can't see which queues a worker serves.
+    #: Always 0, as with Redis. A sender's database role can't see which queues a worker serves.
     consumer_count = 0
 
     def __init__(self, queue: str, count: Callable[[str], int]) -> None:

@@ -22,13 +22,15 @@ class UncommittedKeys:
     def add(self, connection: BaseDatabaseWrapper, keys: Iterable[str]) -> None:
         """Remember keys in a transaction that has written something."""
         current = read_transaction_id(connection)
-        owner, known = getattr(connection, self.attribute, (None, set[str]()))
-        if owner != current:
-            known = set()
-        known.update(keys)
-        setattr(connection, self.attribute, (current, known))
+        transaction_id, written_keys = getattr(connection, self.attribute, (None, set[str]()))
+        if transaction_id != current:
+            written_keys = set()
+        written_keys.update(keys)
+        setattr(connection, self.attribute, (current, written_keys))
 
     def has_any(self, connection: BaseDatabaseWrapper, keys: Iterable[str]) -> bool:
         """Return whether the open transaction has any of the keys. Unknown keys cost no query."""
-        owner, known = getattr(connection, self.attribute, (None, set[str]()))
-        return not known.isdisjoint(keys) and owner == read_transaction_id(connection)
+        transaction_id, written_keys = getattr(connection, self.attribute, (None, set[str]()))
+        return not written_keys.isdisjoint(keys) and transaction_id == read_transaction_id(
+            connection
+        )

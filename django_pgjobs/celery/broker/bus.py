@@ -36,7 +36,8 @@ from ...store.outages import is_unavailable
 
 logger: Final = logging.getLogger("django_pgjobs")
 
-#: Seconds between a process's batches, and between its polls with and without LISTEN.
+#: Seconds between a process's batches of writes, between its polls with LISTEN, and between its
+#: polls without LISTEN.
 _WRITE_EVERY: Final = 0.1
 _POLL_EVERY: Final = 1.0
 _POLL_UNNOTIFIED: Final = 0.2
@@ -44,7 +45,8 @@ _POLL_UNNOTIFIED: Final = 0.2
 #: Seconds between polls for urgent messages with LISTEN, which detect a dropped connection.
 _POLL_URGENT: Final = 10.0
 
-#: Seconds that a thread and its connection outlast their work. Celery's heartbeat comes every 2.
+#: Seconds for which an idle thread and its connection are kept. Celery's heartbeat, which is sent
+#: every 2 seconds, keeps them alive.
 _LINGER: Final = 3.0
 
 #: How many messages may wait in memory. Any more are dropped.
@@ -61,7 +63,7 @@ def bus_settings() -> PgJobsSettings:
 
 
 def pack(message: Any, exchange: str, routing_key: str, *, is_urgent: bool = True) -> BusMessage:
-    """Serialize a message. Any may quote a task's arguments, so with a key all are encrypted."""
+    """Serialize a message, and encrypt it if there is a key: it may quote a task's arguments."""
     stored = {"message": json.dumps(message)}
     if bus_settings().encryption_keys:
         stored = encrypt_arguments(stored, ["message"], job_name=exchange, tenant_id=0)
@@ -105,7 +107,8 @@ class Subscription:
         self.inbox: deque[dict[str, Any]] = deque(maxlen=_BACKLOG)
         self.wake: Callable[[], None] = lambda: None
         self.amend: Callable[[Any], Any] = lambda message: message
-        self._exchange, self._pattern = exchange, pattern
+        self._exchange = exchange
+        self._pattern = pattern
         self._since: str | None = None
         self._reader = _reader(os.getpid())
 
@@ -140,11 +143,12 @@ class Subscription:
             self.wake()
 
 
-class _OnDemand:
+class _OnDemandThread:
     """A thread that repeats a step. It and its connection exist only while ``work`` has items."""
 
     def __init__(self, work: Sized, *, listens: bool) -> None:
-        self._work, self._listens = work, listens
+        self._work = work
+        self._listens = listens
         self._lock = threading.Lock()
         self._thread: threading.Thread | None = None
 
@@ -159,11 +163,13 @@ class _OnDemand:
     def _run(self) -> None:
         from ...worker.outages import Outage  # noqa: PLC0415
 
-        settings, worked_at = bus_settings(), monotonic()
+        settings = bus_settings()
+        worked_at = monotonic()
         alias = settings.database
         options = SessionOptions.from_settings(settings, listens=self._listens)
         if self._listens and settings.listen_database:
-            alias, options = settings.listen_database, replace(options, keeps_state=True)
+            alias = settings.listen_database
+            options = replace(options, keeps_state=True)
         outage = Outage("Passing on Celery's events and commands failed")
         with closing(Session(alias, "pgjobs bus", options)) as session:
             while True:
@@ -185,7 +191,7 @@ class _OnDemand:
         raise NotImplementedError
 
 
-class _Reader(_OnDemand):
+class _Reader(_OnDemandThread):
     """Reads for all subscriptions of a process. After an outage, they catch up."""
 
     def __init__(self, pid: int) -> None:
@@ -197,7 +203,8 @@ class _Reader(_OnDemand):
         super().__init__(self.subscriptions, listens=True)
 
     def _step(self, session: Session) -> None:
-        connection, is_quiet = session.connection, False
+        connection = session.connection
+        is_quiet = False
         if not may_listen(connection):
             sleep(_POLL_UNNOTIFIED)
         elif connection is self._listening:
@@ -214,12 +221,13 @@ class _Reader(_OnDemand):
                 self._up_to_date.add(subscription)
 
 
-class _Writer(_OnDemand):
+class _Writer(_OnDemandThread):
     """Writes the backlog of a process in batches, and the rest of it when the process exits."""
 
     def __init__(self, pid: int) -> None:
         self.backlog: deque[BusMessage] = deque(maxlen=_BACKLOG)
-        self._writing, self._pid = threading.Lock(), pid
+        self._writing = threading.Lock()
+        self._pid = pid
         super().__init__(self.backlog, listens=False)
         atexit.register(self._write_rest)
         # The children of the prefork pool skip atexit.
@@ -247,6 +255,6 @@ class _Writer(_OnDemand):
                     raise
 
 
-# One of each by process id, because threads don't survive a fork.
+# Each process has its own reader and writer, cached by process id: threads don't survive a fork.
 _reader: Final = cache(_Reader)
 _writer: Final = cache(_Writer)

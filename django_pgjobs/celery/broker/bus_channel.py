@@ -30,7 +30,7 @@ from .options import TransportOptions
 
 #: The replies to commands, by queue. kombu starts to consume them only after it has sent the
 #: command, and on another channel.
-_awaited: Final[dict[str, bus.Subscription]] = {}
+_awaited_replies: Final[dict[str, bus.Subscription]] = {}
 
 
 class BusChannel(virtual.Channel):  # type: ignore[misc]
@@ -71,15 +71,15 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
 
     @property
     def has_all_replies(self) -> bool:
-        """Whether this channel waits for replies although the tables have given them all."""
-        return any(not one.is_open for one in self._subscriptions.values())
+        """Whether this channel waits for replies that have all been built from the tables."""
+        return any(not subscription.is_open for subscription in self._subscriptions.values())
 
     def basic_publish(
         self, message: dict[str, Any], exchange: str, routing_key: str, **kwargs: Any
     ) -> None:
         """Publish a message to an exchange of the bus."""
         self._inplace_augment_message(message, exchange, routing_key)
-        # NOTIFY serializes commits, so receivers poll for events.
+        # Events get no notification, because NOTIFY serializes commits. Receivers poll for them.
         is_event = _is_for_events(exchange)
         packed = bus.pack(message, exchange, routing_key, is_urgent=not is_event)
         send = partial(call_blocking, partial(bus.send, packed))
@@ -88,13 +88,13 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
         elif is_event or "ticket" in message["headers"]:
             bus.send_soon(packed)
         elif exchange.endswith(".pidbox"):
-            self._command(self.Message(message, channel=self), packed)
+            self._handle_command(self.Message(message, channel=self), packed)
         elif self._options.is_immediate(message["headers"].get("task", "")):
             send()
         else:
             _after_commit(send)
 
-    def _command(self, message: Any, packed: BusMessage) -> None:
+    def _handle_command(self, message: Any, packed: BusMessage) -> None:
         """Answer a command for our own workers, and broadcast it if Celery's are running."""
         message.accept = {message.content_type}
         command = message.decode()
@@ -105,7 +105,7 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
                 call_blocking(partial(send, packed))
             return
         replies = bus.Subscription(reply_to["exchange"], re.escape(reply_to["routing_key"]))
-        replies.inbox.extend(self._reply(message, one) for one in answer.replies)
+        replies.inbox.extend(self._build_reply(message, body) for body in answer.replies)
         if answer.waiting:
             replies.amend = partial(self._add_waiting, message, answer)
         if answer.is_for_celery:
@@ -115,9 +115,9 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
             except BaseException:
                 replies.close()
                 raise
-        _awaited["{routing_key}.{exchange}".format(**reply_to)] = replies
+        _awaited_replies["{routing_key}.{exchange}".format(**reply_to)] = replies
 
-    def _reply(self, command: Any, body: dict[str, Any]) -> dict[str, Any]:
+    def _build_reply(self, command: Any, body: dict[str, Any]) -> dict[str, Any]:
         serializer = serialization.registry.type_to_name[command.content_type]
         content_type, encoding, data = serialization.dumps(body, serializer)
         headers = {"ticket": command.payload["ticket"]}
@@ -126,15 +126,18 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
         return raw
 
     def _add_waiting(self, command: Any, answer: control.Answer, raw: Any) -> Any:
+        """Add the waiting tasks to a Celery worker's reply, if it answers this command."""
         if raw["headers"].get("ticket") != command.payload["ticket"]:
             return raw
         reply = self.Message(raw, channel=self, accept=command.accept).decode()
-        return self._reply(command, {node: answer.add_waiting(reply[node]) for node in reply})
+        return self._build_reply(
+            command, {node: answer.add_waiting(reply[node]) for node in reply}
+        )
 
     def basic_consume(self, queue: str, *args: Any, **kwargs: Any) -> Any:
         """Start a consumer. From the bus, it gets the messages that are published from now on."""
         if self.is_bus_queue(queue) and queue not in self._subscriptions:
-            awaited = _awaited.pop(queue, None)
+            awaited = _awaited_replies.pop(queue, None)
             self._subscriptions[queue] = awaited or self._subscribe(queue)
             self._subscriptions[queue].wake = self.connection.wake
             self.connection.wake()
@@ -182,7 +185,7 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
 
     def _delete(self, queue: str, exchange: str, *binding: Any, **kwargs: Any) -> None:
         table = self.get_table(exchange)
-        table[:] = [one for one in table if one != binding]
+        table[:] = [entry for entry in table if entry != binding]
 
 
 def _carry_out(command: dict[str, Any]) -> control.Answer:
@@ -212,7 +215,7 @@ def _send_revoke(message: BusMessage) -> None:
 
 
 def _after_commit(send: Callable[[], None]) -> None:
-    """Send like a task: not before the caller's transaction commits, which a test's never does."""
+    """Call ``send`` once the caller's transaction, if any, commits. A test's never commits."""
     connection = joined_connection(bus.bus_settings().database)
     if connection is None or not connection.in_atomic_block:
         send()

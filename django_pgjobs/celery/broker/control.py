@@ -47,7 +47,7 @@ class _Node:
 
 @dataclass(slots=True)
 class Answer:
-    """What the tables say to a command.
+    """The answer to a command, as read from the tables.
 
     Attributes:
         replies: One for each host with a responsive ``pgjobs_worker`` and no ``celery worker``.
@@ -60,8 +60,9 @@ class Answer:
     waiting: Any = None
 
     def add_waiting(self, reply: Any) -> Any:
-        """Add the waiting tasks to the first reply of Celery's workers."""
-        waiting, self.waiting = self.waiting, None
+        """Add the waiting tasks to the first reply of Celery's workers. Later ones get none."""
+        waiting = self.waiting
+        self.waiting = None
         if type(waiting) is not type(reply):
             return reply
         return reply + waiting if isinstance(reply, list) else waiting | reply
@@ -71,32 +72,37 @@ def carry_out(command: dict[str, Any]) -> Answer:
     """Carry out a command, as far as the tables can.
 
     Raises:
-        OperationError: It needs Celery's worker, and this role can't reach one or only ours run.
+        OperationError: The command needs a ``celery worker``, but this database role may not send
+            commands, or only ``pgjobs_worker`` is running.
     """
-    method, arguments = command["method"], command.get("arguments") or {}
+    method = command["method"]
+    arguments = command.get("arguments") or {}
     is_allowed = revoking.may_broadcast()
     workers = _on_all_shards(_read_workers) if is_allowed or "reply_to" in command else []
-    is_for_celery = is_allowed and any(revoking.is_celery_worker(one.worker_id) for one in workers)
+    is_for_celery = is_allowed and any(
+        revoking.is_celery_worker(worker.worker_id) for worker in workers
+    )
     nodes = _list_nodes(command, workers) if "reply_to" in command else []
-    found = Answer([], is_for_celery)
+    answer = Answer([], is_for_celery)
     if method in _ACTIONS:
-        done = _ACTIONS[method](**arguments)
-        found.replies = [{node.name: done} for node in nodes]
-    elif method in _QUESTIONS:
-        found.replies = [{node.name: _QUESTIONS[method](node, **arguments)} for node in nodes]
+        reply = _ACTIONS[method](**arguments)
+        answer.replies = [{node.name: reply} for node in nodes]
+    elif method in _INSPECTIONS:
+        answer.replies = [{node.name: _INSPECTIONS[method](node, **arguments)} for node in nodes]
         if method in {"scheduled", "query_task"} and is_for_celery and not nodes:
-            found.waiting = _QUESTIONS[method](_Node("", [], is_first=True), **arguments)
+            answer.waiting = _INSPECTIONS[method](_Node("", [], is_first=True), **arguments)
     elif method not in _IGNORED and not is_for_celery and (workers or not is_allowed):
         raise OperationError(
             f"The command {method!r} needs a running celery worker, and the privileges of the "
-            f"worker or admin role. pgjobs_worker knows {', '.join([*_ACTIONS, *_QUESTIONS])}."
+            f"worker or admin role. pgjobs_worker knows {', '.join([*_ACTIONS, *_INSPECTIONS])}."
         )
-    return found
+    return answer
 
 
 def count(queue: str) -> int:
     """Return how many jobs are ready to run in a queue."""
-    # A worker asks this of its queue of commands, and would keep the connection for good.
+    # A worker asks for the size of its command queue. A query would open a connection that the
+    # worker never closes.
     if queue.endswith(".pidbox"):
         return 0
     return sum(ask_each(lambda: ActiveJob.objects.pending().of_queue(queue).count()).values())
@@ -113,23 +119,26 @@ def _read_workers() -> QuerySet[JobWorker]:
 
 def _list_nodes(command: dict[str, Any], workers: list[Any]) -> list[_Node]:
     # Celery's worker replies by itself, by default under the same name.
-    taken = {one.hostname for one in workers if revoking.is_celery_worker(one.worker_id)}
+    celery_hosts = {
+        worker.hostname for worker in workers if revoking.is_celery_worker(worker.worker_id)
+    }
     by_name: defaultdict[str, dict[str, JobWorker]] = defaultdict(dict)
     for worker in workers:
-        if worker.is_alive and worker.hostname not in taken:
+        if worker.is_alive and worker.hostname not in celery_hosts:
             by_name[f"celery@{worker.hostname}"][worker.worker_id] = worker
-    wanted, pattern = command.get("destination"), command.get("pattern")
+    destination = command.get("destination")
+    pattern = command.get("pattern")
     names = [
         name
         for name in sorted(by_name)
-        if (not wanted or name in wanted)
+        if (not destination or name in destination)
         and (not pattern or match(name, pattern, command.get("matcher")))
     ]
     return [_Node(name, list(by_name[name].values()), name == names[0]) for name in names]
 
 
 def _revoke(task_id: Any, terminate: bool = False, **ignored: Any) -> dict[str, str]:
-    ids = [str(one) for one in (task_id if isinstance(task_id, list) else [task_id])]
+    ids = [str(raw_id) for raw_id in (task_id if isinstance(task_id, list) else [task_id])]
     revoking.revoke(find_app(), ids, terminate=terminate)
     return {"ok": f"tasks {ids} flagged as revoked"}
 
@@ -137,7 +146,7 @@ def _revoke(task_id: Any, terminate: bool = False, **ignored: Any) -> dict[str, 
 def _revoke_stamped(headers: Any, terminate: bool = False, **ignored: Any) -> dict[str, str]:
     if isinstance(headers, list):
         # From the command line.
-        headers = dict(one.split("=", 1) for one in headers)
+        headers = dict(header.split("=", 1) for header in headers)
     revoking.revoke_stamped(headers, terminate=terminate)
     suffix = "" if terminate else ", but not terminated"
     return {"ok": f"headers {headers} flagged as revoked{suffix}"}
@@ -170,13 +179,13 @@ def _describe(job: ActiveJob, node: _Node, safe: bool | None) -> dict[str, Any]:
     }
 
 
-def _list(jobs: Callable[[], QuerySet[ActiveJob]]) -> list[ActiveJob]:
+def _list_jobs(jobs: Callable[[], QuerySet[ActiveJob]]) -> list[ActiveJob]:
     return _on_all_shards(lambda: jobs()[:_LISTED_AT_MOST])
 
 
 def _active(node: _Node, safe: bool | None = False, **ignored: Any) -> list[dict[str, Any]]:
     ids = [worker.worker_id for worker in node.workers]
-    jobs = _list(
+    jobs = _list_jobs(
         lambda: revoking.task_jobs() & ActiveJob.objects.running().filter(locked_by__in=ids)
     )
     return [_describe(job, node, safe) for job in jobs]
@@ -185,13 +194,13 @@ def _active(node: _Node, safe: bool | None = False, **ignored: Any) -> list[dict
 def _scheduled(node: _Node, safe: bool | None = False, **ignored: Any) -> list[dict[str, Any]]:
     if not node.is_first:
         return []
-    jobs = _list(
+    jobs = _list_jobs(
         lambda: (revoking.task_jobs() & ActiveJob.objects.waiting()).order_by("scheduled_at")
     )
     return [
         {
             "eta": aware(job.scheduled_at).isoformat(),
-            # That of the entry in Celery's timer, which is the same for every task.
+            # Celery reports the priority of the entry in its timer, which is 6 for every task.
             "priority": 6,
             "request": _describe(job, node, safe),
         }
@@ -200,14 +209,14 @@ def _scheduled(node: _Node, safe: bool | None = False, **ignored: Any) -> list[d
 
 
 def _query_task(node: _Node, ids: Any, **ignored: Any) -> dict[str | None, Any]:
-    own = {worker.worker_id for worker in node.workers}
+    worker_ids = {worker.worker_id for worker in node.workers}
     return {
         task_id_of(job.meta): [
             "active" if job.status == JobStatus.RUNNING else "reserved",
             _describe(job, node, False),
         ]
-        for job in _list(lambda: revoking.jobs_of(maybe_list(ids)))
-        if (job.locked_by in own if job.locked_by else node.is_first)
+        for job in _list_jobs(lambda: revoking.jobs_of(maybe_list(ids)))
+        if (job.locked_by in worker_ids if job.locked_by else node.is_first)
     }
 
 
@@ -245,7 +254,7 @@ _ACTIONS: Final[dict[str, Callable[..., Any]]] = {
     "revoke_by_stamped_headers": _revoke_stamped,
 }
 
-_QUESTIONS: Final[dict[str, Callable[..., Any]]] = {
+_INSPECTIONS: Final[dict[str, Callable[..., Any]]] = {
     "ping": lambda node, **ignored: {"ok": "pong"},
     "active": _active,
     "active_queues": _active_queues,

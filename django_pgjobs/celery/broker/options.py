@@ -45,7 +45,8 @@ class TransportOptions:
     @classmethod
     def parse(cls, options: Mapping[str, Any]) -> Self:
         """Read our keys, and ignore those of other transports. Raises ImproperlyConfigured."""
-        priorities, names = options.get("priorities"), options.get("immediate_tasks", ())
+        priorities = options.get("priorities")
+        names = options.get("immediate_tasks", ())
         if priorities not in (None, "highest_first", "lowest_first"):
             raise ImproperlyConfigured(f"Unknown priorities {priorities!r}. {PRIORITY_ADVICE}")
         is_list = isinstance(names, list | tuple | set | frozenset)
@@ -58,34 +59,35 @@ class TransportOptions:
             raise ImproperlyConfigured(
                 f"broker_transport_options['maintain'] must be True or False, not {maintain!r}."
             )
-        return cls(priorities, tuple(names), maintain, _strategy_in(options))
+        return cls(priorities, tuple(names), maintain, _read_strategy(options))
 
     @classmethod
     def list_ignored(cls, options: Mapping[str, Any]) -> Iterator[str]:
         """Yield the keys that have no effect."""
-        known = {field.name for field in fields(cls)}
+        used_keys = {field.name for field in fields(cls)}
         if options.get("queue_order_strategy") not in _STRATEGIES:
-            known.remove("queue_order_strategy")
-        yield from (key for key in options if key not in known)
+            used_keys.remove("queue_order_strategy")
+        yield from (key for key in options if key not in used_keys)
 
     def is_immediate(self, name: str) -> bool:
         """Return whether a task is sent at once, even if the caller's transaction rolls back."""
         return any(fnmatchcase(name, pattern) for pattern in self.immediate_tasks)
 
     def job_priority(self, priority: Any) -> int:
-        """Return the job's priority for a task's."""
+        """Convert a task's priority to a job's priority."""
         if priority and self.priorities is None:
             # Not an error, which would lose a task that is sent only on a rare path.
             _warn_of_priorities()
-        return int(priority or 0) * (-1 if self.priorities == "lowest_first" else 1)
+        number = int(priority or 0)
+        return -number if self.priorities == "lowest_first" else number
 
 
 def orders_queues(options: Mapping[str, Any]) -> bool:
     """Return whether the options ask for queues to be served in order, instead of in turn."""
-    return _strategy_in(options) != "round_robin"
+    return _read_strategy(options) != "round_robin"
 
 
-def _strategy_in(options: Mapping[str, Any]) -> str:
+def _read_strategy(options: Mapping[str, Any]) -> str:
     strategy = options.get("queue_order_strategy")
     return str(strategy) if strategy in _STRATEGIES else _STRATEGIES[0]
 

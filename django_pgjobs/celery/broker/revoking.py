@@ -59,8 +59,8 @@ def revoke(app: Any, task_ids: list[str], *, terminate: bool) -> None:
     """Keep tasks from starting, including those that will be sent later."""
 
     def revoke_here() -> list[str]:
-        _record(task_ids)
-        return _stop(jobs_of(task_ids), terminate=terminate)
+        _record_revocations(task_ids)
+        return _stop_jobs(jobs_of(task_ids), terminate=terminate)
 
     running = {task_id for ids in ask_each(revoke_here).values() for task_id in ids}
     if app is None or not internals.stores_results(app.backend):
@@ -82,7 +82,10 @@ def _is_waiting(backend: Any, task_id: str) -> bool:
 
 
 def _mark_on_commit(backend: Any, task_id: str) -> None:
-    """Store a task as revoked when ``atomic()`` commits. Otherwise, a worker does so later."""
+    """Store a task as revoked when ``atomic()`` commits.
+
+    Without such a block, or with transactions on several shards, a worker stores it later.
+    """
 
     def mark() -> None:
         if _is_waiting(backend, task_id):
@@ -100,7 +103,7 @@ def _join_transaction(backend: Any, task_id: str) -> bool:
     if isinstance(backend, ResultStorage):
         backend.join_transaction(connection, task_id)
         return True
-    # That of django-celery-results.
+    # django-celery-results stores states in this model.
     model = getattr(backend, "TaskModel", None)
     return model is not None and router.db_for_write(model) == connection.alias
 
@@ -110,42 +113,46 @@ def revoke_stamped(stamps: Mapping[str, Any], *, terminate: bool) -> None:
     hashes = hash_stamps(stamps)
 
     def revoke_here() -> None:
-        _record(hashes)
-        for one in hashes:
-            _stop(task_jobs().filter(meta__contains={STAMPS: [one]}), terminate=terminate)
+        _record_revocations(hashes)
+        for stamp_hash in hashes:
+            _stop_jobs(
+                task_jobs().filter(meta__contains={STAMPS: [stamp_hash]}), terminate=terminate
+            )
 
     ask_each(revoke_here)
 
 
-def _record(keys: list[str]) -> None:
+def _record_revocations(keys: list[str]) -> None:
     connection = get_connection()
     revoke_tasks(connection, keys)
     # Each call can delete more than it adds, so the table needs no other upkeep.
     prune_revocations(connection, limit=len(keys) + _BATCH)
 
 
-def _stop(jobs: QuerySet[ActiveJob], *, terminate: bool) -> list[str]:
-    """Cancel the jobs that wait. Kill those that are running, or return their task ids.
+def _stop_jobs(jobs: QuerySet[ActiveJob], *, terminate: bool) -> list[str]:
+    """Cancel the waiting jobs, and with ``terminate`` kill the running ones.
+
+    Return the task ids of the jobs that were running.
 
     Raises:
-        OperationError: One is running, and this database role may not kill it.
+        OperationError: A running job has to be killed, and this database role may not do that.
     """
     # With any other role, the worker that claims a job finds the revocation and cancels it.
     if is_operator := may_cancel(get_connection()):
         _cancel(jobs.exclude(status=JobStatus.RUNNING), "The task was revoked.")
     running = list(jobs.filter(status=JobStatus.RUNNING).values_list("id", "meta"))
     if terminate:
-        ours = [job_id for job_id, _ in running]
-        if ours and may_broadcast():
+        ids_to_kill = [job_id for job_id, _ in running]
+        if ids_to_kill and may_broadcast():
             # Celery's worker gets the command, and sends the signal that the caller has chosen.
-            holders = jobs.filter(pk__in=ours).values_list("id", "locked_by")
-            ours = [job_id for job_id, holder in holders if not is_celery_worker(holder)]
-        if ours and not is_operator:
+            holders = jobs.filter(pk__in=ids_to_kill).values_list("id", "locked_by")
+            ids_to_kill = [job_id for job_id, holder in holders if not is_celery_worker(holder)]
+        if ids_to_kill and not is_operator:
             raise OperationError(
-                f"This database role can't terminate the running job {ours[0]}. Omit "
+                f"This database role can't terminate the running job {ids_to_kill[0]}. Omit "
                 "terminate=True, or use a role with the privileges of pgjobs_roles --admin."
             )
-        for job_id in ours:
+        for job_id in ids_to_kill:
             operations.force_stop(job_id, reason="The task was revoked with terminate=True.")
     return [task_id for _, meta in running if (task_id := task_id_of(meta))]
 

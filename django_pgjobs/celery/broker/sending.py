@@ -53,7 +53,10 @@ _COMMIT_WITHIN: Final = 0.2
 #: How far the clock of a new primary may be ahead of the old one's.
 _CLOCK_SKEW: Final = timedelta(minutes=1)
 
-_REFUSALS: Final = (psycopg.errors.InFailedSqlTransaction, psycopg.errors.ReadOnlySqlTransaction)
+_CANNOT_WRITE_ERRORS: Final = (
+    psycopg.errors.InFailedSqlTransaction,
+    psycopg.errors.ReadOnlySqlTransaction,
+)
 
 _MIGRATE_FIRST: Final = (
     "Run 'manage.py migrate django_pgjobs' before sending a task. If a migration sends it, then "
@@ -95,7 +98,7 @@ class Outgoing:
         return time_in(self.headers, "eta")
 
     def to_job(self, *, tenant: int | None = None, claims: int = 0) -> NewJob:
-        """Return the job's row. ``claims`` counts those of the job that it continues.
+        """Return the job's row. For a retry, ``claims`` is how often its job has been claimed.
 
         Raises:
             InvalidOption, InvalidPayload: as for any enqueue.
@@ -112,7 +115,7 @@ class Outgoing:
             meta[STAMPS] = stamps
         arguments = self._pack(claims)
         _warn_of_secrets(arguments)
-        return new_job(_definition_for(headers["task"]), options, arguments, meta)
+        return new_job(_sending_definition(headers["task"]), options, arguments, meta)
 
     def _pack(self, claims: int) -> dict[str, Any]:
         envelope = {**self.message, "queue": self.queue, "claims": claims}
@@ -139,19 +142,21 @@ class Outgoing:
     def _send_once(self, alias: str, job: NewJob, tenant: str = "") -> None:
         """Retry an enqueue during an outage, unless it turns out to have been committed."""
         started = monotonic()
-        doubt: Error | None = None
+        unconfirmed_error: Error | None = None
 
         def send() -> None:
-            nonlocal doubt
+            nonlocal unconfirmed_error
             with connection_for_send(alias) as connection:
                 _check_connected(connection)
-                if doubt is not None and self._was_sent(connection, job, started, doubt):
+                if unconfirmed_error is not None and self._was_sent(
+                    connection, job, started, unconfirmed_error
+                ):
                     return
                 try:
                     _insert(connection, job, tenant)
                 except Error as error:
                     if is_unavailable(error) and not failed_to_connect(error):
-                        doubt = error
+                        unconfirmed_error = error
                     elif isinstance(error.__cause__, psycopg.errors.UndefinedTable):
                         error.add_note(_MIGRATE_FIRST)
                     _explain_refusal(error, connection, job)
@@ -163,8 +168,13 @@ class Outgoing:
         )
 
     def _was_sent(
-        self, connection: BaseDatabaseWrapper, job: NewJob, started: float, doubt: Error
+        self,
+        connection: BaseDatabaseWrapper,
+        job: NewJob,
+        started: float,
+        unconfirmed_error: Error,
     ) -> bool:
+        """Return whether an enqueue committed although its connection failed."""
         sleep(_COMMIT_WITHIN)
         running = running_job()
         try:
@@ -177,7 +187,7 @@ class Outgoing:
             )
         except ProgrammingError:
             # The producer role may not read the history, so the caller has to decide.
-            raise doubt from doubt.__cause__
+            raise unconfirmed_error from unconfirmed_error.__cause__
 
 
 def time_in(headers: dict[str, Any], name: str) -> datetime | None:
@@ -194,12 +204,12 @@ def _warn_of_secrets(arguments: dict[str, Any]) -> None:
         return
     # Reading the tasks would finalize the app, and our registry would import every task module.
     task = current_app.tasks.get(call.name) if current_app.finalized else None
-    if (name := find_in_call(call, _parameters_of(task))) is not None:
+    if (name := find_in_call(call, _positional_parameters(task))) is not None:
         warn_of_secret(call.name, name)
 
 
 @lru_cache(maxsize=4096)
-def _parameters_of(task: Any) -> list[str]:
+def _positional_parameters(task: Any) -> list[str]:
     return [] if task is None else positional_names(task.run)
 
 
@@ -213,10 +223,13 @@ def _check_connected(connection: BaseDatabaseWrapper) -> None:
 
 
 def _explain_refusal(error: Error, connection: BaseDatabaseWrapper, job: NewJob) -> None:
-    """Name the remedy if the caller's transaction can't write, which no broker would mind."""
+    """Add advice to the error if the caller's transaction is read-only or has failed.
+
+    A send to a broker would have worked there, so the caller may not expect the error.
+    """
     if is_in_transaction(connection) and (
         isinstance(error, transaction.TransactionManagementError)
-        or isinstance(error.__cause__, _REFUSALS)
+        or isinstance(error.__cause__, _CANNOT_WRITE_ERRORS)
     ):
         advice = (
             f"The task {job.job_name!r} is sent in the open transaction, which has failed or is "
@@ -260,11 +273,11 @@ def _is_in_transaction() -> bool:
     return is_open and not any(map(is_in_test, in_use))
 
 
-def _not_here(*, envelope: str, body: str) -> None:
+def _refuse_to_run(*, envelope: str, body: str) -> None:
     raise EnqueueError("This definition is only for sending a task.")
 
 
 # A producer needs only the name, so send_task() works without the task's code.
 @lru_cache(maxsize=4096)
-def _definition_for(name: str) -> TaskDefinition:
-    return TaskDefinition(name=name, function=_not_here, max_attempts=MAX_ATTEMPTS)
+def _sending_definition(name: str) -> TaskDefinition:
+    return TaskDefinition(name=name, function=_refuse_to_run, max_attempts=MAX_ATTEMPTS)

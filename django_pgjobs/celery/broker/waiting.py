@@ -40,7 +40,7 @@ _revoked: Final = UncommittedKeys("pgjobs_uncommitted_revokes")
 
 
 class _Uncommitted(str):
-    """A task's id among the callbacks of on_commit(), which a commit or rollback discards."""
+    """A task's id, posing as an on_commit() callback so that a commit or rollback discards it."""
 
     __slots__ = ()
 
@@ -49,7 +49,7 @@ class _Uncommitted(str):
 
 
 class _Revoked(_Uncommitted):
-    """The same for a revoked task."""
+    """Like ``_Uncommitted``, for the id of a revoked task."""
 
     __slots__ = ()
 
@@ -78,10 +78,15 @@ def note_revoked(task_id: str) -> None:
 
 def _has_revoked(ids: Collection[str]) -> bool:
     return any(
-        any(type(one[1]) is _Revoked and one[1] in ids for one in connection.run_on_commit)
+        any(type(callback) is _Revoked and callback in ids for callback in _callbacks(connection))
         or _revoked.has_any(connection, ids)
         for connection in _list_joined()
     )
+
+
+def _callbacks(connection: BaseDatabaseWrapper) -> Iterator[Any]:
+    """Yield the functions that were passed to ``on_commit()`` in the open transaction."""
+    return (entry[1] for entry in connection.run_on_commit)
 
 
 def _list_joined() -> Iterator[BaseDatabaseWrapper]:
@@ -90,7 +95,9 @@ def _list_joined() -> Iterator[BaseDatabaseWrapper]:
 
 def _list_sent(connection: BaseDatabaseWrapper) -> Iterator[str]:
     if connection.in_atomic_block:
-        yield from (one[1] for one in connection.run_on_commit if type(one[1]) is _Uncommitted)
+        yield from (
+            callback for callback in _callbacks(connection) if type(callback) is _Uncommitted
+        )
         if is_in_test(connection):
             yield from getattr(connection.atomic_blocks[0], "pgjobs_tasks", ())
 
@@ -107,14 +114,14 @@ def _list_ids(result: Any) -> Iterator[str]:
     """Yield the ids of a result, of its members, and of the results that come before it."""
     while result is not None:
         yield getattr(result, "id", "")
-        # Not the members of a generator, which iterating would send.
+        # Skip members that come from a generator, because iterating over it would send them.
         if isinstance(members := getattr(result, "results", None), list | tuple):
             for member in members:
                 yield from _list_ids(member)
         result = getattr(result, "parent", None)
 
 
-def _guarded(wait: Callable[..., Any]) -> Callable[..., Any]:
+def _guard_wait(wait: Callable[..., Any]) -> Callable[..., Any]:
     @wraps(wait)
     def guarded(self: Any, *args: Any, **kwargs: Any) -> Any:
         if isinstance(self, AsyncResult) and _has_revoked([self.id]):
@@ -137,7 +144,7 @@ def _get_revoked(timeout: Any = None, propagate: bool = True, *_: Any, **__: Any
 
 
 def _unless_revoked(join_native: Callable[..., Any]) -> Callable[..., Any]:
-    """Ask each member instead of the backend, if that doesn't know of a revoke yet."""
+    """Make ``join_native`` ask each member if the backend doesn't know of a revoke yet."""
 
     @wraps(join_native)
     def join(self: Any, *args: Any, **kwargs: Any) -> Any:
@@ -160,13 +167,13 @@ class _Polls:
 
 
 @lru_cache(maxsize=4096)
-def _polls_of(task_id: str) -> _Polls:
+def _get_polls(task_id: str) -> _Polls:
     return _Polls(monotonic())
 
 
 def _note_poll(result: Any) -> None:
     """Warn once. Raising would break a view that polls for a while and then gives up."""
-    polls = _polls_of(result.id)
+    polls = _get_polls(result.id)
     polls.count += 1
     is_polling = polls.count >= _POLLING_READS or monotonic() - polls.since >= _POLLING_SECONDS
     if is_polling and not polls.has_warned and _awaits_commit(result):
@@ -179,22 +186,22 @@ def _note_poll(result: Any) -> None:
         )
 
 
-def _watched(state: property) -> property:
+def _watch_state(state: property) -> property:
     def watched(self: Any) -> Any:
-        found = state.__get__(self)
-        if found not in states.READY_STATES and _has_revoked([self.id]):
+        task_state = state.__get__(self)
+        if task_state not in states.READY_STATES and _has_revoked([self.id]):
             return states.REVOKED
-        if found == states.PENDING and joins_transaction():
+        if task_state == states.PENDING and joins_transaction():
             _note_poll(self)
-        return found
+        return task_state
 
     return property(watched, doc=state.__doc__)
 
 
 @cache
 def guard_results() -> None:
-    """Make Celery's results check for such a task before they wait, and when they are polled."""
-    AsyncResult.get = AsyncResult.wait = _guarded(AsyncResult.get)
-    AsyncResult.state = AsyncResult.status = _watched(AsyncResult.state)
-    ResultSet.join = _guarded(ResultSet.join)
-    ResultSet.join_native = _guarded(_unless_revoked(ResultSet.join_native))
+    """Patch Celery's results to check for an uncommitted send or revoke on each wait or poll."""
+    AsyncResult.get = AsyncResult.wait = _guard_wait(AsyncResult.get)
+    AsyncResult.state = AsyncResult.status = _watch_state(AsyncResult.state)
+    ResultSet.join = _guard_wait(ResultSet.join)
+    ResultSet.join_native = _guard_wait(_unless_revoked(ResultSet.join_native))

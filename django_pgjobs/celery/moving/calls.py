@@ -40,7 +40,7 @@ _INSTEAD: Final = {
     "task_id": "Use using(idempotency_key=…).enqueue(…).",
     "time_limit": "Use @job(timeout=…).",
 }
-_KNOWN: Final = "countdown, eta, expires, queue, priority, headers"
+_SUPPORTED_OPTIONS: Final = "countdown, eta, expires, queue, priority, headers"
 
 
 class CeleryJob(Job[P, R]):
@@ -86,13 +86,14 @@ class CeleryJob(Job[P, R]):
             is_default = option in _INSTEAD and value is None
             if is_default or option in _IGNORED or (option, value) == ("serializer", "json"):
                 continue
-            instead = _INSTEAD.get(option, f"Supported options: {_KNOWN}.")
+            instead = _INSTEAD.get(option, f"Supported options: {_SUPPORTED_OPTIONS}.")
             raise InvalidOption(
                 f"{self.name}.apply_async() does not support the option {option!r}. {instead}"
             )
         # A negative countdown was probably computed from a time that has just passed.
         delay = None if countdown is None else max(_duration("countdown", countdown), timedelta(0))
-        eta, expires = naive_as_utc(eta), naive_as_utc(expires)
+        eta = naive_as_utc(eta)
+        expires = naive_as_utc(expires)
         request = self.using(
             delay=delay,
             at=eta,
@@ -125,11 +126,13 @@ class CeleryJob(Job[P, R]):
         call = async_to_sync(definition.function) if definition.is_async else definition.function
         context = [JobContext(id=0, name=self.name)] if definition.takes_context else []
         try:
-            result, state = call(*context, *(args or ()), **(kwargs or {})), "SUCCESS"
+            result = call(*context, *(args or ()), **(kwargs or {}))
+            state = "SUCCESS"
         except Exception as error:
             if throw:
                 raise
-            result, state = error, "FAILURE"
+            result = error
+            state = "FAILURE"
         return EagerResult(str(uuid4()), result, state)
 
     # Every job already waits for its transaction to commit.
@@ -159,9 +162,9 @@ def naive_as_utc(value: Any) -> Any:
 def _as_json(value: Any) -> Any:
     """Convert tuples to lists and keys to strings, as Celery's JSON serializer does."""
     if isinstance(value, list | tuple):
-        return [_as_json(one) for one in value]
+        return [_as_json(element) for element in value]
     if isinstance(value, dict):
-        return {_as_key(key): _as_json(one) for key, one in value.items()}
+        return {_as_key(key): _as_json(nested) for key, nested in value.items()}
     return value
 
 

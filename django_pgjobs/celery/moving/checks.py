@@ -27,7 +27,7 @@ TASKS_TAG: Final = "pgjobs_celery"
 _VERSIONS: Final = (5, 5), (5, 7)
 
 #: The most tasks that a message names.
-_NAMED: Final = 5
+_NAMED_AT_MOST: Final = 5
 
 
 def list_problems(*, imports_tasks: bool = True) -> list[CheckMessage]:
@@ -36,10 +36,10 @@ def list_problems(*, imports_tasks: bool = True) -> list[CheckMessage]:
     Without ``imports_tasks``, only the settings are checked, and the app isn't finalized.
     """
     tasks: Mapping[str, Any] = {}
-    is_wanted = is_transport_in_settings()
+    is_in_use = is_transport_in_settings()
     try:
         app = find_app()
-        if app is not None and (is_wanted := uses_transport(app)):
+        if app is not None and (is_in_use := uses_transport(app)):
             from ..internals import CLIENT  # noqa: PLC0415
 
             CLIENT.require()
@@ -47,8 +47,8 @@ def list_problems(*, imports_tasks: bool = True) -> list[CheckMessage]:
             tasks = load_app().tasks if imports_tasks else {}
     except Exception as error:
         message = f"The Celery app or its tasks cannot be imported: {error!r}"
-        return [Error(message, id="pgjobs.E040")] if is_wanted else []
-    if not is_wanted:
+        return [Error(message, id="pgjobs.E040")] if is_in_use else []
+    if not is_in_use:
         return []
     if app is None:
         hint = "Set PGJOBS['CELERY_APP'] to its dotted path."
@@ -57,15 +57,15 @@ def list_problems(*, imports_tasks: bool = True) -> list[CheckMessage]:
         *(Error(text, hint, id="pgjobs.E041") for text, hint in _unusable_settings(app, tasks)),
         *(Error(message, hint, id="pgjobs.E042") for message, hint in _unusable_tasks(tasks)),
         *(Warning(message, hint, id="pgjobs.W042") for message, hint in _untested_version()),
-        *_trace_hooks(app, tasks),
+        *_silent_problems(app, tasks),
         *list_option_problems(app),
     ]
 
 
 def list_task_problems() -> list[CheckMessage]:
     """Import the tasks, and return the problems that the settings alone don't show."""
-    known = list_problems(imports_tasks=False)
-    return [problem for problem in list_problems() if problem not in known]
+    settings_problems = list_problems(imports_tasks=False)
+    return [problem for problem in list_problems() if problem not in settings_problems]
 
 
 def list_option_problems(app: Any) -> list[CheckMessage]:
@@ -87,15 +87,22 @@ def log_problems(problems: list[CheckMessage]) -> None:
 
 
 def list_worker_problems(app: Any) -> list[CheckMessage]:
-    """Return what pgjobs_worker does differently. It logs these: other sites don't need them."""
+    """Return warnings about what pgjobs_worker does differently from Celery's worker.
+
+    pgjobs_worker logs them. They aren't system checks, since other sites don't need them.
+    """
     advice = "Run these tasks with celery worker, and leave their queues out of --queues."
     return [
         *(Warning(message, hint, id="pgjobs.W040") for message, hint in _rate_limits(app)),
-        *(Warning(f"In pgjobs_worker, {gap}.", advice, id="pgjobs.W041") for gap in _gaps(app)),
+        *(
+            Warning(f"In pgjobs_worker, {gap}.", advice, id="pgjobs.W041")
+            for gap in _worker_gaps(app)
+        ),
     ]
 
 
-def _trace_hooks(app: Any, tasks: Mapping[str, Any]) -> Iterator[CheckMessage]:
+def _silent_problems(app: Any, tasks: Mapping[str, Any]) -> Iterator[CheckMessage]:
+    """Yield a warning for each setting or add-on that would misbehave without any error."""
     from . import traps  # noqa: PLC0415
     from .differences import EXPLANATIONS  # noqa: PLC0415
 
@@ -108,7 +115,7 @@ def _trace_hooks(app: Any, tasks: Mapping[str, Any]) -> Iterator[CheckMessage]:
         options = TransportOptions.parse(conf.broker_transport_options)
         locking = (task.name for task in tasks.values() if traps.find_locking_class(task))
         if names := [name for name in locking if not options.is_immediate(name)]:
-            message = f"These tasks seem to take a lock in apply_async(): {_list(names)}."
+            message = f"These tasks seem to take a lock in apply_async(): {_list_names(names)}."
             yield Warning(message, EXPLANATIONS["lock"], id="pgjobs.W044")
     if "redis" not in str(conf.broker_url).partition("://")[0]:
         for name in traps.list_missing_urls(app):
@@ -137,7 +144,7 @@ def _unusable_settings(app: Any, tasks: Mapping[str, Any]) -> Iterator[tuple[str
         return
     is_used = any(task.priority for task in tasks.values()) or conf.task_default_priority
     if options.priorities is None and (
-        is_used or any(one.get("priority") for one in _routes(app))
+        is_used or any(route.get("priority") for route in _routes(app))
     ):
         yield "Tasks have priorities, whose order depends on the broker.", PRIORITY_ADVICE
 
@@ -161,9 +168,13 @@ def _unusable_queues(app: Any, tasks: Mapping[str, Any]) -> Iterator[tuple[str, 
 def _routes(app: Any) -> Iterator[Mapping[str, Any]]:
     """Yield the options of the routes in ``task_routes`` that aren't computed by a function."""
     routers = app.conf.task_routes
-    for router in routers if isinstance(routers, list | tuple) else [routers]:
+    if not isinstance(routers, list | tuple):
+        routers = [routers]
+    for router in routers:
+        if not isinstance(router, Mapping | list | tuple):
+            continue
         pairs = router.items() if isinstance(router, Mapping) else router
-        for pair in pairs if isinstance(router, Mapping | list | tuple) else ():
+        for pair in pairs:
             match pair:
                 case (_, str(queue)):
                     yield {"queue": queue}
@@ -172,11 +183,11 @@ def _routes(app: Any) -> Iterator[Mapping[str, Any]]:
 
 
 def _unusable_tasks(tasks: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    # It imports Celery.
+    # Imported here, because that module imports Celery.
     from ..running.definitions import definition_of  # noqa: PLC0415
 
     for name, task in sorted(tasks.items()):
-        if (known := registry.find(name)) is not None and not known.is_foreign:
+        if (definition := registry.find(name)) is not None and not definition.is_foreign:
             hint = "Give the job another name with @job(name=…), or delete the task."
             yield f"{name!r} is the name of both a Celery task and a job.", hint
         try:
@@ -189,13 +200,13 @@ def _rate_limits(app: Any) -> Iterator[tuple[str, str]]:
     names = [name for name, task in app.tasks.items() if task.rate_limit]
     if names and not app.conf.worker_disable_rate_limits:
         yield (
-            f"rate_limit now applies to all workers together, not to each: {_list(names)}.",
+            f"rate_limit now applies to all workers together, not to each: {_list_names(names)}.",
             "Multiply it by your number of Celery workers to keep the rate. Then add this id to "
             "SILENCED_SYSTEM_CHECKS.",
         )
 
 
-def _gaps(app: Any) -> Iterator[str]:
+def _worker_gaps(app: Any) -> Iterator[str]:
     from ..running.definitions import pool_of  # noqa: PLC0415
     from .traps import list_worker_gaps  # noqa: PLC0415
 
@@ -205,12 +216,12 @@ def _gaps(app: Any) -> Iterator[str]:
         yield "events are not sent, so Flower shows nothing"
     if pool_of(app) == THREADS:
         limited = [
-            name for name, one in app.tasks.items() if one.time_limit or one.soft_time_limit
+            name for name, task in app.tasks.items() if task.time_limit or task.soft_time_limit
         ]
         if conf.task_time_limit or conf.task_soft_time_limit:
             limited = [name for name in app.tasks if not name.startswith("celery.")]
         if limited:
-            yield f"time limits need worker_pool = 'prefork': {_list(limited)}"
+            yield f"time limits need worker_pool = 'prefork': {_list_names(limited)}"
 
 
 def _untested_version() -> Iterator[tuple[str, str]]:
@@ -222,6 +233,6 @@ def _untested_version() -> Iterator[tuple[str, str]]:
         yield "The transport has not been tested with Celery {}.{}.".format(*VERSION), hint
 
 
-def _list(names: list[str]) -> str:
-    more = f" and {len(names) - _NAMED} more" if len(names) > _NAMED else ""
-    return ", ".join(sorted(names)[:_NAMED]) + more
+def _list_names(names: list[str]) -> str:
+    more = f" and {len(names) - _NAMED_AT_MOST} more" if len(names) > _NAMED_AT_MOST else ""
+    return ", ".join(sorted(names)[:_NAMED_AT_MOST]) + more

@@ -77,13 +77,14 @@ def compare_tasks(app: Any) -> list[TaskReport]:
     options = TransportOptions.parse(app.conf.broker_transport_options)
     reports = []
     for name in sorted(name for name in app.tasks if not name.startswith("celery.")):
-        task, queue = app.tasks[name], _queue_of(app.tasks[name])
-        obstacles = [Difference("unsupported", cause) for cause in _obstacles_of(task, queue)]
+        task = app.tasks[name]
+        queue = _find_queue(task)
+        obstacles = [Difference("unsupported", cause) for cause in _list_obstacles(task, queue)]
         reports.append(TaskReport(name, queue, [*obstacles, *_compare_task(task, options)]))
     return reports
 
 
-def _queue_of(task: Any) -> str | None:
+def _find_queue(task: Any) -> str | None:
     try:
         return internals.queue_of(task)
     except Exception:
@@ -91,12 +92,12 @@ def _queue_of(task: Any) -> str | None:
         return None
 
 
-def _obstacles_of(task: Any, queue: str | None) -> Iterator[str]:
+def _list_obstacles(task: Any, queue: str | None) -> Iterator[str]:
     try:
         definition_of(task)
     except InvalidHandler as error:
         yield str(error)
-    if (known := registry.find(task.name)) is not None and not known.is_foreign:
+    if (definition := registry.find(task.name)) is not None and not definition.is_foreign:
         yield "a job has the same name"
     if queue is not None and queue_problems(queue):
         yield f"the queue name {queue!r}"

@@ -95,9 +95,9 @@ def import_periodic_tasks(
         # Without select_related, a schedule that can't be loaded affects only its own tasks.
         rows = tasks.select_for_update()
         imported = [_import(row, sign) for row in rows.order_by("name")]
-        taken = [task.name for task in imported if task.is_taken]
-        tasks.filter(name__in=taken).update(enabled=False)
-        if taken:
+        taken_names = [task.name for task in imported if task.is_taken]
+        tasks.filter(name__in=taken_names).update(enabled=False)
+        if taken_names:
             # Celery beat watches this table to detect changes.
             _model("PeriodicTasks").update_changed()
         if dry_run:
@@ -112,12 +112,12 @@ def _model(name: str) -> Any:
 
 def _import(row: Any, sign: int) -> ImportedTask:
     try:
-        return ImportedTask(row.name, True, _take(row, sign))
+        return ImportedTask(row.name, True, _convert(row, sign))
     except (EnqueueError, InvalidSchedule, OperationError) as reason:
         return ImportedTask(row.name, False, str(reason))
 
 
-def _take(row: Any, sign: int) -> str:
+def _convert(row: Any, sign: int) -> str:
     """Create a schedule or a job from a periodic task and describe it, or raise the reason."""
     if row.task == _CLEANUP:
         raise OperationError("It is not needed: the maintenance process deletes old jobs.")
@@ -128,7 +128,7 @@ def _take(row: Any, sign: int) -> str:
         raise OperationError(f"It expired at {row.expires:%Y-%m-%d %H:%M %Z}.")
     _check_delivery(row)
     definition = _find_job(row.task)
-    arguments = definition.bind(_read(row, "args", list), _read(row, "kwargs", dict))
+    arguments = definition.bind(_read_column(row, "args", list), _read_column(row, "kwargs", dict))
     options = {
         "queue": row.queue or None,
         "priority": None if row.priority is None else sign * row.priority,
@@ -142,7 +142,7 @@ def _take(row: Any, sign: int) -> str:
 
 def _check_delivery(row: Any) -> None:
     """Reject the message options that a job would lose."""
-    if headers := _read(row, "headers", dict):
+    if headers := _read_column(row, "headers", dict):
         raise OperationError(
             f"It has headers ({', '.join(headers)}), which the job would not get. Pass them as "
             "arguments instead."
@@ -180,7 +180,8 @@ def _enqueue(
 def _schedule(
     row: Any, definition: JobDefinition, arguments: Mapping[str, Any], options: dict[str, Any]
 ) -> str:
-    start, expires = naive_as_utc(row.start_time), naive_as_utc(row.expires)
+    start = naive_as_utc(row.start_time)
+    expires = naive_as_utc(row.expires)
     # An interval's start is part of its expression.
     starts_later = start is not None and start > datetime.now(UTC) and row.interval_id is None
     tenant = tenant_of_arguments(definition, arguments)
@@ -198,8 +199,8 @@ def _schedule(
     )
     # Beat copies the entries of beat_schedule to its table, and never removes them.
     similar = work.find_similar(list_declared(definition.name))
-    if same := next(filter(work.is_covered_by, similar), None):
-        return _leave_to_code(row, same)
+    if declared := next(filter(work.is_covered_by, similar), None):
+        return _leave_to_code(row, declared)
     text = _create(row, work, arguments, options)
     if not similar or not row.enabled:
         return text
@@ -217,7 +218,11 @@ def _as_stored(definition: JobDefinition, arguments: Mapping[str, Any]) -> dict[
 
 
 def _leave_to_code(row: Any, declared: Schedule) -> str:
-    """Describe a task that needs no schedule of its own, or raise if it would then stop."""
+    """Describe a task that a schedule in the code already covers.
+
+    Raises:
+        OperationError: That schedule is paused, so the enabled task would stop running.
+    """
     text = f"already declared in code, as schedule {declared.name!r}"
     is_paused = any(not stored.enabled for stored in find_schedule(*declared.key).values())
     if row.enabled and is_paused:
@@ -226,7 +231,9 @@ def _leave_to_code(row: Any, declared: Schedule) -> str:
 
 
 def _create(row: Any, work: Work, arguments: Mapping[str, Any], options: dict[str, Any]) -> str:
-    definition, expression, zone = work.definition, work.expression, work.timezone
+    definition = work.definition
+    expression = work.expression
+    zone = work.timezone
     schedules = CronSchedule.objects.filter(name=row.name, tenant_id=work.tenant)
     if any(schedules.using(alias).exists() for alias in get_shards()):
         raise OperationError(
@@ -235,7 +242,7 @@ def _create(row: Any, work: Work, arguments: Mapping[str, Any], options: dict[st
     if definition.tenant_by is None:
         # A task belongs to no tenant, whichever is current while the command runs.
         options = options | {"tenant": 0}
-    made = put_schedule(
+    schedule = put_schedule(
         None,
         definition.name,
         name=row.name,
@@ -248,20 +255,21 @@ def _create(row: Any, work: Work, arguments: Mapping[str, Any], options: dict[st
     )
     text = f"schedule, {definition.name} at {expression} ({zone})"
     for word, date in (("from", work.start_at), ("until", work.end_at)):
-        text += f" {word} {date:%Y-%m-%d %H:%M:%S %Z}" if date else ""
+        if date:
+            text += f" {word} {date:%Y-%m-%d %H:%M:%S %Z}"
     if not row.enabled:
-        pause_schedule(None, made.pk)
+        pause_schedule(None, schedule.pk)
         return f"{text}, paused"
     before_due = _next_run(row) - _SECOND
     if before_due > datetime.now(UTC):
         return text
     # It came due while beat was stopped. Beat would run it once, and so does catch_up="skip".
-    schedules.using(made._state.db).update(active_since=before_due, next_run_at=Now())
+    schedules.using(schedule._state.db).update(active_since=before_due, next_run_at=Now())
     return f"{text}, due now"
 
 
 def _is_clocked(row: Any) -> bool:
-    # Of several schedules, beat uses the first of these.
+    # If a task has several schedules, beat prefers an interval, a crontab or a solar schedule.
     return bool(row.clocked_id and not (row.interval_id or row.crontab_id or row.solar_id))
 
 
@@ -274,16 +282,17 @@ def _next_run(row: Any) -> datetime:
         after = start - timedelta(microseconds=1) if is_first else last
         return read_timetable(*_timing(row)).next(after).at
     if start is not None and row.last_run_at is None:
-        last, every = start, timedelta(0)
+        last = start
+        every = timedelta(0)
     else:
-        every = _interval_of(row).every
+        every = _read_interval(row).every
     return max(last + every, start or last).astimezone(UTC)
 
 
 def _timing(row: Any) -> tuple[str, str]:
     """Return a periodic task's cron expression or interval, and its time zone."""
     if row.interval_id is not None:
-        return str(_interval_of(row, _next_run(row))), "UTC"
+        return str(_read_interval(row, _next_run(row))), "UTC"
     if row.crontab_id is not None:
         try:
             crontab = row.crontab.schedule
@@ -299,7 +308,7 @@ def _timing(row: Any) -> tuple[str, str]:
     raise InvalidSchedule("It has no schedule.")
 
 
-def _interval_of(row: Any, start_at: datetime | None = None) -> Interval:
+def _read_interval(row: Any, start_at: datetime | None = None) -> Interval:
     interval = row.interval
     try:
         return Interval(timedelta(**{interval.period: interval.every}), start_at)
@@ -320,9 +329,10 @@ def _find_job(task: str) -> JobDefinition:
     raise OperationError(f"No job is named {names}. Declare one, or use @job(name={task!r}).")
 
 
-def _read(row: Any, column: str, kind: type[Any]) -> Any:
+def _read_column(row: Any, column: str, kind: type[Any]) -> Any:
     """Decode a column as beat does: kombu also restores datetimes, decimals and UUIDs."""
-    text, loads = getattr(row, column) or "null", import_string("kombu.utils.json.loads")
+    text = getattr(row, column) or "null"
+    loads = import_string("kombu.utils.json.loads")
     try:
         value = loads(text)
     except Exception:
@@ -345,8 +355,10 @@ def expression_of(crontab: Crontab) -> str:
     Raises:
         InvalidSchedule: There is no equivalent expression.
     """
-    days, weekdays = set(crontab.day_of_month), set(crontab.day_of_week)
-    day, weekday = _field(days, _DAYS_OF_MONTH), _field(weekdays, _DAYS_OF_WEEK)
+    days = set(crontab.day_of_month)
+    weekdays = set(crontab.day_of_week)
+    day = _format_field(days, _DAYS_OF_MONTH)
+    weekday = _format_field(weekdays, _DAYS_OF_WEEK)
     if "*" not in {day, weekday}:
         weeks = {(number - 1) // _WEEK + 1 for number in days}
         if days != {number for number in _DAYS_OF_MONTH if (number - 1) // _WEEK + 1 in weeks}:
@@ -356,20 +368,25 @@ def expression_of(crontab: Crontab) -> str:
                 "schedule, and check the other in the job."
             )
         day = "*"
-        weekday = ",".join(f"{one}#{week}" for week in sorted(weeks) for one in sorted(weekdays))
-    minute, hour = _field(crontab.minute, range(60)), _field(crontab.hour, range(24))
-    return f"{minute} {hour} {day} {_field(crontab.month_of_year, range(1, 13))} {weekday}"
+        weekday = ",".join(
+            f"{number}#{week}" for week in sorted(weeks) for number in sorted(weekdays)
+        )
+    minute = _format_field(crontab.minute, range(60))
+    hour = _format_field(crontab.hour, range(24))
+    month = _format_field(crontab.month_of_year, range(1, 13))
+    return f"{minute} {hour} {day} {month} {weekday}"
 
 
-def _field(values: Collection[int], possible: range) -> str:
+def _format_field(values: Collection[int], possible: range) -> str:
     """Format a field's values in the shortest conventional form."""
-    given = sorted(values)
-    if given == list(possible):
+    ordered = sorted(values)
+    if ordered == list(possible):
         return "*"
-    if len(given) >= _FEWEST_STEPS:
-        step = given[1] - given[0]
-        if step > 1 and given == list(possible[::step]):
+    if len(ordered) >= _FEWEST_STEPS:
+        step = ordered[1] - ordered[0]
+        if step > 1 and ordered == list(possible[::step]):
             return f"*/{step}"
-    runs = groupby(enumerate(given), key=lambda pair: pair[1] - pair[0])
+    # Within a run of consecutive values, each value minus its index is the same.
+    runs = groupby(enumerate(ordered), key=lambda pair: pair[1] - pair[0])
     spans = [[value for _, value in run] for _, run in runs]
-    return ",".join(f"{one[0]}-{one[-1]}" if len(one) > 1 else f"{one[0]}" for one in spans)
+    return ",".join(f"{span[0]}-{span[-1]}" if len(span) > 1 else f"{span[0]}" for span in spans)

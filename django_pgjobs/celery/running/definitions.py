@@ -44,7 +44,7 @@ _SHORTEST_WINDOW: Final = Fraction(1, 4)
 _NO_TIMEOUT: Final = cast(Any, False)
 
 
-class _Spacing(Limit):
+class _SpacingLimit(Limit):
     """A rate whose starts are spread over its period, as Celery spreads them."""
 
     @property
@@ -55,12 +55,12 @@ class _Spacing(Limit):
         return DeclaredLimit(self.name, None, count, timedelta(seconds=float(count / rate)))
 
 
-class _Hook(TaskDefinition):
+class _SettleHook(TaskDefinition):
     __slots__ = ()
 
     @property
     def parameters(self) -> tuple[str, ...]:
-        """What the hook takes from a task's job: nothing. Only a purge passes an argument."""
+        """The hook takes no arguments from the task's job. Only a purge passes ``outline``."""
         return ()
 
 
@@ -109,7 +109,7 @@ def definition_of(task: Any, hook: TaskDefinition | None = None, name: str = "")
         timeout=_NO_TIMEOUT,
         retry_on=tuple(retry_on),
         discard_on=(Exception,),
-        limits=_limits_of(task),
+        limits=_rate_limits(task),
         on_failure=hook,
         pool=pool_of(task.app),
     )
@@ -122,7 +122,8 @@ def _positional_parameters(task: Any) -> list[str]:
 
 def _named_after(task: Any, run: Callable[..., None]) -> Callable[..., None]:
     """Let error messages and the admin show the task's module and description."""
-    run.__module__, run.__doc__ = task.__module__, task.__doc__
+    run.__module__ = task.__module__
+    run.__doc__ = task.__doc__
     run.__name__ = run.__qualname__ = task.name.rpartition(".")[2]
     return run
 
@@ -135,7 +136,7 @@ def _settle_definition(app: Any) -> TaskDefinition:
         else:
             settle_purged(app, outline)
 
-    return _Hook(
+    return _SettleHook(
         name=SETTLE, function=settle, queue=SETTLE_QUEUE, max_attempts=MAX_ATTEMPTS, pool=THREADS
     )
 
@@ -164,7 +165,7 @@ def _usual_queue(task: Any) -> str | None:
     return None if queue_problems(queue) else queue
 
 
-def _limits_of(task: Any) -> tuple[Limit, ...]:
+def _rate_limits(task: Any) -> tuple[Limit, ...]:
     """Return ``rate_limit`` as a whole number of jobs in the shortest period that allows one."""
     try:
         per_second = Fraction(rate(task.rate_limit)).limit_denominator(10**7)
@@ -172,9 +173,10 @@ def _limits_of(task: Any) -> tuple[Limit, ...]:
         raise InvalidHandler(f"rate_limit={task.rate_limit!r} is not like '10/m'.") from None
     if not per_second or task.app.conf.worker_disable_rate_limits:
         return ()
-    whole = (name for name, seconds in _PERIODS.items() if per_second * seconds % 1 == 0)
-    period = next(whole, "per_day")
+    whole_periods = (name for name, seconds in _PERIODS.items() if per_second * seconds % 1 == 0)
+    period = next(whole_periods, "per_day")
     count: dict[str, Any] = {period: max(1, int(per_second * _PERIODS[period]))}
     name = task.name.replace("/", ".")
-    # Two limits, so that an operator's override of the first counts jobs per whole period.
-    return Limit(name, **count), _Spacing(f"{name[-240:]}:spacing", **count)
+    # The first limit counts jobs per whole period, so that an operator's override does too. The
+    # second spreads their starts over that period.
+    return Limit(name, **count), _SpacingLimit(f"{name[-240:]}:spacing", **count)

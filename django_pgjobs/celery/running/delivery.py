@@ -41,7 +41,7 @@ TimeLimits = Callable[[float | None, float | None], AbstractContextManager[None]
 
 @dataclass(slots=True)
 class Process:
-    """What a worker has prepared in this process. Under ``run_jobs`` it is nothing.
+    """What a worker has prepared in this process. Under ``run_jobs`` the defaults apply.
 
     Attributes:
         tracers: The tracers built so far. None builds one for each run, which sees a test's mocks.
@@ -117,7 +117,8 @@ class Delivery(TaskRun):
 
     def apply_async(self, target: Any, **pool: Any) -> None:
         """Run the task now. The arguments are those that Celery passes to its pools."""
-        request, conf = self.request, self.request.app.conf
+        request = self.request
+        conf = request.app.conf
         # Celery leaves the app's defaults to its pool.
         soft = pool.get("soft_timeout") or conf.task_soft_time_limit
         hard = pool.get("timeout") or conf.task_time_limit
@@ -128,12 +129,14 @@ class Delivery(TaskRun):
                 result, self.error = internals.run_tracer(tracer, request)
         except Reject as error:
             # Raised by a handler such as on_success().
-            result, self.error = (1, ExceptionInfo(internal=True), 0.0), error
+            result = (1, ExceptionInfo(internal=True), 0.0)
+            self.error = error
         except Exception as error:
             # The tracer could not report a failure: the backend or on_failure() has raised.
             info = ExceptionInfo(internal=True)
             internals.announce_failure(request, error, info)
-            result, self.error = (1, info, 0.0), error
+            result = (1, info, 0.0)
+            self.error = error
         finally:
             internals.forget_request(request)
             close_caches()
@@ -143,8 +146,8 @@ class Delivery(TaskRun):
 def _reconnect(**kwargs: Any) -> None:
     """Let the tracer store a failure although the task has broken a connection.
 
-    A soft time limit that interrupts a query does that. In its own worker, Celery has closed all
-    connections by now: see ``internals.disable_connection_fixup``.
+    A soft time limit that interrupts a query breaks the connection. Celery's own worker has closed
+    all connections by this point, but ours hasn't: see ``internals.disable_connection_fixup``.
     """
     if current_run.get() is not None:
         for connection in connections.all(initialized_only=True):

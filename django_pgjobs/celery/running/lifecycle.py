@@ -67,25 +67,28 @@ class CeleryExtension:
     def adapt(self, options: WorkerOptions) -> WorkerOptions:
         """Add the queue of settling.py, and use Celery's settings where ours are unset."""
         internals.WORKER.require()
-        conf, own = self._app.conf, options.settings
+        conf = self._app.conf
+        our_settings = options.settings
         if options.queues:
             options = replace(options, queues={SETTLE_QUEUE: 1, **options.queues})
-        kilobytes = _count(conf.worker_max_memory_per_child)
+        kilobytes = _positive_int(conf.worker_max_memory_per_child)
         in_processes = pool_of(self._app) == PROCESSES
-        concurrency = 1 if conf.worker_pool == "solo" else _count(conf.worker_concurrency)
+        concurrency = 1 if conf.worker_pool == "solo" else _positive_int(conf.worker_concurrency)
         if concurrency and not in_processes and options.is_concurrency_default:
             # A number that was meant for greenlets may be far too many threads.
-            most = concurrency if "thread" in str(conf.worker_pool) else options.concurrency
-            if concurrency <= most:
+            max_threads = concurrency if "thread" in str(conf.worker_pool) else options.concurrency
+            if concurrency <= max_threads:
                 options = replace(options, chosen_pools=[*options.chosen_pools, THREADS])
             options = replace(
-                options, concurrency=min(concurrency, most), is_concurrency_default=False
+                options, concurrency=min(concurrency, max_threads), is_concurrency_default=False
             )
         settings = replace(
-            own,
-            process_concurrency=own.process_concurrency or (concurrency if in_processes else None),
-            process_max_jobs=own.process_max_jobs or _count(conf.worker_max_tasks_per_child),
-            process_max_memory_bytes=own.process_max_memory_bytes
+            our_settings,
+            process_concurrency=our_settings.process_concurrency
+            or (concurrency if in_processes else None),
+            process_max_jobs=our_settings.process_max_jobs
+            or _positive_int(conf.worker_max_tasks_per_child),
+            process_max_memory_bytes=our_settings.process_max_memory_bytes
             or (kilobytes and kilobytes * 1024),
         )
         return replace(options, settings=settings)
@@ -145,16 +148,19 @@ class CeleryExtension:
         set_up_logging(app)
         internals.disable_connection_fixup(app)
         # Tracers are built on first use, after the receivers above have set up Sentry or logging.
-        process.tracers, process.consumer = {}, self._worker
+        process.tracers = {}
+        process.consumer = self._worker
 
 
-def _count(value: Any) -> int | None:
+def _positive_int(value: Any) -> int | None:
     """Return a setting as a positive integer, or None if it is unset or a word like "auto"."""
-    return int(value) or None if str(value).isdecimal() else None
+    if not str(value).isdecimal():
+        return None
+    return int(value) or None
 
 
 class _TimeLimits:
-    """Has the worker keep a task's time limits, which works even if the task holds the GIL."""
+    """Has the worker enforce a task's time limits, which works even if the task holds the GIL."""
 
     def __init__(self, limit_time: LimitTime) -> None:
         self._limit_time = limit_time

@@ -27,9 +27,10 @@ _OPTIONS: Final = {"loglevel": logging.INFO, "logfile": None, "colorize": False}
 @changing_logger("celery.task")
 def set_up_logging(app: Any) -> None:
     """Send Celery's logging signals. Only once, because receivers add handlers."""
-    root, conf = logging.getLogger(), app.conf
+    root = logging.getLogger()
+    conf = app.conf
     # Receivers commonly replace or reformat every handler that they find.
-    captures = [one for one in root.handlers if isinstance(one, LogCapture)]
+    captures = [handler for handler in root.handlers if isinstance(handler, LogCapture)]
     for capture in captures:
         root.removeHandler(capture)
     try:
@@ -38,14 +39,18 @@ def set_up_logging(app: Any) -> None:
     finally:
         for capture in captures:
             root.addHandler(capture)
-    if any(getattr(one, "stream", None) in (sys.stdout, sys.stderr) for one in _handlers_of(root)):
+    if any(
+        getattr(handler, "stream", None) in (sys.stdout, sys.stderr)
+        for handler in _project_handlers(root)
+    ):
         stop_logging_to_stderr()
 
 
 def _set_up_loggers(conf: Any, captures: list[LogCapture]) -> None:
-    root, tasks = logging.getLogger(), logging.getLogger("celery.task")
-    configured = _handlers_of(tasks)
-    if not _handlers_of(root):
+    root = logging.getLogger()
+    tasks = logging.getLogger("celery.task")
+    configured = _project_handlers(tasks)
+    if not _project_handlers(root):
         root.addHandler(_Fallback(logging.Formatter(conf.worker_log_format)))
     if not configured:
         tasks.handlers = [_Fallback(TaskFormatter(conf.worker_task_log_format, use_color=False))]
@@ -57,9 +62,10 @@ def _set_up_loggers(conf: Any, captures: list[LogCapture]) -> None:
     )
     if not before.issuperset(tasks.handlers):
         # This logger doesn't propagate in Celery, so projects add the same output to both.
-        inherited = set(_handlers_of(tasks))
+        inherited = set(_project_handlers(tasks))
         tasks.propagate = False
-        for handler in [*(one for one in configured if one in inherited), *captures]:
+        still_configured = [handler for handler in configured if handler in inherited]
+        for handler in [*still_configured, *captures]:
             tasks.addHandler(handler)
 
 
@@ -80,18 +86,22 @@ class _Fallback(logging.StreamHandler):  # type: ignore[type-arg]
         # The worker logs each outcome itself.
         if internals.is_outcome_record(record):
             return
-        if any(record.levelno >= one.level for one in _handlers_of(logger)):
+        if any(record.levelno >= handler.level for handler in _project_handlers(logger)):
             return
-        if next((one for one in _chain_of(logger) if isinstance(one, _Fallback)), self) is self:
+        # A record may reach two fallbacks. Only the first one writes it.
+        fallbacks = (
+            handler for handler in _all_handlers(logger) if isinstance(handler, _Fallback)
+        )
+        if next(fallbacks, self) is self:
             super().emit(record)
 
 
-def _handlers_of(logger: logging.Logger) -> list[logging.Handler]:
+def _project_handlers(logger: logging.Logger) -> list[logging.Handler]:
     """Return the project's handlers that get a logger's records."""
     ignored = (logging.NullHandler, LogCapture, _Fallback)
-    return [one for one in _chain_of(logger) if not isinstance(one, ignored)]
+    return [handler for handler in _all_handlers(logger) if not isinstance(handler, ignored)]
 
 
-def _chain_of(logger: logging.Logger) -> list[logging.Handler]:
-    inherited = _chain_of(logger.parent) if logger.propagate and logger.parent else []
+def _all_handlers(logger: logging.Logger) -> list[logging.Handler]:
+    inherited = _all_handlers(logger.parent) if logger.propagate and logger.parent else []
     return [*logger.handlers, *inherited]

@@ -36,10 +36,11 @@ class CeleryQueues:
     """The queues that only tasks declare, and undeclared ones to which a call has sent a task."""
 
     declared: frozenset[str]
+    #: When a Celery task was found in each undeclared queue.
     _found: dict[str, float] = field(default_factory=dict)
 
     def exclude(self, connection: Executor, queues: Iterable[str]) -> list[str]:
-        """Return those of some newly discovered queues that are known not to be Celery's."""
+        """Return the newly discovered ``queues`` that are known not to be Celery's."""
         now = monotonic()
         self._found = {name: at for name, at in self._found.items() if now < at + _RECHECK_AFTER}
         unknown = sorted(set(queues).difference(self.declared, self._found))
@@ -52,15 +53,15 @@ def find_celery_queues(options: WorkerOptions, registry: Registry) -> CeleryQueu
     """Return the queues that a worker leaves alone, or None if it has no reason to."""
     if options.queues is not None or options.settings.serve_celery_queues:
         return None
-    of_tasks = {one.queue for one in registry if one.is_foreign and one.queue} - {SETTLE_QUEUE}
+    task_queues = {job.queue for job in registry if job.is_foreign and job.queue} - {SETTLE_QUEUE}
     default = options.settings.default_queue
-    of_jobs = {one.queue or default for one in registry if not one.is_foreign}
-    for queue in sorted(of_tasks & of_jobs):
+    job_queues = {job.queue or default for job in registry if not job.is_foreign}
+    for queue in sorted(task_queues & job_queues):
         logger.warning(
             "jobs and Celery tasks share a queue, so this worker runs both. To leave the tasks to "
             "celery worker, give the jobs another queue or PGJOBS['DEFAULT_QUEUE']: queue=%s",
             queue,
         )
-    if left := of_tasks - of_jobs:
-        logger.info("queues are left to celery worker: queues=%s", ",".join(sorted(left)))
-    return CeleryQueues(frozenset(left)) if of_tasks else None
+    if celery_queues := task_queues - job_queues:
+        logger.info("queues are left to celery worker: queues=%s", ",".join(sorted(celery_queues)))
+    return CeleryQueues(frozenset(celery_queues)) if task_queues else None

@@ -1,4 +1,4 @@
-"""Tell Celery of the ends that its tracer never sees. Otherwise ``get()`` and chords would hang.
+"""Tell Celery when a task ends without its tracer. Otherwise ``get()`` and chords would hang.
 
 This is the ``on_failure`` hook of every task. The database enqueues it when a task's job becomes
 dead or cancelled, after a crash, a hard time limit, a lost lease or an operator's action.
@@ -54,7 +54,7 @@ def settle_task(app: Any, context: JobContext) -> None:
         # Its worker was lost, or its job cancelled, just after it had returned.
         return
     if outline and (is_erased or "chain" in outline):
-        # Even if the message is still there: result_extended would store its arguments.
+        # Use the outline even if the message remains: result_extended would store its arguments.
         _revoke(backend, outline, "erased")
     elif task is None and job.status == JobStatus.CANCELLED:
         _revoke(backend, outline_of(job, with_custom=True), "revoked")
@@ -129,7 +129,13 @@ def _end_canvas(sender: Any, request: Any, terminated: bool, expired: bool, **_:
         running_job() or uses_transport(sender.app)
     ):
         return
-    error = TaskRevokedError("expired" if expired else "terminated" if terminated else "revoked")
+    if expired:
+        reason = "expired"
+    elif terminated:
+        reason = "terminated"
+    else:
+        reason = "revoked"
+    error = TaskRevokedError(reason)
     rest = Context(vars(request), chord=None)
     sender.backend.mark_as_failure(
         request.id, error, request=rest, store_result=False, state=states.REVOKED

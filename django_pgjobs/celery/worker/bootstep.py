@@ -52,9 +52,10 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         adapt_to_patches()
         self._worker = CeleryWorker(parent)
         _defer_kills(parent.pool)
-        # Not among the transport's own, or kombu would retry a send in a broken transaction.
+        # Added here, and not to the transport's connection_errors, for which kombu would retry a
+        # send in a broken transaction.
         parent.connection_errors += (BrokerUnavailable,)
-        # Without waiting for them: Celery kills a child that takes four seconds to start.
+        # A child doesn't wait for its hooks: Celery kills one that takes four seconds to start.
         signals.worker_process_init.connect(start_hooks)
         # A forked child inherits the receiver.
         connection_created.connect(keep_alive)
@@ -65,9 +66,13 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def start(self, parent: Any) -> None:
         """Connect the worker to the consumer, which starts again after a connection error."""
-        transport, pool = parent.connection.transport, self._worker.pool
-        transport.worker, pool.wake = self._worker, transport.wake
-        pool.release(lambda one: one.request is not None and one.request.time_start is None)
+        transport = parent.connection.transport
+        pool = self._worker.pool
+        transport.worker = self._worker
+        pool.wake = transport.wake
+        pool.release(
+            lambda handover: handover.request is not None and handover.request.time_start is None
+        )
         reached = wait_for_schemas(
             self._worker.served, is_stopped=internals.is_worker_stopping, is_worker=True
         )
@@ -80,11 +85,13 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def stop(self, parent: Any) -> None:
         """Requeue the jobs that won't start, without waiting for the running ones."""
-        self._worker.pool.release(lambda one: not (one.started_at or one.has_custom_strategy))
+        self._worker.pool.release(
+            lambda handover: not (handover.started_at or handover.has_custom_strategy)
+        )
 
     def shutdown(self, parent: Any) -> None:
         """Requeue the jobs that are left, and record the last outcomes."""
-        self._worker.pool.release(lambda one: True)
+        self._worker.pool.release(lambda handover: True)
         if self._running is not None:
             self._running.close()
 

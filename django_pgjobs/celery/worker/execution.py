@@ -94,7 +94,7 @@ class Assignment(NamedTuple):
             run.finish()
         except Exception as error:
             attempt.definition = _definition_of(run.task)
-            # Without its job's arguments, a task's TypeError would look like a call that never
+            # Name the job's arguments, or a task's TypeError would look like a call that never
             # reached the handler. Their values have stayed in the main process.
             attempt.context.arguments = {"envelope": None, "body": None}
             ending = classify(attempt, error)

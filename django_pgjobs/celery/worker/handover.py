@@ -100,7 +100,8 @@ class Handover:
                 callback(report.result)
 
     def _on_error(self, callback: Callable[[Any], None], info: Any) -> None:
-        error, task = internals.error_in(info), self.task
+        error = internals.error_in(info)
+        task = self.task
         death = ProcessDied(str(error), exit_code=1)
         if self.is_killed or internals.is_cancelled(self.request):
             self._on_interruption(death)

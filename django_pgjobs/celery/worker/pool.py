@@ -45,7 +45,7 @@ from .rate_limits import RateLine
 logger: Final = logging.getLogger("django_pgjobs.worker")
 
 #: Starts the delivery tag of a job's message. A Broadcast task has no job.
-_TAG: Final = "job:"
+_TAG_PREFIX: Final = "job:"
 
 
 class CeleryPool:
@@ -60,23 +60,27 @@ class CeleryPool:
         self,
         consumer: Any,
         load: PoolLoad,
-        needs: PoolDependencies,
+        dependencies: PoolDependencies,
         free_slot: Callable[[Attempt], None],
     ) -> None:
         self.receivers: dict[str, Callable[[dict[str, Any]], None]] = {}
         self.wake: Callable[[], None] = noop
-        self._consumer, self._load, self._needs = consumer, load, needs
+        self._consumer = consumer
+        self._load = load
+        self._dependencies = dependencies
         self._free_slot = free_slot
         self._lock = threading.Lock()
         self._waiting = deque[Attempt]()
         self._delivered: dict[str, Handover] = {}
         #: The tags of the messages that a custom strategy has collected. They take no slot.
         self._collected: set[str] = set()
+        #: When an attempt was last submitted or delivered.
         self._moved_at = 0.0
         self._rate_lines = defaultdict[str, RateLine](RateLine)
         # One connection for the whole process, which may have a thousand greenlets.
         self._starter = ThreadPoolExecutor(1, "pgjobs-starter", keep_connections)
-        self._apply, consumer.pool.apply_async = consumer.pool.apply_async, self._apply_async
+        self._apply = consumer.pool.apply_async
+        consumer.pool.apply_async = self._apply_async
         signals.task_received.connect(self._on_received)
         signals.task_revoked.connect(self._on_revoked)
 
@@ -100,7 +104,8 @@ class CeleryPool:
         with self._lock:
             self._waiting.extend(attempts)
             self._moved_at = monotonic()
-        if any(one.job.queue_name not in self.receivers for one in attempts):
+        if any(attempt.job.queue_name not in self.receivers for attempt in attempts):
+            # Celery no longer consumes one of their queues. Requeue the undelivered jobs only.
             self.release(lambda handover: False)
         self.wake()
 
@@ -116,13 +121,15 @@ class CeleryPool:
 
     def interrupt(self, attempt: Attempt) -> None:
         """Kill a task that is cancelled, or that another worker may be running by now."""
-        handover = self._delivered.get(_tag_of(attempt))
+        handover = self._delivered.get(_delivery_tag(attempt))
         if handover and not (attempt.is_lost and attempt.acknowledges_early):
-            handover.kill(self._consumer.pool, self._needs.settings.timeout_grace.total_seconds())
+            handover.kill(
+                self._consumer.pool, self._dependencies.settings.timeout_grace.total_seconds()
+            )
 
     def force_stop(self, attempt: Attempt) -> None:
         """Kill a task at once."""
-        if handover := self._delivered.get(_tag_of(attempt)):
+        if handover := self._delivered.get(_delivery_tag(attempt)):
             handover.kill(self._consumer.pool, 0)
 
     def inspect(self, attempt: Attempt) -> Snapshot:
@@ -148,19 +155,20 @@ class CeleryPool:
         with self._lock:
             if not self._waiting or len(self._delivered) - len(self._collected) >= self._load.size:
                 return False
-            attempt, self._moved_at = self._waiting.popleft(), monotonic()
+            attempt = self._waiting.popleft()
+            self._moved_at = monotonic()
         receive = self.receivers.get(attempt.job.queue_name)
         delay = self._postponement(attempt.job, attempt.context.database)
         if receive is None or delay or attempt.is_lost:
             self._end(attempt, requeued(attempt, delay=timedelta(seconds=delay)))
             return True
-        definition = attempt.definition = self._needs.registry.get(attempt.job.job_name)
+        definition = attempt.definition = self._dependencies.registry.get(attempt.job.job_name)
         task = self._consumer.app.tasks[definition.name]
         if MARK in attempt.job.payload:
             protect_process()
         try:
             decode(definition, attempt)
-            envelope, body = self._open(task, attempt)
+            envelope, body = self._open_message(task, attempt)
         except Exception as error:
             self._end(attempt, classify(attempt, error))
             return True
@@ -179,11 +187,12 @@ class CeleryPool:
                 handover.end(Success(*handover.attempt.key, None))
             else:
                 handover.fail(rejection, is_reported=False)
-        return tag.startswith(_TAG)
+        return tag.startswith(_TAG_PREFIX)
 
-    def _open(self, task: Any, attempt: Attempt) -> tuple[dict[str, Any], Any]:
-        """Return a job's message, without what an operator has overruled."""
-        context, now = attempt.context, datetime.now(UTC)
+    def _open_message(self, task: Any, attempt: Attempt) -> tuple[dict[str, Any], Any]:
+        """Return a job's message, without an eta or expiry that an operator has overridden."""
+        context = attempt.context
+        now = datetime.now(UTC)
         envelope, body = open_message(task.app, context, context.queue, **context.arguments)
         headers = envelope["headers"]
         # Celery unpacks these only after it has taken a slot, where an error stops its worker.
@@ -205,7 +214,7 @@ class CeleryPool:
         self, handover: Handover, receive: Callable[[dict[str, Any]], None], body: Any
     ) -> None:
         """Give Celery a job's message. One that it can't read fails the job."""
-        tag = _tag_of(handover.attempt)
+        tag = _delivery_tag(handover.attempt)
         handover.envelope["properties"]["delivery_tag"] = tag
         self._delivered[tag] = handover
         try:
@@ -236,15 +245,16 @@ class CeleryPool:
     def _note_collected(self, tag: str) -> None:
         """Let a strategy such as celery-batches collect messages, up to the prefetch count."""
         with self._lock:
-            handover, most = self._delivered.get(tag), self._consumer.qos.value or MAX_IN_FLIGHT
-            if handover is None or handover.started_at or len(self._collected) >= most:
+            handover = self._delivered.get(tag)
+            prefetch_count = self._consumer.qos.value or MAX_IN_FLIGHT
+            if handover is None or handover.started_at or len(self._collected) >= prefetch_count:
                 return
             self._collected.add(tag)
         self._free_slot(handover.attempt)
 
     def _end(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
         with self._lock:
-            handover = self._delivered.pop(tag := _tag_of(attempt), None)
+            handover = self._delivered.pop(tag := _delivery_tag(attempt), None)
             self._collected.discard(tag)
         if handover and handover.started_at:
             attempt.seconds = monotonic() - handover.started_at
@@ -266,17 +276,17 @@ class CeleryPool:
             handover.fail(revocation(has_expired=expired), is_reported=True)
 
     def _apply_async(self, target: Any, args: Any = (), kwargs: Any = None, **options: Any) -> Any:
-        if not (tag := internals.delivery_tag_in(args)).startswith(_TAG):
+        if not (tag := internals.delivery_tag_in(args)).startswith(_TAG_PREFIX):
             return self._apply(target, args, kwargs, **options)
         handover = self._delivered.get(tag)
-        # Without started_at, because Celery has its own log lines and signals.
+        # The attempt gets no started_at, because Celery has its own log lines and signals.
         if handover is None or not handover.attempt.advance(Phase.RUNNING):
             # The job was requeued. Only an empty task gives Celery back the slot it has taken.
             return self._apply(noop, callback=noop)
         job = replace(handover.attempt.job, payload="")
         assignment = Assignment(
             job,
-            self._needs.worker_id,
+            self._dependencies.worker_id,
             handover.envelope,
             target,
             is_encrypted=MARK in handover.attempt.job.payload,
@@ -288,5 +298,5 @@ class CeleryPool:
         return self._apply(target, args, kwargs, **handover.watch(options))
 
 
-def _tag_of(attempt: Attempt) -> str:
-    return f"{_TAG}{attempt.job.id}.{attempt.job.fence_token}"
+def _delivery_tag(attempt: Attempt) -> str:
+    return f"{_TAG_PREFIX}{attempt.job.id}.{attempt.job.fence_token}"

@@ -57,8 +57,9 @@ class RateLine:
         self._by_job: dict[int, _Position] = {}
         self._numbers = count()
         self._newest_id = 0
-        #: When a task last came here after waiting elsewhere, and when one last didn't come back.
+        #: When a task last arrived that had been claimed before, presumably by another worker.
         self._gained_at = -inf
+        #: When a postponed task last failed to come back, presumably claimed by another worker.
         self._lost_at = -inf
 
     def postponement(
@@ -76,7 +77,7 @@ class RateLine:
         if wait <= MAX_PREFETCH_WAIT and (ahead is None or may_overtake or self._is_shared(now)):
             self._remove(position)
             return 0.0
-        # Each gets a turn of its own, or the whole backlog would be claimed for every start.
+        # Each task gets its own turn, or the whole backlog would be claimed for every start.
         turn = wait if ahead is None else max(wait, ahead.due_at - now) + spacing
         delay = min(turn, _LONGEST_DELAY)
         position.due_at = now + delay
@@ -90,7 +91,7 @@ class RateLine:
         if position := self._by_job.get(job.id):
             # Only an operator makes a task come back early.
             return now < position.due_at - MAX_PREFETCH_WAIT
-        # It has had to wait at another worker, which may be running one of this line's tasks.
+        # The task has waited at another worker, which may be running one of this line's tasks.
         return job.claims > 1 and job.id < self._newest_id
 
     def _join(self, job: ClaimedJob, database: str, now: float) -> _Position:
@@ -105,12 +106,12 @@ class RateLine:
         return position
 
     def _drop_finished(self) -> None:
-        """Make the line end with a task that will come back, not a cancelled or purged one."""
+        """Drop cancelled and purged tasks from the end of the line. They won't come back."""
         while self._positions:
             last = self._positions[-1]
             if not self._find_finished(last.database, [last.job_id]):
                 return
-            # It may have gone with a whole backlog.
+            # A whole backlog may have been cancelled with it, so check the others in one query.
             ids = [other.job_id for other in self._positions if other.database == last.database]
             for job_id in {last.job_id, *self._find_finished(last.database, ids)}:
                 self._remove(self._by_job[job_id])

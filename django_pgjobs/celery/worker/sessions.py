@@ -48,7 +48,8 @@ def _keep_sessions(closes_all: bool) -> None:
         if _check_query not in connection.execute_wrappers:
             # At the front, because Django pops the last item when execute_wrapper() exits.
             connection.execute_wrappers.insert(0, _check_query)
-            # Behind a pooler, a watch finds its session by labels that a task's queries lack.
+            # Behind a pooler, the timeout watch finds a session by labels on its queries, and a
+            # task's queries have none.
             install_driver(connection, is_watched=False)
         elif closes_all or connection.settings_dict["CONN_MAX_AGE"] == 0:
             recycle_session(connection)

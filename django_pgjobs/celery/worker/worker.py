@@ -37,7 +37,7 @@ logger = logging.getLogger("django_pgjobs.worker")
 
 class _Routing(Routing):
     def pool_of(self, job_name: str, *, losses: int = 0) -> str:
-        """Return a job's usual pool. There is none in which a suspect could run alone."""
+        """Return a job's usual pool, even after a crash: this worker can't run a job alone."""
         return super().pool_of(job_name)
 
 
@@ -51,11 +51,13 @@ class CeleryWorker(Worker):
 
     def __init__(self, consumer: Any) -> None:
         self._consumer = consumer
-        given = consumer.app.conf.broker_transport_options
-        self._is_sorted = TransportOptions.parse(given).queue_order_strategy == "sorted"
+        transport_options = consumer.app.conf.broker_transport_options
+        self._is_sorted = (
+            TransportOptions.parse(transport_options).queue_order_strategy == "sorted"
+        )
         self.options = options = WorkerOptions(
             queues={SETTLE_QUEUE: 1},
-            is_strict=orders_queues(given),
+            is_strict=orders_queues(transport_options),
             concurrency=1,
             async_concurrency=1,
             process_concurrency=internals.slots_of(consumer),
@@ -126,13 +128,11 @@ class CeleryWorker(Worker):
         return super()._shared_parts(internals.slots_of(self._consumer))
 
     def _new_pools(self, registry: Registry) -> PoolGroup:
-        needs, loads, watch = (
-            self._pool_dependencies(registry),
-            self._capacity.loads,
-            DeadlineWatch(),
-        )
-        self.pool = CeleryPool(self._consumer, loads[PROCESSES], needs, self._free_slot)
-        threads = thread_pool(loads[THREADS], needs, watch, lambda attempt: None)
+        dependencies = self._pool_dependencies(registry)
+        loads = self._capacity.loads
+        watch = DeadlineWatch()
+        self.pool = CeleryPool(self._consumer, loads[PROCESSES], dependencies, self._free_slot)
+        threads = thread_pool(loads[THREADS], dependencies, watch, lambda attempt: None)
         return PoolGroup({THREADS: threads, PROCESSES: self.pool}, watch, self.pool.force_stop)
 
     def _free_slot(self, attempt: Attempt) -> None:
@@ -166,8 +166,9 @@ class _Tasks(Registry):
         self.finders.append(self._find_reloaded)
 
     def _add_tasks(self, names: Iterable[str]) -> None:
-        register(self._consumer.app, usual := Registry(), names)
-        for job in usual:
+        registered = Registry()
+        register(self._consumer.app, registered, names)
+        for job in registered:
             # The hook comes with every task, and the claimers of two shards may find the same one.
             with suppress(DuplicateJobName):
                 self.add(job if job.name == SETTLE else replace(job, limits=(), pool=PROCESSES))
