@@ -17,17 +17,21 @@ _ENCRYPTION: Final = re.compile("encrypt|cipher|pgp|gpg|gnupg|smime", re.IGNOREC
 
 
 def is_required(name: str) -> bool:
-    """Return whether the attribute that the backend is looking for must not be left out."""
+    """Return whether an email must not be sent without an attribute that its backend wants."""
     patterns = get_settings().email_required_attributes
     if any(fnmatchcase(name.lower(), pattern.lower()) for pattern in (*OF_SENDGRID, *patterns)):
         return True
-    is_declared = patterns != PgJobsSettings().email_required_attributes
-    # Any attribute may lead to a key. A dead job can be redriven, but plaintext can't be recalled.
-    return not is_declared and _may_backend_encrypt()
+    is_configured = patterns != PgJobsSettings().email_required_attributes
+    # A backend that encrypts may use any attribute to find its key, and fall back to plaintext.
+    # Failing is safer: a dead job can be redriven, but a plaintext email can't be recalled.
+    return not is_configured and _may_backend_encrypt()
 
 
 def _may_backend_encrypt() -> bool:
-    """Return whether a function between the job and the lookup has a name for encryption."""
+    """Return whether the calling backend seems to encrypt, judging by the names in its code.
+
+    This looks at each function on the stack between the delivery job and the attribute lookup.
+    """
     for frame, _ in walk_stack(inspect.currentframe()):
         module = frame.f_globals.get("__name__", "")
         if module == f"{__package__}.delivery":

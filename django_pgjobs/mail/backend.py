@@ -37,7 +37,7 @@ from .serialization import StoredMessage, check_size, serialize
 logger = logging.getLogger("django_pgjobs")
 
 #: A call with more messages than this sends bulk mail.
-_FEW: Final = 10
+_BULK_THRESHOLD: Final = 10
 
 _T = TypeVar("_T")
 
@@ -72,7 +72,8 @@ class EmailBackend(BaseEmailBackend):
     @sensitive_variables()
     def send_messages(self, email_messages: Iterable[EmailMessage]) -> int:
         """Return the number of messages that were enqueued or sent."""
-        backend, is_logging = self.create_real_backend(), _is_logging()
+        backend = self.create_real_backend()
+        is_logging = _is_logging()
         direct: list[EmailMessage] = []
         queued: list[EmailMessage] = []
         for message in email_messages or ():
@@ -81,12 +82,16 @@ class EmailBackend(BaseEmailBackend):
                     "The real email backend passed a message back to the queue. Make it deliver."
                 )
             if message.recipients():
-                is_direct = is_logging or self._options or _bypasses_queue(message)
-                (direct if is_direct else queued).append(message)
+                if is_logging or self._options or _bypasses_queue(message):
+                    direct.append(message)
+                else:
+                    queued.append(message)
         count = self._enqueue(queued, backend) if queued else 0
         if self.fail_silently or is_logging:
             backend.fail_silently = True
-        return count + int((direct and backend.send_messages(direct)) or 0)
+        if direct:
+            count += int(backend.send_messages(direct) or 0)
+        return count
 
     def _enqueue(self, messages: list[EmailMessage], backend: Any) -> int:
         try:
@@ -105,7 +110,8 @@ class EmailBackend(BaseEmailBackend):
 
     def _insert(self, jobs: list[PreparedJob]) -> None:
         if self.fail_silently and get_settings().shards:
-            # A silent caller wouldn't see that mail for another shard is refused.
+            # enqueue_many() may refuse mail for another shard than that of the open transaction,
+            # and with fail_silently the caller wouldn't notice.
             enqueue_with_caller([job.row for job in jobs])
         else:
             enqueue_many(jobs)
@@ -116,26 +122,27 @@ class EmailBackend(BaseEmailBackend):
         def call() -> _T:
             # A silenced error must leave the caller's transaction usable.
             with ExitStack() as savepoints:
-                for alias in _databases_to_protect() if self.fail_silently else ():
-                    savepoints.enter_context(transaction.atomic(alias))
+                if self.fail_silently:
+                    for alias in _databases_to_protect():
+                        savepoints.enter_context(transaction.atomic(alias))
                 return function()
 
         try:
             return call()
         except SynchronousOnlyOperation:
             # Django's own backends work in an event loop, where there is no transaction.
-            with ThreadPoolExecutor(1) as thread:
-                called = thread.submit(copy_context().run, call)
-                thread.submit(connections.close_all)
-            return called.result()
+            with ThreadPoolExecutor(1) as executor:
+                future = executor.submit(copy_context().run, call)
+                executor.submit(connections.close_all)
+            return future.result()
 
     def _prepare(
         self, message: EmailMessage, backend: Any, count: int, *, outranks_bulk: bool
     ) -> PreparedJob:
         is_bulk, options = options_of(
-            message, is_one_of_many=count > _FEW, outranks_bulk=outranks_bulk
+            message, is_one_of_many=count > _BULK_THRESHOLD, outranks_bulk=outranks_bulk
         )
-        is_sendgrid = any(one.__name__ == "SendgridBackend" for one in type(backend).__mro__)
+        is_sendgrid = any(base.__name__ == "SendgridBackend" for base in type(backend).__mro__)
         needed = OF_SENDGRID if is_sendgrid else ()
         try:
             check_size(message, get_settings().max_stored_payload_bytes)
@@ -143,8 +150,8 @@ class EmailBackend(BaseEmailBackend):
             senders = message.from_email, *(message.reply_to or ())
             request: JobRequest[...] = send_bulk_email if is_bulk else send_email
             return request.using(**options).prepare(
-                recipients=[str(one) for one in message.recipients()],
-                senders=[str(one) for one in senders if one],
+                recipients=[str(address) for address in message.recipients()],
+                senders=[str(address) for address in senders if address],
                 message_id=str(mime.get("Message-ID", "")),
                 mailer=self._using,
                 content=serialize(message, mime.as_bytes(), needed),
@@ -177,9 +184,11 @@ def _render(message: Any, backend: Any) -> Any:
         with suppress(TypeError, KeyError, AttributeError):
             return message.message()
         # An API backend also accepts lazy text, numeric headers and a body of None.
-        plain, stored = copy(message), StoredMessage(serialize(message, b""))
-        plain.extra_headers = {name: str(one) for name, one in message.extra_headers.items()}
-        plain.alternatives, plain.attachments = stored.alternatives, stored.attachments
+        plain = copy(message)
+        stored = StoredMessage(serialize(message, b""))
+        plain.extra_headers = {name: str(value) for name, value in message.extra_headers.items()}
+        plain.alternatives = stored.alternatives
+        plain.attachments = stored.attachments
         plain.body = message.body or ""
         return plain.message()
     addresses = message.from_email, *message.recipients()
@@ -190,15 +199,16 @@ def _render(message: Any, backend: Any) -> Any:
         return message.message()
     for address in addresses:
         prepare(address)
-    # The policy decides the line endings inside encoded text. The others are stored as LF.
+    # The policy decides the line endings inside encoded text. All other line endings are stored
+    # as LF.
     mime = message.message(policy=email.policy.SMTP)
     mime.policy = mime.policy.clone(linesep="\n")
     return mime
 
 
 def _bypasses_queue(message: EmailMessage) -> bool:
-    """Return whether a message asks to, or comes from ``mail_admins()``."""
-    admins = [one[-1] if isinstance(one, list | tuple) else one for one in settings.ADMINS]
+    """Return whether a message sets ``bypass_queue``, or comes from ``mail_admins()``."""
+    admins = [admin[-1] if isinstance(admin, list | tuple) else admin for admin in settings.ADMINS]
     return getattr(message, "bypass_queue", False) or (
         message.recipients() == admins
         and message.from_email == settings.SERVER_EMAIL
@@ -207,6 +217,9 @@ def _bypasses_queue(message: EmailMessage) -> bool:
 
 
 def _is_logging() -> bool:
-    """Return whether a log handler is sending. Queued, each failed delivery would add an email."""
+    """Return whether a log handler is sending this email.
+
+    Such mail isn't queued: each failed delivery would log an error, and so add another email.
+    """
     frames = walk_stack(inspect.currentframe())
     return any(frame.f_code is logging.Handler.handle.__code__ for frame, _ in frames)

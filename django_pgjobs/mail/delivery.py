@@ -45,10 +45,12 @@ _SMTP_TIMEOUT: Final = 60
 _PERMANENT_SMTP: Final = frozenset(range(500, 600)) - {530, 534, 535, 538}
 _PERMANENT_HTTP: Final = frozenset(range(400, 500)) - {401, 402, 403, 408, 409, 425, 429}
 
-#: The job's last cursor. Before that, it lists the recipients that already have the message.
+#: The job's cursor once the email is delivered. Until then, the cursor lists the recipients that
+#: already have the message.
 _DELIVERED: Final = "delivered"
 
-#: The short period leaves it to a streak of different messages, so one's retries can't open it.
+#: The period is so short that only a streak of different messages can open the breaker. The
+#: retries of a single message can't.
 _BREAKER: Final = Breaker(
     EMAIL_BREAKER, by="mailer", minimum=5, failure_ratio=1, period="1 second"
 )
@@ -66,7 +68,7 @@ def create_backend(mailer: str | None, **options: Any) -> Any:
     """Return the real backend: an alias in ``MAILERS``, or else ``PGJOBS["EMAIL_BACKEND"]``."""
     if django.VERSION >= (6, 1) and (mailers := getattr(settings, "MAILERS", None)):
         setting = "The 'using' option in MAILERS"
-        # A job from before the project had MAILERS names none.
+        # A job that was enqueued before the project had MAILERS names no mailer.
         mailer = mailer or mailers.get("default", {}).get("OPTIONS", {}).get("using", "default")
         if mailer not in mailers:
             raise ImproperlyConfigured(f"{setting} is {mailer!r}, but there is no such mailer.")
@@ -110,11 +112,13 @@ def send_email(
     content: str | None = None,
 ) -> None:
     """Deliver a queued email, and delete its content. The addresses are for search and erasure."""
-    if not (is_sent := (reached := context.cursor) == _DELIVERED):
+    cursor = context.cursor
+    is_sent = cursor == _DELIVERED
+    if not is_sent:
         if content is None:
             raise Cancel("This email was already delivered or skipped, and its content deleted.")
         is_bulk = context.name == BULK_EMAIL_JOB
-        session = Session(create_backend(mailer), reached or [], is_bulk=is_bulk)
+        session = Session(create_backend(mailer), cursor or [], is_bulk=is_bulk)
         if session.is_shareable:
             _share_connection(context, session, len(recipients))
         try:
@@ -148,8 +152,12 @@ def _share_connection(context: JobContext, session: Session, recipients: int) ->
 
 def _deliver(context: JobContext, content: str, session: Session) -> bool:
     """Return True if the message was accepted, or False if the backend skipped it."""
-    message, backend, error, count = StoredMessage(content), session.backend, None, 0
-    backend.fail_silently, reached = False, list(session.reached)
+    message = StoredMessage(content)
+    backend = session.backend
+    error: Exception | None = None
+    count = 0
+    backend.fail_silently = False
+    reached_before = list(session.reached)
     try:
         # An error here says nothing about the message, so it is always retried.
         _open(session, message)
@@ -163,7 +171,7 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
         session.end()
         accepted, refused = _read_statuses(message, backend)
         is_sent = not refused and bool(session.is_accepted or accepted or count != 0)
-        if is_sent or session.reached + accepted != reached:
+        if is_sent or session.reached + accepted != reached_before:
             context.save_cursor(_DELIVERED if is_sent else session.reached + accepted)
     if refused:
         text = f"The provider refused these recipients: {refused}"
@@ -189,10 +197,13 @@ def _open(session: Session, message: StoredMessage) -> None:
     session.backend.open()
     if isinstance(client := getattr(session.backend, "connection", None), smtplib.SMTP):
         session.watch(client)
-    # An API has no envelope, so those who have the message are removed from its fields.
-    elif reached := {one.lower() for one in session.reached}:
+    # An API has no envelope, so recipients who already have the message are removed from its
+    # address fields.
+    elif reached := {address.lower() for address in session.reached}:
         for field in (message.to, message.cc, message.bcc):
-            field[:] = [one for one in field if parseaddr(one)[1].lower() not in reached]
+            field[:] = [
+                address for address in field if parseaddr(address)[1].lower() not in reached
+            ]
 
 
 def _read_statuses(message: Any, backend: Any) -> tuple[list[str], dict[str, str]]:
@@ -201,9 +212,13 @@ def _read_statuses(message: Any, backend: Any) -> tuple[list[str], dict[str, str
     if "message_id" in message.changed_headers():
         return message.addresses(), {}
     is_lenient = getattr(backend, "ignore_recipient_status", False)
-    bad = {"failed"} if is_lenient else {"failed", "invalid", "rejected"}
+    refusing_statuses = {"failed"} if is_lenient else {"failed", "invalid", "rejected"}
     statuses = getattr(getattr(message, "anymail_status", None), "recipients", {})
-    refused = {address: one.status for address, one in statuses.items() if one.status in bad}
+    refused = {
+        address: entry.status
+        for address, entry in statuses.items()
+        if entry.status in refusing_statuses
+    }
     return [address for address in statuses if address not in refused], refused
 
 
@@ -211,23 +226,27 @@ def _is_unanswered(message: Any, error: Exception) -> bool:
     """Return whether an API's reply didn't arrive in time, or was an unreadable success."""
     response = getattr(getattr(message, "anymail_status", None), "esp_response", None)
     kinds = (*type(error).__mro__, type(error.__cause__))
-    return getattr(response, "ok", False) or any("ReadTimeout" in one.__name__ for one in kinds)
+    return getattr(response, "ok", False) or any("ReadTimeout" in kind.__name__ for kind in kinds)
 
 
 def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoReturn:
+    """Raise what a failed send calls for: a retry, or a rejection that ends the job."""
     text = f"{type(error).__name__}: {error}"
     if may_be_sent:
         text = f"The email may have arrived, but the provider didn't confirm it. {text}"
-        # Three copies at most. The last one waits, in case the provider has an outage.
-        if (earlier := _count_unanswered(context)) <= 1:
-            raise Unanswered(text, delay=timedelta(minutes=30) if earlier else None) from error
+        # Send at most three copies. The last one is delayed, in case the provider has an outage.
+        if (unanswered := _count_unanswered(context)) <= 1:
+            raise Unanswered(text, delay=timedelta(minutes=30) if unanswered else None) from error
     if may_be_sent or _is_permanent(error):
         _reject(text, scope_of_error(error), error)
     raise error
 
 
 def _reject(text: str, scope: Scope, cause: Exception | None) -> NoReturn:
-    """Give each scope its own fingerprint, so that a muted typo can't hide an outage."""
+    """Raise MessageRejected, with a separate fingerprint for each scope.
+
+    Otherwise, muting the errors of mistyped addresses would also hide an outage.
+    """
     error = MessageRejected(text)
     group_under(error, FINGERPRINTS[scope])
     raise error from cause
@@ -251,6 +270,10 @@ def _is_permanent(error: Exception) -> bool:
     if (code := ses_code(error)) is not None:
         return code in {"MessageRejected", "BadRequestException"}
     return getattr(error, "status_code", None) in _PERMANENT_HTTP or type(error).__name__ in {
-        *("AnymailInvalidAddress", "AnymailRecipientsRefused", "AnymailSerializationError"),
-        *("AnymailUnsupportedFeature", "InvalidPayload", "DroppedAttribute"),
+        "AnymailInvalidAddress",
+        "AnymailRecipientsRefused",
+        "AnymailSerializationError",
+        "AnymailUnsupportedFeature",
+        "InvalidPayload",
+        "DroppedAttribute",
     }

@@ -14,20 +14,30 @@ from ..conf import get_settings
 from ..exceptions import InvalidHandler, InvalidOption
 from ..producer.options import EnqueueOptions
 
-#: Keys are left out, because one message would stand in for the others.
-_NAMES: Final = {"queue", "priority", "delay", "at", "expires", "max_attempts", "tenant", "tags"}
+#: The job options that an email accepts. Idempotency keys and the like are left out, because all
+#: but one of the messages that share a key would be dropped as duplicates.
+_OPTION_NAMES: Final = {
+    "queue",
+    "priority",
+    "delay",
+    "at",
+    "expires",
+    "max_attempts",
+    "tenant",
+    "tags",
+}
 
-_of_block: Final[ContextVar[Mapping[str, Any]]] = ContextVar("pgjobs_email_options")
+_block_options: Final[ContextVar[Mapping[str, Any]]] = ContextVar("pgjobs_email_options")
 
 
 @contextmanager
 def email_options(**options: Any) -> Iterator[None]:
     """Apply job options, or ``bulk=True``, to the email that a block of code sends."""
-    token = _of_block.set(_merge(_of_block.get({}), options))
+    token = _block_options.set(_merge(_block_options.get({}), options))
     try:
         yield
     finally:
-        _of_block.reset(token)
+        _block_options.reset(token)
 
 
 def may_need_priority() -> bool:
@@ -42,29 +52,36 @@ def options_of(
 ) -> tuple[bool, dict[str, Any]]:
     """Return whether a message is bulk mail, and the arguments for its job's ``using``."""
     conf = get_settings()
-    own = _merge(_of_block.get({}), getattr(message, "pgjobs_options", {}))
-    is_bulk = own.pop("bulk", is_one_of_many and conf.detect_bulk_email)
-    site = {"queue": conf.email_queue, **(conf.email_options or {})}
-    site.pop("bulk_limits", None)
-    site.pop("limits", None)
+    message_options = _merge(_block_options.get({}), getattr(message, "pgjobs_options", {}))
+    is_bulk = message_options.pop("bulk", is_one_of_many and conf.detect_bulk_email)
+    site_options = {"queue": conf.email_queue, **(conf.email_options or {})}
+    site_options.pop("bulk_limits", None)
+    site_options.pop("limits", None)
     if outranks_bulk and not is_bulk:
-        site["priority"] = (site.get("priority") or 0) + 1
-    return is_bulk, _merge(site, own)
+        site_options["priority"] = (site_options.get("priority") or 0) + 1
+    return is_bulk, _merge(site_options, message_options)
 
 
 def read_limits(*keys: str) -> list[Limit]:
     """Check ``PGJOBS["EMAIL_OPTIONS"]``, and return the limits under these keys."""
     try:
         EnqueueOptions().changed(**_merge({}, options_of(None, is_one_of_many=False)[1]))
-        site = get_settings().email_options or {}
-        return [Limit(**values) for key in keys for values in site.get(key, ())]
+        site_options = get_settings().email_options or {}
+        return [Limit(**values) for key in keys for values in site_options.get(key, ())]
     except (InvalidHandler, InvalidOption, TypeError) as error:
         example = {"priority": 5, "limits": [{"name": "smtp", "per_minute": 600}]}
         problem = f"PGJOBS['EMAIL_OPTIONS'] must be a dict such as {example}. {error}"
         raise ImproperlyConfigured(problem) from None
 
 
-def _merge(base: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
-    for name in own.keys() - _NAMES - {"bulk"}:
-        raise InvalidOption(f"An email has no option {name!r}. Use 'bulk' or {sorted(_NAMES)}.")
-    return {**base, **({"at": None, "delay": None} if own.keys() & {"at", "delay"} else {}), **own}
+def _merge(base: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
+    """Check ``overrides``, and apply them to ``base``. Either start time replaces both."""
+    if unknown := overrides.keys() - _OPTION_NAMES - {"bulk"}:
+        name = next(iter(unknown))
+        raise InvalidOption(
+            f"An email has no option {name!r}. Use 'bulk' or {sorted(_OPTION_NAMES)}."
+        )
+    merged = {**base}
+    if overrides.keys() & {"at", "delay"}:
+        merged.update(at=None, delay=None)
+    return {**merged, **overrides}

@@ -10,7 +10,8 @@ from typing import Final
 #: The reply of an SMTP server that has too many connections or messages.
 _BUSY: Final = 421
 
-#: Amazon SES answers 400 to throttling and 403 to a wrong key, so only its code tells.
+#: Amazon SES answers HTTP 400 to throttling, and 403 to a wrong key as well as to a refused
+#: sender. Only the error code tells these apart.
 _SES_THROTTLING: Final = frozenset(
     {"Throttling", "ThrottlingException", "TooManyRequestsException", "LimitExceededException"}
 )
@@ -18,7 +19,7 @@ _SES_REFUSED_SENDER: Final = frozenset(
     {"AccessDenied", "AccessDeniedException", "MailFromDomainNotVerifiedException"}
 )
 
-#: Resend answers 403 to a wrong key too.
+#: Resend answers 403 to a wrong key as well as to a refused sender.
 _WRONG_KEY: Final = re.compile(r"invalid.api.key|api key is invalid", re.IGNORECASE)
 
 

@@ -14,13 +14,13 @@ from ..schema.mail_names import REFUSED_MAIL, REFUSED_RECIPIENT, UNKNOWN_ADDRESS
 _STATUS: Final = re.compile(r"(?<![\d.])5\.\d\.\d+(?!\.?\d)")
 _BAD_ADDRESS: Final = frozenset({"5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10"})
 
-#: Exim, among others, sends no such code.
-_UNKNOWN: Final = re.compile(
+#: Some servers, such as Exim, send no enhanced status code, only words like these.
+_UNKNOWN_USER: Final = re.compile(
     r"(no such|unknown) (user|mailbox|recipient)|user unknown|unroute?able address"
 )
 
-#: Many servers only refuse a sender once it has named a recipient.
-_OF_SENDER: Final = re.compile(r"\b(sender|sending|relay|authenticat|suspended)")
+#: Many servers refuse a sender only in their reply to a recipient. These words give that away.
+_ABOUT_SENDER: Final = re.compile(r"\b(sender|sending|relay|authenticat|suspended)")
 
 _ADDRESS: Final = re.compile(r"\S+@\S+")
 
@@ -64,6 +64,6 @@ def _scope_of_reply(reply: bytes | str) -> Scope:
     if status in _BAD_ADDRESS and "sender" not in text:
         return Scope.UNKNOWN_ADDRESS
     # 5.2 is about the mailbox, which may be full or disabled, and 5.0 says nothing.
-    if _OF_SENDER.search(text) or (status and not status.startswith(("5.0.", "5.2."))):
+    if _ABOUT_SENDER.search(text) or (status and not status.startswith(("5.0.", "5.2."))):
         return Scope.ANY_MAIL
-    return Scope.UNKNOWN_ADDRESS if _UNKNOWN.search(text) else Scope.RECIPIENT
+    return Scope.UNKNOWN_ADDRESS if _UNKNOWN_USER.search(text) else Scope.RECIPIENT

@@ -43,8 +43,17 @@ logger = logging.getLogger("django_pgjobs")
 
 #: The attributes that Django renders.
 _RENDERED: Final = (
-    *("subject", "body", "from_email", "to", "cc", "bcc", "reply_to", "extra_headers"),
-    *("attachments", "alternatives", "content_subtype"),
+    "subject",
+    "body",
+    "from_email",
+    "to",
+    "cc",
+    "bcc",
+    "reply_to",
+    "extra_headers",
+    "attachments",
+    "alternatives",
+    "content_subtype",
 )
 _HEADERS: Final = {
     "from_email": "From",
@@ -53,9 +62,19 @@ _HEADERS: Final = {
     "reply_to": "Reply-To",
     "subject": "Subject",
 }
-_OF_ANYMAIL: Final = (
-    *("envelope_sender", "esp_extra", "metadata", "send_at", "tags", "template_id", "merge_data"),
-    *("track_clicks", "track_opens", "merge_global_data", "merge_headers", "merge_metadata"),
+_ANYMAIL_ATTRIBUTES: Final = (
+    "envelope_sender",
+    "esp_extra",
+    "metadata",
+    "send_at",
+    "tags",
+    "template_id",
+    "merge_data",
+    "track_clicks",
+    "track_opens",
+    "merge_global_data",
+    "merge_headers",
+    "merge_metadata",
 )
 _NOT_STORED: Final = ("connection", "anymail_status", "pgjobs_options")
 _PARSERS: Final[dict[str, Any]] = {
@@ -85,21 +104,29 @@ class _LegacyMIME(MIMEBase):
 
 
 class StoredMessage(EmailMultiAlternatives):
-    """A message as its sender rendered it, unless a backend changes it, as one for staging may."""
+    """A queued message. It keeps its sender's rendering, unless a backend changes its attributes.
+
+    For example, a backend for a staging site may replace the recipients or prefix the subject.
+    """
 
     def __init__(self, content: str) -> None:
         super().__init__()
         head, _, self._mime = zlib.decompress(b64decode(content)).partition(b"\n")
         stored = json.loads(head)
         self._recipients = _decode(stored["recipients"], self._mime)
-        fields = {name: _decode(one, self._mime) for name, one in stored["attributes"].items()}
-        fields["alternatives"] = [EmailAlternative(*one) for one in fields.get("alternatives", ())]
+        fields = {name: _decode(value, self._mime) for name, value in stored["attributes"].items()}
+        fields["alternatives"] = [
+            EmailAlternative(*pair) for pair in fields.get("alternatives", ())
+        ]
         fields["attachments"] = [
-            EmailAttachment(*one) if isinstance(one, tuple) and len(one) == 3 else one  # noqa: PLR2004
-            for one in fields["attachments"]
+            EmailAttachment(*attachment)
+            if isinstance(attachment, tuple) and len(attachment) == 3  # noqa: PLR2004
+            else attachment
+            for attachment in fields["attachments"]
         ]
         # Mail from an older release has neither of these.
-        self._dropped, self._is_custom = stored.get("dropped", ()), stored.get("is_custom")
+        self._dropped = stored.get("dropped", ())
+        self._is_custom = stored.get("is_custom")
         vars(self).update(fields)
         self._original = {name: copy(fields[name]) for name in _RENDERED}
         # For each dropped attribute that the backend has looked for, the recipients at that time.
@@ -135,7 +162,8 @@ class StoredMessage(EmailMultiAlternatives):
 
     def changed_headers(self) -> list[str]:
         """Return the names of the headers that the backend has changed."""
-        old, new = self._original["extra_headers"], self.extra_headers
+        old = self._original["extra_headers"]
+        new = self.extra_headers
         names = [name for name in {**old, **new} if old.get(name) != new.get(name)]
         return names + [name for field, name in _HEADERS.items() if self._has_changed(field)]
 
@@ -143,10 +171,14 @@ class StoredMessage(EmailMultiAlternatives):
         return any(getattr(self, name) != self._original[name] for name in names)
 
     def recipients(self) -> list[str]:
-        """Return the addresses to deliver to, unless a dropped attribute may have cost one."""
+        """Return the addresses to deliver to.
+
+        Raises:
+            InvalidPayload: The backend removed one, perhaps because an attribute was dropped.
+        """
         addresses = self.addresses()
-        for name, earlier in self._missed.items():
-            if not earlier.issubset(addresses):
+        for name, earlier_addresses in self._missed.items():
+            if not earlier_addresses.issubset(addresses):
                 raise InvalidPayload(
                     f"The backend removed a recipient after it looked for the email's {name}, "
                     "which couldn't be queued. Use plain data."
@@ -165,10 +197,12 @@ class StoredMessage(EmailMultiAlternatives):
             return stored
         changed = super().message(**options)
         is_rewritten = self._has_changed(*{*_RENDERED} - {*_HEADERS, "bcc", "extra_headers"})
-        # A subclass may have hidden the subject.
-        shown = _parse(self._mime, is_legacy=False).get("Subject", "").split()
+        # A subclass may have rendered another subject to hide the real one. A backend that edits
+        # the subject would then reveal it.
+        rendered_subject = _parse(self._mime, is_legacy=False).get("Subject", "").split()
         reveals_subject = (
-            self._has_changed("subject") and shown != str(self._original["subject"]).split()
+            self._has_changed("subject")
+            and rendered_subject != str(self._original["subject"]).split()
         )
         is_rewritten |= reveals_subject
         # Rendering again would lose what a subclass's message() did, such as encryption.
@@ -198,11 +232,17 @@ class StoredMessage(EmailMultiAlternatives):
 
 def serialize(message: EmailMessage, mime: bytes, needed: tuple[str, ...] = ()) -> str:
     """Return the text for a ``StoredMessage``. It must have the ``needed`` attributes."""
-    required, attributes, dropped = (*_RENDERED, *_OF_ANYMAIL, *needed), {}, []
-    of_class = [name for name in dir(type(message)) if not hasattr(EmailMultiAlternatives, name)]
-    for name in dict.fromkeys([*required, "encoding", *vars(message), *of_class]):
-        # Other properties aren't evaluated. A class, such as Anymail's UNSET, counts as missing.
-        value = (getattr if name in required else getattr_static)(message, name, type)
+    required = (*_RENDERED, *_ANYMAIL_ATTRIBUTES, *needed)
+    attributes = {}
+    dropped = []
+    class_attributes = [
+        name for name in dir(type(message)) if not hasattr(EmailMultiAlternatives, name)
+    ]
+    for name in dict.fromkeys([*required, "encoding", *vars(message), *class_attributes]):
+        # Only required properties are evaluated. A value that is a class, such as Anymail's UNSET
+        # or the default here, counts as missing.
+        read = getattr if name in required else getattr_static
+        value = read(message, name, type)
         if name.startswith("_") or name in _NOT_STORED or isinstance(value, type):
             continue
         try:
@@ -211,7 +251,7 @@ def serialize(message: EmailMessage, mime: bytes, needed: tuple[str, ...] = ()) 
             if name in required:
                 problem = f"The email's {name} can't be queued: {error}. Use plain data."
                 raise InvalidPayload(problem, argument=name) from None
-            # Most are a subclass's own, such as the request, and no backend reads them.
+            # Most of these belong to a subclass, such as a request, and no backend reads them.
             dropped.append(name)
     head = {"attributes": attributes, "recipients": _encode(message.recipients(), mime)}
     is_custom = getattr(message.message, "__func__", None) is not EmailMessage.message
@@ -220,16 +260,22 @@ def serialize(message: EmailMessage, mime: bytes, needed: tuple[str, ...] = ()) 
 
 
 def check_size(message: Any, limit: int) -> None:
-    """Raise PayloadTooLarge if the content can't fit. Rendering takes several times its memory."""
-    parts = [message.body, *(one[0] for one in getattr(message, "alternatives", ()))]
-    parts += [one[1] for one in message.attachments if isinstance(one, tuple | list)]
-    parts = [one for one in parts if isinstance(one, str | bytes)]
+    """Raise PayloadTooLarge if the content can't fit, even when compressed.
+
+    Call this before rendering, which takes several times the content's size in memory.
+    """
+    parts = [message.body, *(part[0] for part in getattr(message, "alternatives", ()))]
+    parts += [part[1] for part in message.attachments if isinstance(part, tuple | list)]
+    parts = [part for part in parts if isinstance(part, str | bytes)]
     if sum(map(len, parts)) > limit:
-        compressor, size = zlib.compressobj(level=1), 0
-        for piece in (one[at : at + 2**20] for one in parts for at in range(0, len(one), 2**20)):
-            size += len(compressor.compress(force_bytes(piece, errors="replace")))
-            if size > limit:
-                raise PayloadTooLarge("The email is too large.", size=size, limit=limit)
+        compressor = zlib.compressobj(level=1)
+        size = 0
+        for part in parts:
+            for start in range(0, len(part), 2**20):
+                piece = force_bytes(part[start : start + 2**20], errors="replace")
+                size += len(compressor.compress(piece))
+                if size > limit:
+                    raise PayloadTooLarge("The email is too large.", size=size, limit=limit)
 
 
 def _aware(when: Any) -> Any:
@@ -250,9 +296,9 @@ def _encode(value: Any, mime: bytes) -> Any:
             return _encode_bytes(bytes(value), mime)
         case list() | tuple() | set() | frozenset():
             kind = "tuple" if isinstance(value, tuple) else "list"
-            return [kind, *(_encode(item, mime) for item in value)]
+            return [kind, *(_encode(element, mime) for element in value)]
         case Mapping():
-            return ["dict", *(_encode(item, mime) for item in value.items())]
+            return ["dict", *(_encode(element, mime) for element in value.items())]
     return _encode_object(value, mime)
 
 
@@ -272,6 +318,7 @@ def _encode_object(value: Any, mime: bytes) -> Any:
 
 
 def _encode_bytes(data: bytes, mime: bytes) -> list[Any]:
+    """Encode bytes as a reference to the MIME data if that contains them, or else as base64."""
     if (start := mime.find(data)) >= 0:
         return ["slice", start, start + len(data)]
     if (start := mime.find(encoded := encodebytes(data))) >= 0:
@@ -286,7 +333,7 @@ def _encode_bytes(data: bytes, mime: bytes) -> list[Any]:
 def _decode(value: Any, mime: bytes) -> Any:
     if not isinstance(value, list):
         return value
-    kind, *items = (_decode(item, mime) for item in value)
+    kind, *items = (_decode(element, mime) for element in value)
     builders: dict[str, Any] = _PARSERS | {
         "str": lambda data: data.decode(errors="surrogatepass"),
         "slice": lambda start, end: mime[start:end],
@@ -319,12 +366,12 @@ def _differs_only_in_headers(custom: Message, plain: Message) -> bool:
 
 def _copy_headers(source: Message, target: Message, *, besides: Iterable[str]) -> None:
     """Give ``target`` the headers of ``source``, except those that describe its content."""
-    kept = {"content-type", "content-transfer-encoding", *(name.lower() for name in besides)}
+    unchanged = {"content-type", "content-transfer-encoding", *(name.lower() for name in besides)}
     for name in set(target):
-        if name.lower() not in kept:
+        if name.lower() not in unchanged:
             del target[name]
     for name, value in source.raw_items():
-        if name.lower() not in kept:
+        if name.lower() not in unchanged:
             target.set_raw(name, value)
 
 

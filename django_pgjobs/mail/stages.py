@@ -10,10 +10,13 @@ from ..worker.stages.integrations import IntegrationStages
 
 
 class MailStages(IntegrationStages):
-    """Lets an email pass a limited newsletter on one thread, where job names don't take turns."""
+    """Lets ordinary email overtake bulk mail that waits for the same limit.
+
+    Only a worker with one thread needs this, because job names don't take turns there.
+    """
 
     def check(self, claim: PendingClaim) -> None:
-        """Raise the priority of pending emails. Their sender can't see ``--concurrency``."""
+        """Raise the priority of pending emails. Their sender didn't know ``--concurrency``."""
         has_limits = (get_settings().email_options or {}).get("limits")
         if not (claim.has_one_thread and has_limits):
             return
