@@ -30,7 +30,7 @@ from ..schema.job_meta import DATA, TAGS
 from ..shards import shards_in_reach
 
 #: The most jobs that a failure message lists.
-_LISTED: Final = 20
+_LISTED_AT_MOST: Final = 20
 
 _DEFAULTS: Final = dataclasses.asdict(EnqueueOptions())
 
@@ -59,9 +59,11 @@ def enqueued(job: JobRequest[...] | Task | str) -> list[dict[str, Any]]:
     Raises:
         UnknownJob: No job with that name is registered.
     """
-    request = _request(job)
-    found = _stored(request)
-    return [*map(request.definition.by_name, found)] if is_task(job) else found
+    request = _as_request(job)
+    arguments = _list_stored_arguments(request)
+    if is_task(job):
+        return [*map(request.definition.by_name, arguments)]
+    return arguments
 
 
 def assert_enqueued(job: JobRequest[...] | Task | str, /, *args: Any, **kwargs: Any) -> None:
@@ -83,10 +85,10 @@ def assert_enqueued(job: JobRequest[...] | Task | str, /, *args: Any, **kwargs: 
         UnknownJob: No job with that name is registered.
     """
     __tracebackhide__ = True
-    request = _request(job)
-    wanted = _bind(request, args, kwargs)
-    if not _is_enqueued(request, wanted):
-        sentence = f"No unfinished job matches {_call_of(request, wanted)}."
+    request = _as_request(job)
+    expected = _bind(request, args, kwargs)
+    if not _is_enqueued(request, expected):
+        sentence = f"No unfinished job matches {_format_expected(request, expected)}."
         raise AssertionError(f"{sentence} {_list_unfinished()}{_explain_callbacks()}")
 
 
@@ -104,17 +106,17 @@ def assert_not_enqueued(
     """
     __tracebackhide__ = True
     if job is None:
-        if _of_all_shards(ActiveJob.objects.all()[:1]):
+        if _read_all_shards(ActiveJob.objects.all()[:1]):
             raise AssertionError(f"Expected no unfinished jobs. {_list_unfinished()}")
         return
-    request = _request(job)
-    wanted = _bind(request, args, kwargs)
-    if _is_enqueued(request, wanted):
-        sentence = f"An unfinished job matches {_call_of(request, wanted)}."
+    request = _as_request(job)
+    expected = _bind(request, args, kwargs)
+    if _is_enqueued(request, expected):
+        sentence = f"An unfinished job matches {_format_expected(request, expected)}."
         raise AssertionError(f"{sentence} {_list_unfinished()}")
 
 
-def _request(job: object) -> JobRequest[...]:
+def _as_request(job: object) -> JobRequest[...]:
     if isinstance(job, JobRequest):
         return job
     if is_task(job):
@@ -140,14 +142,14 @@ def _bind(
             f"{definition.name} is a Celery task, whose arguments can't be matched. Leave them "
             "out, or call run_jobs() and check what the task did."
         )
-    is_of_task = isinstance(definition, DjangoTaskDefinition)
-    if is_of_task and _names_wrapper(request, args, kwargs):
+    is_django_task = isinstance(definition, DjangoTaskDefinition)
+    if is_django_task and _names_wrapper(request, args, kwargs):
         return dict(zip(WRAPPER, args, strict=False)) | kwargs
     try:
         definition.call_signature.bind_partial(*args, **kwargs)
     except TypeError as error:
         raise definition.misfit(kwargs, error, definition.call_signature) from None
-    if is_of_task:
+    if is_django_task:
         named = definition.by_name({ARGS: list(args), KWARGS: kwargs})
         return {name: _as_json(value) for name, value in named.items()}
     # Handlers have no positional-only parameters.
@@ -174,21 +176,21 @@ def _as_json(value: Any) -> Any:
         return value
 
 
-def _stored(request: JobRequest[...]) -> list[dict[str, Any]]:
+def _list_stored_arguments(request: JobRequest[...]) -> list[dict[str, Any]]:
     return [request.definition.rebuilt(stored_arguments(row)) for row in _unfinished(request)]
 
 
-def _is_enqueued(request: JobRequest[...], wanted: Mapping[str, Any]) -> bool:
+def _is_enqueued(request: JobRequest[...], expected: Mapping[str, Any]) -> bool:
     converted = None
     if request.definition.schema is not None:
         # What an enqueue with exactly these arguments would store.
         with suppress(InvalidPayload):
-            converted = request.definition.bind((), dict(wanted))
+            converted = request.definition.bind((), dict(expected))
     return any(
-        found == converted
-        or all(name in found and found[name] == value for name, value in wanted.items())
-        for stored in _stored(request)
-        for found in (stored, request.definition.by_name(stored))
+        actual == converted
+        or all(name in actual and actual[name] == value for name, value in expected.items())
+        for stored in _list_stored_arguments(request)
+        for actual in (stored, request.definition.by_name(stored))
     )
 
 
@@ -214,13 +216,13 @@ def _unfinished(request: JobRequest[...]) -> list[ActiveJob]:
             [parent.parent_id, parent.wants],
         )
         jobs = jobs.filter(pk__in=waiting)
-    return _of_all_shards(jobs.order_by("id"))
+    return _read_all_shards(jobs.order_by("id"))
 
 
-def _of_all_shards(jobs: QuerySet[ActiveJob]) -> list[ActiveJob]:
+def _read_all_shards(jobs: QuerySet[ActiveJob]) -> list[ActiveJob]:
     """Return the jobs from all shards, in enqueue order."""
-    found = [jobs.using(alias) for alias in shards_in_reach()]
-    return list(merge(*found, key=lambda job: job.created_at))
+    by_shard = [jobs.using(alias) for alias in shards_in_reach()]
+    return list(merge(*by_shard, key=lambda job: job.created_at))
 
 
 def _instant(at: object, delay: object, start: F) -> Any:
@@ -232,18 +234,18 @@ def _instant(at: object, delay: object, start: F) -> Any:
 # Messages
 
 
-def _call_of(request: JobRequest[...], wanted: Mapping[str, Any]) -> str:
+def _format_expected(request: JobRequest[...], expected: Mapping[str, Any]) -> str:
     options = dataclasses.asdict(request.options)
-    given = {name: value for name, value in options.items() if value != _DEFAULTS[name]}
-    return _call(request.definition.name, given, wanted)
+    chosen = {name: value for name, value in options.items() if value != _DEFAULTS[name]}
+    return _format_enqueue(request.definition.name, chosen, expected)
 
 
 def _list_unfinished() -> str:
-    rows = _of_all_shards(ActiveJob.objects.order_by("id")[: _LISTED + 1])
+    rows = _read_all_shards(ActiveJob.objects.order_by("id")[: _LISTED_AT_MOST + 1])
     if not rows:
         return "There are no unfinished jobs."
-    lines = [f"\n  {_describe(row)}" for row in rows[:_LISTED]]
-    return f"Unfinished jobs:{''.join(lines)}" + ("\n  …" if len(rows) > _LISTED else "")
+    lines = [f"\n  {_describe(row)}" for row in rows[:_LISTED_AT_MOST]]
+    return f"Unfinished jobs:{''.join(lines)}" + ("\n  …" if len(rows) > _LISTED_AT_MOST else "")
 
 
 def _describe(row: ActiveJob) -> str:
@@ -254,7 +256,8 @@ def _describe(row: ActiveJob) -> str:
         "tags": (row.meta or {}).get(TAGS),
         "meta": (row.meta or {}).get(DATA),
     }
-    definition, conf = registry.find(row.job_name), get_settings()
+    definition = registry.find(row.job_name)
+    conf = get_settings()
     defaults = {
         "queue": definition and conf.default_queue,
         "max_attempts": conf.default_max_attempts,
@@ -262,17 +265,19 @@ def _describe(row: ActiveJob) -> str:
     for name in fields_of(DECLARED):
         if options[name] == (getattr(definition, name, None) or defaults.get(name)):
             del options[name]
-    given = {name: value for name, value in options.items() if value}
+    chosen = {name: value for name, value in options.items() if value}
     stored = stored_arguments(row)
-    return _call(row.job_name, given, definition.by_name(stored) if definition else stored)
+    return _format_enqueue(
+        row.job_name, chosen, definition.by_name(stored) if definition else stored
+    )
 
 
-def _call(name: str, options: Mapping[str, Any], arguments: Mapping[str, Any]) -> str:
-    using = f".using({_keywords(options)})" if options else ""
-    return f"{name}{using}.enqueue({_keywords(arguments)})"
+def _format_enqueue(name: str, options: Mapping[str, Any], arguments: Mapping[str, Any]) -> str:
+    using = f".using({_format_keywords(options)})" if options else ""
+    return f"{name}{using}.enqueue({_format_keywords(arguments)})"
 
 
-def _keywords(values: Mapping[str, Any]) -> str:
+def _format_keywords(values: Mapping[str, Any]) -> str:
     return ", ".join(f"{name}={value!r}" for name, value in values.items())
 
 

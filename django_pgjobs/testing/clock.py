@@ -46,7 +46,7 @@ from ..store.quotas import count_backlogs, count_pending_jobs
 from .frozen_clock import stopwatch
 from .session import CallersSession
 
-_AGING: Final = (
+_AGING_MODELS: Final = (
     ActiveJob,
     CompletedJob,
     JobAttempt,
@@ -64,6 +64,7 @@ _AGING: Final = (
     JobMessage,
 )
 
+#: A row limit that is higher than any test needs.
 _ALL: Final = 1_000_000
 
 
@@ -87,10 +88,11 @@ def advance(duration: Duration, *, schedules: Iterable[JobRequest[...] | Task | 
     if passed <= timedelta(0):
         raise ValueError(f"advance() takes a positive duration, not {duration!r}.")
     ids = [pk for schedule in schedules for pk in find_schedules(schedule)]
-    twice = stopwatch.counted_twice(passed)
-    since, advanced = stopwatch.started_at, stopwatch.advanced + passed
-    ask_each(lambda: _advance(passed, twice, ids))
-    if twice:
+    double_counted = stopwatch.counted_twice(passed)
+    since = stopwatch.started_at
+    advanced = stopwatch.advanced + passed
+    ask_each(lambda: _advance(passed, double_counted, ids))
+    if double_counted:
         stopwatch.restart(datetime.now(UTC))
     else:
         # The test may still move its clock, and the statements above have reset the stopwatch.
@@ -99,26 +101,26 @@ def advance(duration: Duration, *, schedules: Iterable[JobRequest[...] | Task | 
 
 def count_time_once() -> None:
     """Undo the latest ``advance`` if the test has since moved its frozen clock by as much."""
-    if twice := stopwatch.counted_twice():
-        ask_each(lambda: _make_younger(twice))
+    if double_counted := stopwatch.counted_twice():
+        ask_each(lambda: _make_younger(double_counted))
 
 
 def _make_younger(duration: timedelta) -> None:
-    for model in _AGING:
+    for model in _AGING_MODELS:
         # These don't follow a frozen clock.
         if model not in {Breaker, OutcomeCount}:
             make_older(model.objects.all(), -duration)
 
 
-def _advance(passed: timedelta, twice: timedelta, schedule_ids: list[int]) -> None:
-    for model in _AGING:
+def _advance(passed: timedelta, double_counted: timedelta, schedule_ids: list[int]) -> None:
+    for model in _AGING_MODELS:
         make_older(model.objects.all(), passed)
-    if twice:
-        _make_younger(twice)
+    if double_counted:
+        _make_younger(double_counted)
     _drop_elapsed_uses()
     schedules = CronSchedule.objects.filter(pk__in=schedule_ids)
     if schedules.exists():
-        fired, ahead = fire_schedules(schedules, passed, elapsed=twice)
+        fired, ahead = fire_schedules(schedules, passed, elapsed=double_counted)
         # The jobs are scheduled in the future, but for the test that time has passed.
         make_older(ActiveJob.objects.filter(pk__in=fired), ahead)
     count_for_quotas()
@@ -183,13 +185,14 @@ def fire_schedules(
         listen=False,
     )
     now = read_clock(connection).now.astimezone(UTC)
-    # A schedule that has never been looked at is active since a time on the server's clock.
+    # Leave out schedules that the scheduler has never handled: their active_since comes from the
+    # server's clock, not from an earlier call.
     left_at = _read_time(rows.exclude(next_run_at=None), Max("active_since"))
     start: datetime = max(now - elapsed, left_at or now - elapsed)
     rows.update(active_since=start, next_run_at=start)
     ahead = start + duration - now
     fired: list[JobId] = []
-    with _alone(rows), _backoffs_ahead(rows, ahead):
+    with _without_other_schedules(rows), _backoffs_ahead(rows, ahead):
         while (due := _read_time(rows, Min("next_run_at"))) and due <= start + duration:
             fired += scheduler.run_once(connection, batch_size=_ALL, now=due).touched
     rows.update(active_since=start + duration)
@@ -198,7 +201,10 @@ def fire_schedules(
 
 @contextmanager
 def _backoffs_ahead(rows: QuerySet[CronSchedule], ahead: timedelta) -> Iterator[None]:
-    """Put the jobs whose backoff a scheduled time may interrupt on the schedules' clock."""
+    """Shift the jobs that wait out a default backoff by ``ahead`` for the duration of the block.
+
+    A scheduled time may cut such a backoff short, so both must be on the same clock.
+    """
     may_hold_key = Q(job_name__in=rows.values("job_name"), idempotency_key__isnull=False)
     runs = ActiveJob.objects.filter(Q(pk__in=rows.values("last_job_id")) | may_hold_key)
     ids = list(runs.filter(meta__has_key=DEFAULT_BACKOFF).values_list("pk", flat=True))
@@ -214,7 +220,7 @@ def _read_time(rows: QuerySet[CronSchedule], aggregate: Aggregate) -> datetime |
 
 
 def find_schedules(schedule: JobRequest[...] | Task | str) -> list[int]:
-    """Return the ids of the schedules with a name, or of a job's. Raises LookupError if none."""
+    """Return the ids of the schedules with this name or job. Raise LookupError if none exist."""
     if isinstance(schedule, str):
         is_meant = Q(name=schedule)
     elif is_task(schedule):
@@ -222,19 +228,21 @@ def find_schedules(schedule: JobRequest[...] | Task | str) -> list[int]:
     else:
         is_meant = Q(job_name=schedule.definition.name)
     rows = CronSchedule.objects.filter(is_meant, enabled=True, removed_at=None)
-    found = [row for alias in shards_in_reach() for row in rows.using(alias)]
-    if not found:
-        known = ", ".join(CronSchedule.objects.order_by("name").values_list("name", flat=True))
+    schedules = [row for alias in shards_in_reach() for row in rows.using(alias)]
+    if not schedules:
+        known_names = ", ".join(
+            CronSchedule.objects.order_by("name").values_list("name", flat=True)
+        )
         raise LookupError(
             f"The test database has no active schedule for {schedule!r}. It may be paused, or "
-            f"declared after the database was created. Known schedules: {known or 'none'}."
+            f"declared after the database was created. Known schedules: {known_names or 'none'}."
         )
-    return [row.pk for row in found]
+    return [row.pk for row in schedules]
 
 
 @contextmanager
-def _alone(rows: QuerySet[CronSchedule]) -> Iterator[None]:
-    """Temporarily remove all other schedules. The end of a pause would restart them."""
+def _without_other_schedules(rows: QuerySet[CronSchedule]) -> Iterator[None]:
+    """Mark all other schedules as removed in the block. Pausing would restart them afterward."""
     others = CronSchedule.objects.filter(removed_at=None).exclude(pk__in=rows)
     ids = list(others.values_list("pk", flat=True))
     others.update(removed_at=datetime.now(UTC))

@@ -32,7 +32,8 @@ def worker_connections() -> Iterator[None]:
 
     The changes are still part of the test's transaction, if there is one.
     """
-    lenders = [one for one in connections.all(initialized_only=True) if one.connection is not None]
+    initialized = connections.all(initialized_only=True)
+    lenders = [wrapper for wrapper in initialized if wrapper.connection is not None]
     for lender in lenders:
         kind: Any = type(lender)
         connections[lender.alias] = _borrowing_class(kind)(lender)
@@ -75,7 +76,7 @@ class _Borrower(BaseDatabaseWrapper):
     def _close(self) -> None:
         # Roll back an open transaction, as the server would on disconnect.
         if self._is_nested:
-            self._undo()
+            self._roll_back_savepoint()
         elif not self.autocommit:
             self._base._rollback()
             self._base._set_autocommit(True)
@@ -89,14 +90,14 @@ class _Borrower(BaseDatabaseWrapper):
             self._base._commit()
             return
         with debug_transaction(self, "COMMIT"), self.wrap_database_errors:
-            self._keep()
+            self._release_savepoint()
 
     def _rollback(self) -> None:
         if not self._is_nested:
             self._base._rollback()
             return
         with debug_transaction(self, "ROLLBACK"), self.wrap_database_errors:
-            self._undo()
+            self._roll_back_savepoint()
 
     @property
     def _base(self) -> Any:
@@ -121,19 +122,19 @@ class _Borrower(BaseDatabaseWrapper):
         try:
             result = execute(sql, params, many, context)
             with self.wrap_database_errors:
-                self._keep()
+                self._release_savepoint()
         except BaseException:
-            self._undo()
+            self._roll_back_savepoint()
             raise
         return result
 
-    def _keep(self) -> None:
+    def _release_savepoint(self) -> None:
         if self._has_savepoint:
             check = _CHECK_CONSTRAINTS if self.vendor == "postgresql" else ""
             self._send(f"{check}RELEASE SAVEPOINT {_SAVEPOINT}")
             self._has_savepoint = False
 
-    def _undo(self) -> None:
+    def _roll_back_savepoint(self) -> None:
         if self._has_savepoint:
             self._has_savepoint = False
             self._send(f"ROLLBACK TO SAVEPOINT {_SAVEPOINT}")

@@ -53,7 +53,8 @@ class eager_jobs(TestContextDecorator):
 
     def enable(self) -> list[JobRun]:
         """Start eager mode, and return the list that collects the attempts."""
-        _blocks.append(block := _EagerBlock(raise_errors=self._raise_errors))
+        block = _EagerBlock(raise_errors=self._raise_errors)
+        _blocks.append(block)
         return block.runs
 
     def disable(self) -> None:
@@ -86,7 +87,8 @@ class _EagerBlock:
     @property
     def _is_active(self) -> bool:
         # What a handler enqueues is left to the call of run_jobs() that runs the handler.
-        return _blocks[-1:] == [self] and not helper_calls.depth
+        is_innermost = bool(_blocks) and _blocks[-1] is self
+        return is_innermost and not helper_calls.depth
 
     def _note_statement(self, *, name: str, **kwargs: Any) -> None:
         if self._is_active and name.startswith(_ENQUEUES):

@@ -18,7 +18,7 @@ from ..migrations._sql import read_migrations
 _SERVER_CLOCK: Final = re.compile(r"\b(?:statement|clock)_timestamp\(\)")
 
 #: Circuit breakers and retry budgets order their events by time, so they need a clock that moves.
-_OF_BREAKERS: Final = re.compile(r"\boutcome_counts\b|\bretry_at\b|\bbreakers\.changed_at\b")
+_BREAKER_STATEMENT: Final = re.compile(r"\boutcome_counts\b|\bretry_at\b|\bbreakers\.changed_at\b")
 
 #: This SQL function reads the clock to decide whether a delayed job holds up its group.
 _NEXT_OF_GROUP: Final = re.compile(r"(?:LATERAL )?pgjobs_next_of_group\(([^()]*)\)")
@@ -29,7 +29,8 @@ _TOLERANCE: Final = timedelta(minutes=1)
 
 def is_frozen() -> bool:
     """Return whether time-machine or freezegun controls Python's clock, which may still tick."""
-    time_machine, freezegun = sys.modules.get("time_machine"), sys.modules.get("freezegun.api")
+    time_machine = sys.modules.get("time_machine")
+    freezegun = sys.modules.get("freezegun.api")
     if time_machine is not None and time_machine.escape_hatch.is_travelling():
         return True
     return freezegun is not None and bool(freezegun.freeze_factories)
@@ -39,7 +40,7 @@ def on_frozen_clock(sql: str, params: Mapping[str, Any]) -> tuple[str, Mapping[s
     """Return a statement and its parameters, with Python's time if that is frozen."""
     now = datetime.now(UTC)
     stopwatch.restart(now)
-    if not is_frozen() or _OF_BREAKERS.search(sql):
+    if not is_frozen() or _BREAKER_STATEMENT.search(sql):
         return sql, params
     return _with_clock_parameter(sql), {**params, "frozen_now": now.isoformat()}
 
@@ -71,11 +72,16 @@ class Stopwatch:
 
     def restart(self, now: datetime, advanced: timedelta = timedelta(0)) -> None:
         """Measure from ``now``."""
-        self.started_at, self.advanced = now, advanced
+        self.started_at = now
+        self.advanced = advanced
 
     def counted_twice(self, more: timedelta = timedelta(0)) -> timedelta:
-        """Return the time that both have added, if ``advance`` adds ``more``."""
-        moved, advanced = datetime.now(UTC) - self.started_at, self.advanced + more
+        """Return the time that both the frozen clock and ``advance`` have added, or zero.
+
+        ``more`` is what the current call of ``advance`` is about to add.
+        """
+        moved = datetime.now(UTC) - self.started_at
+        advanced = self.advanced + more
         is_same = is_frozen() and abs(moved - advanced) < min(advanced / 2, _TOLERANCE)
         return min(moved, advanced) if is_same else timedelta(0)
 

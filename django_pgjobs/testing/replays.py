@@ -39,7 +39,7 @@ class ReplayingJournal(Journal):
     """Suspends the job after each step, as a deploy would.
 
     Attributes:
-        stop: Where it has done that, if it has.
+        stop: Where this journal has suspended the job, or None if it hasn't.
         detour: The step or wait that this replay began instead of the ``expected`` one.
     """
 
@@ -57,7 +57,8 @@ class ReplayingJournal(Journal):
 
     def _check_may_begin(self, step: Step) -> None:
         super()._check_may_begin(step)
-        expected, self._expected = self._expected, None
+        expected = self._expected
+        self._expected = None
         if expected and not expected.is_parallel and step.name != expected.before:
             self.detour = step.name
             self.suspend(step.name, timedelta(0))

@@ -62,48 +62,49 @@ def make_job(
         ValueError: There is no such status.
         InvalidPayload: The arguments don't match the handler, or cannot be serialized.
     """
-    wanted = JobStatus(status)
+    target_status = JobStatus(status)
     if is_task(job):
         if not runs_as_job(job):
             raise TypeError(explain_other_backend(job))
-        if wanted == JobStatus.SCHEDULED and job.run_after is None:
+        if target_status == JobStatus.SCHEDULED and job.run_after is None:
             job = job.using(run_after=timezone.now() + _WAIT)
-    elif wanted == JobStatus.SCHEDULED and not (job.options.delay or job.options.at):
+    elif target_status == JobStatus.SCHEDULED and not (job.options.delay or job.options.at):
         job = job.using(delay=_WAIT)
-    elif wanted != JobStatus.SCHEDULED and job.definition.debounce:
+    elif target_status != JobStatus.SCHEDULED and job.definition.debounce:
         job = job.using(delay=timedelta(0))
     with helper_calls:
         job_id = JobId(int(job.enqueue(*args, **kwargs).id))
         with on_shard_of(job_id):
-            return _put_into(wanted, job_id)
+            return _put_into(target_status, job_id)
 
 
-def _put_into(wanted: JobStatus, job_id: JobId) -> ActiveJob | CompletedJob:
-    match wanted:
+def _put_into(target_status: JobStatus, job_id: JobId) -> ActiveJob | CompletedJob:
+    match target_status:
         case JobStatus.PENDING | JobStatus.SCHEDULED:
             pass
         case JobStatus.BLOCKED:
-            ActiveJob.objects.filter(pk=job_id).update(status=wanted, held_by="make_job")
+            ActiveJob.objects.filter(pk=job_id).update(status=target_status, held_by="make_job")
         case JobStatus.CANCELLED:
             cancel(None, [job_id])
         case _:
-            _run(job_id, wanted)
-    model = CompletedJob if wanted in FINAL else ActiveJob
+            _run(job_id, target_status)
+    model = CompletedJob if target_status in FINAL else ActiveJob
     row: ActiveJob | CompletedJob = model.objects.get(pk=job_id)
     return row
 
 
-def _run(job_id: JobId, wanted: JobStatus) -> None:
+def _run(job_id: JobId, target_status: JobStatus) -> None:
     """Start an attempt, and finish it unless the job should stay running."""
     settings = get_settings()
-    connection, worker_id = get_connection(), WorkerId(new_process_id())
+    connection = get_connection()
+    worker_id = WorkerId(new_process_id())
     claimed = _claim(job_id, worker_id)
-    if wanted == JobStatus.COMPLETED:
+    if target_status == JobStatus.COMPLETED:
         success = Success(claimed.id, claimed.fence_token, None)
         complete_jobs(connection, [success], worker_id=worker_id)
-    elif wanted != JobStatus.RUNNING:
+    elif target_status != JobStatus.RUNNING:
         ending = UnsuccessfulEnding(
-            id=claimed.id, fence_token=claimed.fence_token, **_ENDINGS[wanted]
+            id=claimed.id, fence_token=claimed.fence_token, **_ENDINGS[target_status]
         )
         end_attempts(
             connection,
@@ -115,8 +116,9 @@ def _run(job_id: JobId, wanted: JobStatus) -> None:
 
 
 def _claim(job_id: JobId, worker_id: WorkerId) -> ClaimedJob:
-    settings, rows = get_settings(), ActiveJob.objects.filter(pk=job_id)
-    (own,) = rows.values(*_ISOLATED)
+    settings = get_settings()
+    rows = ActiveJob.objects.filter(pk=job_id)
+    (original,) = rows.values(*_ISOLATED)
     rows.update(status=JobStatus.PENDING, **_ISOLATED)
     (claimed,) = claim_jobs_of_tenant(
         connections[settings.database],
@@ -126,5 +128,5 @@ def _claim(job_id: JobId, worker_id: WorkerId) -> ClaimedJob:
         limit=1,
         lease=settings.lease_duration,
     ).jobs
-    rows.update(**own)
+    rows.update(**original)
     return claimed

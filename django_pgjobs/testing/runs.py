@@ -195,9 +195,17 @@ def _claims(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Attempt
     """Yield attempts until no shard has any. A job may enqueue on a shard that was empty."""
     for worker in workers:
         worker.maintain()
-    while claimed := next(((one, attempt) for one in workers if (attempt := one.claim())), None):
-        claimed[0].relay_for(claimed[1])
-        yield claimed
+    while claimed := _claim_next(workers):
+        worker, attempt = claimed
+        worker.relay_for(attempt)
+        yield worker, attempt
+
+
+def _claim_next(workers: list[InlineWorker]) -> tuple[InlineWorker, Attempt] | None:
+    for worker in workers:
+        if attempt := worker.claim():
+            return worker, attempt
+    return None
 
 
 def _run_to_end(worker: InlineWorker, attempt: Attempt, last_step: str | None) -> list[JobRun]:
@@ -209,9 +217,11 @@ def _run_to_next_step(
 ) -> list[JobRun]:
     """Run an attempt for ``replay_steps``. ``stops`` has the jobs that await their replay."""
     __tracebackhide__ = True
-    context, expected = attempt.context, stops.pop(attempt.job.id, None)
+    context = attempt.context
+    expected = stops.pop(attempt.job.id, None)
     runs = _run(worker, attempt, partial(ReplayingJournal, last_step=last_step, expected=expected))
-    outcome, error = runs[0].outcome, runs[0].error
+    outcome = runs[0].outcome
+    error = runs[0].error
     if expected and not has_seen_stop(context):
         has_returned = outcome is Outcome.COMPLETED or context._step_error is not None
         if difference := find_difference(context, expected, has_returned=has_returned):
@@ -233,12 +243,12 @@ def _run(
     journal = attempt.context._journal
     if journal is not None and journal.has_reached_last_step:
         worker.abandon(attempt)
-        return [_run_of(attempt, Outcome.LOST)]
+        return [_build_run(attempt, Outcome.LOST)]
     worker.finish(ended)
-    return [_run_of_ended(one, outcome, errors) for one, outcome in ended]
+    return [_build_ended_run(member, outcome, errors) for member, outcome in ended]
 
 
-def _run_of_ended(
+def _build_ended_run(
     attempt: Attempt, outcome: AttemptOutcome, errors: Mapping[int, BaseException]
 ) -> JobRun:
     if attempt.is_lost:
@@ -247,10 +257,10 @@ def _run_of_ended(
             job_id=attempt.job.id,
             fence_token=attempt.job.fence_token,
         )
-        return _run_of(attempt, Outcome.LOST, error)
+        return _build_run(attempt, Outcome.LOST, error)
     if outcome.outcome is Outcome.COMPLETED and has_seen_stop(attempt.context):
-        return _run_of(attempt, Outcome.CANCELLED)
-    return _run_of(attempt, outcome.outcome, _failure(attempt, outcome, errors))
+        return _build_run(attempt, Outcome.CANCELLED)
+    return _build_run(attempt, outcome.outcome, _failure(attempt, outcome, errors))
 
 
 def _crash(worker: InlineWorker, attempt: Attempt, point: str) -> list[JobRun]:
@@ -258,9 +268,11 @@ def _crash(worker: InlineWorker, attempt: Attempt, point: str) -> list[JobRun]:
     if point == "handler":
         with _collect_errors() as errors:
             ended = worker.execute_uncommitted(attempt)
-        failures = {one: _failure(one, outcome, errors) for one, outcome in ended}
+        failures = {member: _failure(member, outcome, errors) for member, outcome in ended}
     worker.abandon(attempt)
-    return [_run_of(one, Outcome.LOST, failures.get(one)) for one in attempt.chunk_members]
+    return [
+        _build_run(member, Outcome.LOST, failures.get(member)) for member in attempt.chunk_members
+    ]
 
 
 def _failure(
@@ -281,7 +293,7 @@ def _failure(
     return None
 
 
-def _run_of(attempt: Attempt, outcome: Outcome, error: BaseException | None = None) -> JobRun:
+def _build_run(attempt: Attempt, outcome: Outcome, error: BaseException | None = None) -> JobRun:
     job = attempt.job
     try:
         arguments = read_arguments(

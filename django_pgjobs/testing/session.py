@@ -59,7 +59,8 @@ class CallersSession(Session):
         """Return whether the connection can read running jobs right now, and update them.
 
         A handler may have changed its role or search path, or made its transaction read-only.
-        Trying in a savepoint is unsafe: it could overlap one of an async handler's ORM thread.
+        Just trying the statement in a savepoint is unsafe, because that could overlap with a
+        savepoint in an async handler's ORM thread.
         """
         with self._lent.cursor() as cursor:
             can_read, can_update = cursor.execute(_READ_ACCESS, {}).fetchone()
@@ -126,4 +127,4 @@ class _PreparingCursor(psycopg.ClientCursor[Any]):
                 super().execute(f"DEALLOCATE {name}".encode())
             super().execute(start.encode() + text)
         values = f" ({', '.join(['%s'] * len(names))})" if names else ""
-        return super().execute(f"EXECUTE {name}{values}".encode(), [params[n] for n in names])
+        return super().execute(f"EXECUTE {name}{values}".encode(), [params[key] for key in names])

@@ -40,9 +40,9 @@ def _execute(
     execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: Mapping[str, Any]
 ) -> Any:
     # Other wrappers may have put a comment first.
-    found = _NAME.search(sql) if isinstance(sql, str) and isinstance(params, Mapping) else None
-    if found is None:
+    match = _NAME.search(sql) if isinstance(sql, str) and isinstance(params, Mapping) else None
+    if match is None:
         return execute(sql, params, many, context)
     result = execute(*on_frozen_clock(sql, params), many, context)
-    statement_executed.send(None, name=found[1])
+    statement_executed.send(None, name=match[1])
     return result

@@ -64,7 +64,8 @@ from .session import CallersSession
 #: A row limit that is higher than any test needs.
 _ALL: Final = 1_000_000
 
-#: In an inner loop, only some calls cost a query: the first ones, and then one in so many.
+#: A handler may report progress in an inner loop. So after this many calls, only every
+#: ``_RELAY_EVERY``th call costs a query.
 _RELAYS_IN_A_ROW: Final = 1_000
 _RELAY_EVERY: Final = 100
 
@@ -96,7 +97,7 @@ class _InlineWriter(OutputWriter):
 
 
 class _InlineDatabaseWorker(DatabaseWorker):
-    """A feed whose parts all use the caller's connection."""
+    """A database worker whose parts all use the caller's connection."""
 
     @cached_property
     def session(self) -> CallersSession:
@@ -123,7 +124,7 @@ class InlineWorker(Worker):
     """Claims, runs and finishes one job at a time in the calling thread, on one database."""
 
     _database_worker_class = _InlineDatabaseWorker
-    _pools: _Waiting
+    _pools: _CollectingPools
 
     def __init__(self, settings: PgJobsSettings, registry: Registry) -> None:
         self._is_empty = False
@@ -198,12 +199,13 @@ class InlineWorker(Worker):
 
         A thread couldn't see the test's transaction, and would make tests depend on time.
         """
-        for one in attempt.chunk_members:
-            one.context._relay = partial(self._relay, one, count())  # noqa: SLF001
+        for member in attempt.chunk_members:
+            member.context._relay = partial(self._relay, member, count())  # noqa: SLF001
 
     @uninterruptible
     def _relay(self, attempt: Attempt, calls: Iterator[int]) -> None:
-        is_due = (call := next(calls)) < _RELAYS_IN_A_ROW or call % _RELAY_EVERY == 0
+        call = next(calls)
+        is_due = call < _RELAYS_IN_A_ROW or call % _RELAY_EVERY == 0
         # The handler's transaction may have failed, or its query may be running in a thread.
         status = self._session.connection.info.transaction_status
         is_usable = status in {TransactionStatus.IDLE, TransactionStatus.INTRANS}
@@ -221,8 +223,8 @@ class InlineWorker(Worker):
         time zone.
         """
         ended: list[Submission] = []
-        for one in attempt.chunk_members:
-            one.record = lambda *pair: ended.append(pair)
+        for member in attempt.chunk_members:
+            member.record = lambda *pair: ended.append(pair)
         with worker_connections():
             Context().run(self._execute, attempt)
             clean_connections()
@@ -240,7 +242,8 @@ class InlineWorker(Worker):
 
     def execute_uncommitted(self, attempt: Attempt) -> Sequence[Submission]:
         """Like ``execute``, but roll back an atomic job's transaction, as a crash would."""
-        definition, alias = self._registry.find(attempt.job.job_name), self._settings.database
+        definition = self._registry.find(attempt.job.job_name)
+        alias = self._settings.database
         if definition is None or not definition.atomic:
             return self.execute(attempt)
         with transaction.atomic(using=alias):
@@ -252,7 +255,7 @@ class InlineWorker(Worker):
         """Drop an attempt and its chunk as a crashed worker would, and expire their leases."""
         self._database_worker.finisher.output.save()
         self._database_worker.in_flight.remove(attempt.chunk_members)
-        ids = [one.job.id for one in attempt.chunk_members]
+        ids = [member.job.id for member in attempt.chunk_members]
         rows = ActiveJob.objects.using(self._settings.database).filter(pk__in=ids)
         rows.update(lease_expires=F("locked_at") - _INSTANT)
 
@@ -291,7 +294,8 @@ class InlineWorker(Worker):
         ):
             return True
         resumers = (Resumer(listen=False), WaitSweeper(listen=False))
-        if [one for one in resumers if one.run_once(connection, batch_size=_ALL).notes]:
+        reports = [resumer.run_once(connection, batch_size=_ALL) for resumer in resumers]
+        if any(report.notes for report in reports):
             return True
         ended = PauseKeeper(listen=False).run_once(connection, batch_size=_ALL)
         if ended.touched or ended.notes:
@@ -307,16 +311,19 @@ class InlineWorker(Worker):
 
     @cached_property
     def _execution(self) -> Execution:
-        needs = self._pool_dependencies(self._registry)
+        dependencies = self._pool_dependencies(self._registry)
         # If the test's own thread hangs, there is no other thread to replace it.
         return new_execution(
-            self._capacity.loads[THREADS], needs, self._watch, on_overdue=lambda attempt: None
+            self._capacity.loads[THREADS],
+            dependencies,
+            self._watch,
+            on_overdue=lambda attempt: None,
         )
 
     @cached_property
     def _async_execution(self) -> AsyncExecution:
-        needs = self._pool_dependencies(self._registry)
-        return new_async_execution(self._capacity.loads[ASYNC], needs)
+        dependencies = self._pool_dependencies(self._registry)
+        return new_async_execution(self._capacity.loads[ASYNC], dependencies)
 
     def _execute(self, attempt: Attempt) -> None:
         apply_script_prefix()
@@ -330,7 +337,7 @@ class InlineWorker(Worker):
         self._is_empty = True
 
     def _new_pools(self, registry: Registry) -> PoolGroup:
-        return _Waiting()
+        return _CollectingPools()
 
 
 class _QueuesWithJobs(QueueOrder):
@@ -338,12 +345,12 @@ class _QueuesWithJobs(QueueOrder):
 
     def __init__(self) -> None:
         super().__init__({})
-        self._found: list[str] = []
+        self._queues: list[str] = []
 
     @property
     def names(self) -> list[str]:
         """The queues."""
-        return self._found
+        return self._queues
 
     @property
     def has_many(self) -> bool:
@@ -352,15 +359,15 @@ class _QueuesWithJobs(QueueOrder):
 
     def candidates(self, *, expects: bool = False) -> list[str]:
         """Return the queues in the order in which to try them."""
-        return self._found
+        return self._queues
 
     def add(self, queues: Iterable[str]) -> None:
         """Serve only these queues."""
-        self._found = sorted(queues)
-        super().add(self._found)
+        self._queues = sorted(queues)
+        super().add(self._queues)
 
 
-class _Waiting(PoolGroup):
+class _CollectingPools(PoolGroup):
     """Stands in for the pools: collects claimed attempts for the caller to run."""
 
     def __init__(self) -> None:
@@ -372,4 +379,4 @@ class _Waiting(PoolGroup):
         self.attempts.extend(attempts)
 
     def interrupt(self, attempt: Attempt) -> None:
-        """Do nothing: the handler itself is asking, and gets the answer."""
+        """Do nothing: this only happens while the handler is asking whether to stop."""
