@@ -93,19 +93,19 @@ def _attach_to_reloader(sender: BaseReloader, **kwargs: Any) -> None:
 
 
 def _find_email_job(name: str) -> JobDefinition | None:
-    """Load it on demand, so that queued email is delivered even after a change of backend."""
+    """Load an email job on demand, so that queued email survives a change of backend."""
     if not name.startswith("django_pgjobs.mail."):
         return None
     from .mail.delivery import send_bulk_email, send_email  # noqa: PLC0415
 
-    return {one.name: one.definition for one in (send_email, send_bulk_email)}.get(name)
+    return {job.name: job.definition for job in (send_email, send_bulk_email)}.get(name)
 
 
 def _uses_tasks() -> bool:
     """Return whether the project configures ``django.tasks``. If not, no task can be a job."""
     if getattr(django_settings, "TASKS", None) == getattr(global_settings, "TASKS", None):
         return False
-    # It imports the framework.
+    # Imported only now, because this module imports django.tasks.
     from .adapters import compat  # noqa: PLC0415
 
     return compat.HAS_TASKS
@@ -138,7 +138,9 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
             wrappers.insert(0, advise_on_error)
     if not router.allow_migrate(using, "django_pgjobs"):
         return
-    unapplied = {(one.app_label, one.name) for one, backwards in plan if backwards}
+    unapplied = {
+        (migration.app_label, migration.name) for migration, backwards in plan if backwards
+    }
     if ("django_pgjobs", "0001_initial") in unapplied:
         _warn_of_unfinished_jobs(using)
     is_forwards = any(not backwards for _, backwards in plan)
@@ -188,7 +190,8 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     # Not our database, or our migrations are not all applied.
     if using not in get_shards() or ("plan" in kwargs and list_unapplied(connections[using])):
         return
-    settings, connection = get_settings(), connections[using]
+    settings = get_settings()
+    connection = connections[using]
     if find_own_schema(connection) is None:
         raise CommandError(
             f"The django_pgjobs tables are not in the search_path of database {using!r}. If they "

@@ -26,9 +26,10 @@ from .exceptions import DuplicateJobName, InvalidHandler
 
 __all__ = ["schedule_command"]
 
-#: Characters kept from the start and from the end of the output. Both fit a job's limit.
-_HEAD: Final = 900_000
-_TAIL: Final = 20_000
+#: Characters kept from the start and from the end of the output. Together they fit within the
+#: size limit of a job's output.
+_HEAD_LENGTH: Final = 900_000
+_TAIL_LENGTH: Final = 20_000
 
 #: The standard streams of the command that is running in this thread, by their names in ``sys``.
 _streams: Final[ContextVar[dict[str, TextIO]]] = ContextVar("pgjobs_command_streams")
@@ -106,7 +107,8 @@ def _make_handler(words: tuple[str, ...]) -> Callable[[JobContext], None]:
                     failure = CommandError(f"{words[0]} exited with {how}")
                     # Errors are grouped by their frames.
                     raise failure.with_traceback(error.__traceback__) from error
-                # The worker checks for a rollback. It also stops handlers with a bare SystemExit.
+                # The worker has to see a successful exit too, to check whether it rolled back a
+                # transaction. And a bare SystemExit may be the worker's way of stopping the job.
                 if get_settings().exact_outcomes or (context.is_stopping and code is None):
                     raise
 
@@ -127,7 +129,8 @@ def _call(name: str, *arguments: str, output: TextIO) -> None:
 @contextmanager
 def _capture_process(buffer: _OutputBuffer) -> Iterator[TextIO]:
     """Send what this process and its subprocesses print to the job's output."""
-    (source, sink), is_done = os.pipe(), Event()
+    source, sink = os.pipe()
+    is_done = Event()
 
     def copy() -> None:
         # End of file may never come: a helper such as multiprocessing's keeps the pipe open.
@@ -139,7 +142,8 @@ def _capture_process(buffer: _OutputBuffer) -> Iterator[TextIO]:
 
     copier = Thread(target=copy, name="pgjobs-output", daemon=True)
     copier.start()
-    out, err = os.dup(1), os.dup(2)
+    out = os.dup(1)
+    err = os.dup(2)
     _redirect(sink, sink)
     try:
         yield sys.stdout
@@ -182,7 +186,8 @@ class _StreamProxy:
     """A standard stream that is redirected only where a command is running."""
 
     def __init__(self, name: str, original: TextIO) -> None:
-        self._name, self._original = name, original
+        self._name = name
+        self._original = original
 
     def __getattr__(self, attribute: str) -> Any:
         return getattr(_streams.get({}).get(self._name, self._original), attribute)
@@ -195,12 +200,13 @@ class _StreamProxy:
 
 
 class _OutputBuffer(io.RawIOBase):
-    """Writes to a job's output. If that gets too long, it keeps the end, which has the verdict."""
+    """Writes to a job's output. Of a long one it also keeps the end, which has the result."""
 
     def __init__(self, context: JobContext) -> None:
         self._context = context
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
-        self._size, self._tail = 0, ""
+        self._size = 0
+        self._tail = ""
 
     def writable(self) -> bool:
         return True
@@ -210,16 +216,17 @@ class _OutputBuffer(io.RawIOBase):
         return 1
 
     def write(self, data: Any) -> int:
-        text, room = self._decoder.decode(data), max(_HEAD - self._size, 0)
+        text = self._decoder.decode(data)
+        room = max(_HEAD_LENGTH - self._size, 0)
         self._size += len(text)
         # Even an empty write counts as progress.
         self._context.write(text[:room])
-        self._tail = (self._tail + text[room:])[-_TAIL:]
+        self._tail = (self._tail + text[room:])[-_TAIL_LENGTH:]
         return len(data)
 
     def __exit__(self, *error: object) -> None:
         # It stays open, because the command's threads and log handlers may keep the stream.
-        if (omitted := self._size - _HEAD - _TAIL) > 0:
+        if (omitted := self._size - _HEAD_LENGTH - _TAIL_LENGTH) > 0:
             self._context.write(f"\n… {omitted} characters …\n")
         if self._tail:
             self._context.write(self._tail)

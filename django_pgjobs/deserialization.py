@@ -77,10 +77,10 @@ def replace_declared_schedule(
 ) -> None:
     """Delete the row that ``migrate`` created for the same schedule with a different id."""
     if raw:
-        same = CronSchedule.objects.using(using).filter(
+        namesakes = CronSchedule.objects.using(using).filter(
             name=instance.name, tenant_id=instance.tenant_id
         )
-        same.exclude(pk=instance.pk).exclude(owner="").delete()
+        namesakes.exclude(pk=instance.pk).exclude(owner="").delete()
 
 
 @receiver(post_save, sender=CronSchedule)
@@ -104,11 +104,13 @@ def speed_up_test_flushes(*, sender: AppConfig, using: str, **kwargs: Any) -> No
     if sender.label != "django_pgjobs" or not is_test_run() or using not in get_shards():
         return
     ops = connections[using].ops
-    ours = {model._meta.db_table for model in sender.get_models()}
+    our_tables = {model._meta.db_table for model in sender.get_models()}
 
     def sql_flush(style: Style, tables: list[str], **options: Any) -> list[str]:
         if is_test_run() and not options.get("reset_sequences"):
-            unwritten = list_unwritten_tables(ops.connection, list(ours.intersection(tables)))
+            unwritten = list_unwritten_tables(
+                ops.connection, list(our_tables.intersection(tables))
+            )
             tables = [table for table in tables if table not in unwritten]
         return type(ops).sql_flush(ops, style, tables, **options)
 

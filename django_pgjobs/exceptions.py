@@ -56,7 +56,7 @@ class PgJobsError(Exception):
     """Base class of all django-pgjobs errors. Do not raise it directly."""
 
     def __init__(self, *args: object) -> None:
-        super().__init__(*(shorten(one) if isinstance(one, str) else one for one in args))
+        super().__init__(*(shorten(arg) if isinstance(arg, str) else arg for arg in args))
 
     def __reduce__(self) -> tuple[Any, ...]:
         # The default would call __init__ again without the keyword arguments.
@@ -277,8 +277,9 @@ class ShardUnavailable(PgJobsError):
             f"Shard {alias!r} is unreachable: " + str(error).partition("\n")[0] + "."
             for alias, error in self.errors.items()
         ]
-        done = [f"The operation succeeded on {', '.join(self.answers)}."] if self.answers else []
-        return " ".join([*sentences, *done, "Try again when all shards are available."])
+        if self.answers:
+            sentences.append(f"The operation succeeded on {', '.join(self.answers)}.")
+        return " ".join([*sentences, "Try again when all shards are available."])
 
 
 class OperationError(PgJobsError):

@@ -88,7 +88,8 @@ class LaterField(LaterBase):
         is_plain = not (query.subquery or query.distinct or query.group_by)
         if not (is_plain and table.strip('"') == self.model._meta.db_table):
             return sql, params
-        # A name that the inner row lacks refers to the outer one.
+        # If the table lacks the column, PostgreSQL resolves its name in the outer query, where it
+        # is null.
         inner = f"SELECT {column} FROM (SELECT {table}.*) AS whole"  # noqa: S608
         outer = f"SELECT NULL::{self.db_type(compiler.connection)} AS {column}"
         return f"(SELECT ({inner}) FROM ({outer}) AS missing)", params  # noqa: S608

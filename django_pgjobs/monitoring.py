@@ -49,8 +49,11 @@ def diagnose(job: int | str | EnqueuedJob | TaskResult, *, shows_errors: bool = 
     It never waits for a lock. Error messages may contain private data, and
     ``shows_errors=False`` leaves them out.
     """
-    found = job.id if isinstance(job, EnqueuedJob) else job
-    job_id = parse_id(found) if isinstance(found, str) or is_task_result(found) else int(found)
+    reference = job.id if isinstance(job, EnqueuedJob) else job
+    if isinstance(reference, str) or is_task_result(reference):
+        job_id = parse_id(reference)
+    else:
+        job_id = int(reference)
     return diagnosis.diagnose(job_id, shows_errors=shows_errors)
 
 

@@ -63,7 +63,7 @@ def observed_by(observer: str, manager: AbstractContextManager[Value]) -> Iterat
 
 
 def notify(signal: Signal, sender: object, **named: Any) -> list[tuple[Any, Any]]:
-    """Like ``send_robust``, which swallows a timeout, and raises if it can't log an error."""
+    """Like ``send_robust``, but let a timeout through, and don't raise if logging fails."""
     if not signal.receivers:
         return []
     handled = sys.exception()
@@ -119,8 +119,10 @@ def _print_error(record: logging.LogRecord) -> None:
 
 @contextmanager
 def _contained(report: Callable[[], None]) -> Iterator[None]:
+    """Suppress an observer's error in the block, and call ``report`` instead."""
     handled = sys.exception()
-    # The caller's own error may have broken it. Otherwise, save the time of a look.
+    # The transaction can only be broken already if the caller is handling an error of its own.
+    # Otherwise, skip the check to save time.
     was_broken = handled is not None and _has_broken_transaction()
     try:
         yield
@@ -132,9 +134,10 @@ def _contained(report: Callable[[], None]) -> Iterator[None]:
 
 
 def _raise_interruption(error: BaseException, handled: BaseException | None) -> None:
-    """Raise the interruption that an observer's error is, or has replaced.
+    """If an observer's error is a timeout, or was raised while handling one, raise that timeout.
 
-    ``handled`` was being handled before the observer was called, so it didn't arrive there.
+    ``handled`` is the exception that the caller was already handling. It didn't arrive during the
+    observer, so the search ends there.
     """
     # Looked up, because Celery is optional.
     billiard = sys.modules.get("billiard.exceptions")

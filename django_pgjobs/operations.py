@@ -225,8 +225,8 @@ def move_matching(
     user: Actor = None,
 ) -> JobMove:
     """Move the jobs that match now. Outside a transaction, each batch commits separately."""
-    wanted = check_filter(matching, UnfinishedFilter)
-    return JobMove.sum(moves.iter_moves(user, wanted, queue=queue, job=job, reason=reason))
+    checked_filter = check_filter(matching, UnfinishedFilter)
+    return JobMove.sum(moves.iter_moves(user, checked_filter, queue=queue, job=job, reason=reason))
 
 
 def enqueue(
@@ -241,8 +241,8 @@ def enqueue(
 
     The current tenant applies only if you pass ``tenant=None``.
     """
-    given = {} if arguments is None else arguments
-    return enqueueing.enqueue_job(user, job, given, reason=reason, **options)
+    job_arguments = {} if arguments is None else arguments
+    return enqueueing.enqueue_job(user, job, job_arguments, reason=reason, **options)
 
 
 def clone(
@@ -404,8 +404,8 @@ def change_limit(
     ``key`` for one with ``by``. A key is that argument's value, or a tuple if there are several.
     The narrowest override applies, but a 0 in a wider one still pauses the jobs.
     """
-    given = {"concurrency": concurrency, "per_period": per_period}
-    numbers = {option: number for option, number in given.items() if number is not ...}
+    overrides = {"concurrency": concurrency, "per_period": per_period}
+    numbers = {option: number for option, number in overrides.items() if number is not ...}
     if not (numbers or resume):
         raise OperationError("Pass concurrency, per_period or both, or resume=True.")
     name = limit.name if isinstance(limit, Limit) else limit

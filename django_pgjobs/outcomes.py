@@ -40,7 +40,7 @@ class Retry(Exception):
 
 
 def _warn_if_duration(reason: Duration) -> None:
-    # It can't be taken as the delay, because it may be a status code or an id.
+    # The reason can't be used as the delay, because a number may be a status code or an id.
     with suppress(TypeError, ValueError):
         checked_delay(reason)
         logger.warning(
@@ -93,19 +93,19 @@ class Suspended(BaseException):
         self.delay = delay
 
 
-_CHOICES: Final = (Retry, Snooze, Cancel)
+_OUTCOME_CLASSES: Final = (Retry, Snooze, Cancel)
 
 
 def returned_outcome(result: Any) -> Exception | None:
     """Return the exception to raise if ``result`` is a Retry, Snooze or Cancel, or their class."""
     # Not isinstance(), which would evaluate a lazy object.
-    if issubclass(type(result), type) and issubclass(result, _CHOICES):
+    if issubclass(type(result), type) and issubclass(result, _OUTCOME_CLASSES):
         try:
             result = result()
         except TypeError as error:
             # As for "raise Snooze", which lacks its delay.
             return error
-    return cast(Exception, result) if issubclass(type(result), _CHOICES) else None
+    return cast(Exception, result) if issubclass(type(result), _OUTCOME_CLASSES) else None
 
 
 def raise_if_outcome(result: Any) -> None:
@@ -117,8 +117,8 @@ def raise_if_outcome(result: Any) -> None:
 def suspension_in(error: BaseException | None) -> Suspended | None:
     """Return the suspension that ``error`` is, or that a task group has wrapped in it."""
     if isinstance(error, BaseExceptionGroup):
-        found = [suspension_in(one) for one in error.exceptions]
-        return found[0] if all(found) else None
+        suspensions = [suspension_in(inner) for inner in error.exceptions]
+        return suspensions[0] if all(suspensions) else None
     return error if isinstance(error, Suspended) else None
 
 

@@ -29,7 +29,7 @@ class PgJobsRouter:
         if alias is None and (job := running_job()) and get_settings().read_from_primary:
             # The router of a read-only model may raise an exception to refuse writes.
             with suppress(Exception):
-                return _primary_of(model, hints, job.id)
+                return _find_primary(model, hints, job.id)
         return alias
 
     def db_for_write(self, model: type[Model], **hints: Any) -> str | None:
@@ -49,7 +49,7 @@ class PgJobsRouter:
         return db in get_shards() if app_label == _APP_LABEL else None
 
 
-def _primary_of(model: type[Model], hints: dict[str, Any], job_id: int) -> str | None:
+def _find_primary(model: type[Model], hints: dict[str, Any], job_id: int) -> str | None:
     """Return the database that a model is written to, unless the model lives only in another."""
     primary = router.db_for_write(model, **hints)
     if model._meta.managed and router.allow_migrate_model(primary, model):
@@ -68,7 +68,7 @@ def _primary_of(model: type[Model], hints: dict[str, Any], job_id: int) -> str |
 
 @lru_cache(maxsize=1024)
 def _lacks_table(alias: str, table: str, _job_id: int) -> bool:
-    """Ask once per job, because a table may be created while the worker runs."""
+    """Return whether a database lacks a table. Cached per job: it may be created any time."""
     # Every process imports this module, but only workers get here.
     from .store.monitoring.server import has_table  # noqa: PLC0415
 

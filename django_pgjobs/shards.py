@@ -38,18 +38,19 @@ def shard_for(*, tenant: Tenant = 0, queue: str | None = None) -> str:
 
 def shard_of_tenant(tenant: int) -> str:
     """Like ``shard_for``, for queues that are not assigned to a shard."""
-    settings, shards = get_settings(), get_shards()
+    settings = get_settings()
+    shards = get_shards()
     for alias, shard in shards.items():
         if tenant in shard.tenants:
             return alias
     path = settings.shard_of_tenant
-    named = find_function("SHARD_OF_TENANT", path)(tenant) if path and tenant else None
-    if named is not None and named not in shards:
+    chosen = find_function("SHARD_OF_TENANT", path)(tenant) if path and tenant else None
+    if chosen is not None and chosen not in shards:
         raise ImproperlyConfigured(
-            f"{path} returned {named!r} for tenant {tenant}, which is not a shard. It must "
+            f"{path} returned {chosen!r} for tenant {tenant}, which is not a shard. It must "
             f"return one of {', '.join(shards)}, or None for the first shard."
         )
-    return named or first_shard()
+    return chosen or first_shard()
 
 
 @contextmanager
@@ -90,7 +91,9 @@ def ask_each(ask: Callable[[], T], aliases: Iterable[str] | None = None) -> dict
         return {get_settings().database: ask()}
     answers: dict[str, T] = {}
     errors: dict[str, Exception] = {}
-    for alias in shards_in_reach() if aliases is None else aliases:
+    if aliases is None:
+        aliases = shards_in_reach()
+    for alias in aliases:
         with on_shard(alias), noting_outage(alias, errors):
             answers[alias] = ask()
     if errors:
@@ -106,7 +109,7 @@ def ask_for(job_id: int, read: Callable[[], T | None]) -> T | None:
     """
 
     def answer(missing: list[int]) -> dict[int, T]:
-        return {} if (found := read()) is None else {job_id: found}
+        return {} if (result := read()) is None else {job_id: result}
 
     return ask_for_many([job_id], answer).get(job_id)
 
@@ -117,18 +120,19 @@ def ask_for_many(ids: list[int], read: Callable[[list[int]], dict[int, T]]) -> d
 
 
 def _search(ids: list[int], read: Callable[[list[int]], dict[int, T]]) -> dict[int, T]:
-    found: dict[int, T] = {}
+    answers: dict[int, T] = {}
     errors: dict[str, Exception] = {}
     origins = [_likeliest_first(job_id)[0] for job_id in ids]
+    aliases = list(dict.fromkeys([*origins, *get_shards()]))
     # Two passes, because a job may move to a shard that was already checked.
-    for alias in 2 * list(dict.fromkeys([*origins, *get_shards()])):
-        missing = [job_id for job_id in ids if job_id not in found]
+    for alias in [*aliases, *aliases]:
+        missing = [job_id for job_id in ids if job_id not in answers]
         if missing and alias not in errors:
             with on_shard(alias), noting_outage(alias, errors):
-                found |= read(missing)
-    if errors and len(found) < len(set(ids)):
+                answers |= read(missing)
+    if errors and len(answers) < len(set(ids)):
         raise ShardUnavailable(errors)
-    return found
+    return answers
 
 
 def shard_of(job_id: int) -> str:

@@ -84,8 +84,8 @@ WAITING = frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE}
 FINAL = frozenset({JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED})
 _UNSUCCESSFUL = FINAL - {JobStatus.COMPLETED}
 
-#: How many shutdowns may kill a job for free while it makes no progress. It may be their cause:
-#: a failed liveness probe or a memory watchdog sends the same signal as a deploy.
+#: How many shutdowns may kill a job that makes no progress before its attempts count. The job may
+#: be causing them: a failed liveness probe or a memory watchdog sends the same signal as a deploy.
 FREE_SHUTDOWNS = 10
 
 #: Starts the fingerprints of attempts whose worker was killed during a graceful shutdown.
@@ -108,7 +108,8 @@ SETTLE_QUEUE = "pgjobs.celery"
 
 #: The jobs that deliver outbox events.
 EVENT_JOBS = ("django_pgjobs.outbox.send", "django_pgjobs.outbox.asend")
-#: Keys of their ``context.meta``, as in the fragments ``max_age`` and ``is_customers_fault``.
+#: Keys in those jobs' ``context.meta``, which the SQL fragments ``max_age`` and
+#: ``is_customers_fault`` also read.
 MAX_AGE = "pgjobs_max_age"
 FOR_CUSTOMER = "pgjobs_for_customer"
 
@@ -116,7 +117,7 @@ FOR_CUSTOMER = "pgjobs_for_customer"
 SUSPECT_AFTER = 2
 
 #: The legal transitions. A new job starts as SCHEDULED, BLOCKED or PENDING. A redrive brings back
-#: a DEAD or CANCELLED job, and blocks the dependents that its failure had let go.
+#: a DEAD or CANCELLED job, and blocks the dependents that its failure had unblocked.
 TRANSITIONS: dict[JobStatus, frozenset[JobStatus]] = {
     **dict.fromkeys(WAITING, _UNSUCCESSFUL | {JobStatus.PENDING, JobStatus.BLOCKED}),
     JobStatus.BLOCKED: WAITING | _UNSUCCESSFUL | {JobStatus.PENDING},

@@ -52,4 +52,4 @@ def log_to_stderr(label: str = "") -> None:
 def stop_logging_to_stderr() -> None:
     """Remove the handler of ``log_to_stderr``, because another one now prints the same lines."""
     logger = logging.getLogger("django_pgjobs")
-    logger.handlers = [one for one in logger.handlers if one.name != _STDERR_HANDLER]
+    logger.handlers = [handler for handler in logger.handlers if handler.name != _STDERR_HANDLER]

@@ -32,7 +32,7 @@ from .producer.handles.following import follow_in_request
 from .states import JobStatus
 from .store.execute import JobId
 
-#: Each view has its own, so that a progress token never reveals output.
+#: Each view has its own salt, so that a progress token never reveals output.
 _SALT: Final = "django_pgjobs.{view}"
 
 #: Without JavaScript, the browser reloads the page after this many seconds.
@@ -123,7 +123,8 @@ def output_stream(
     """
     _refuse_batch(job)
     # Not isinstance(), because Django REST framework wraps the request.
-    is_asgi, has_threads = hasattr(request, "scope"), request.META.get("wsgi.multithread")
+    is_asgi = hasattr(request, "scope")
+    has_threads = request.META.get("wsgi.multithread")
     if timeout is None:
         timeout = inf if is_asgi or has_threads else _UNTHREADED_TIMEOUT
     elif timeout != inf:
@@ -171,7 +172,7 @@ def progress_shown(job: EnqueuedJob | Batch) -> ShownProgress:
     Raises:
         JobNotFound: there is no such job, or its history was dropped.
     """
-    return _of_batch(job) if isinstance(job, Batch) else _of_job(job)
+    return _batch_progress(job) if isinstance(job, Batch) else _job_progress(job)
 
 
 @never_cache
@@ -192,10 +193,12 @@ def output(request: HttpRequest, token: str) -> HttpResponse:
 def _serve(view: str, token: str, respond: Callable[[Any], HttpResponse]) -> HttpResponse:
     salt = _SALT.format(view=view)
     try:
-        is_batch, found_id, seconds = signing.loads(token, salt=salt)
+        is_batch, subject_id, seconds = signing.loads(token, salt=salt)
         signing.loads(token, salt=salt, max_age=seconds)
         # The handle is lazy, so only what the view needs is read.
-        return respond(Batch(found_id) if is_batch else EnqueuedJob(found_id, "", created=False))
+        return respond(
+            Batch(subject_id) if is_batch else EnqueuedJob(subject_id, "", created=False)
+        )
     except signing.SignatureExpired:
         return HttpResponse("This link has expired.", status=410, content_type="text/plain")
     except (signing.BadSignature, JobNotFound) as error:
@@ -235,7 +238,7 @@ def _render_bar(request: HttpRequest, context: dict[str, Any]) -> str:
     return template.render(context, request)
 
 
-def _of_job(job: EnqueuedJob) -> ShownProgress:
+def _job_progress(job: EnqueuedJob) -> ShownProgress:
     match job.status:
         case JobStatus.COMPLETED:
             return ShownProgress("done", percent=100)
@@ -249,7 +252,7 @@ def _of_job(job: EnqueuedJob) -> ShownProgress:
     return ShownProgress("waiting")
 
 
-def _of_batch(batch: Batch) -> ShownProgress:
+def _batch_progress(batch: Batch) -> ShownProgress:
     counts = batch.progress()
     finished = counts.total - counts.unfinished
     if counts.unfinished:
