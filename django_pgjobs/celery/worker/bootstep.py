@@ -70,7 +70,7 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         pool = self._worker.pool
         transport.worker = self._worker
         pool.wake = transport.wake
-        pool.release(
+        pool.requeue(
             lambda handover: handover.request is not None and handover.request.time_start is None
         )
         reached = wait_for_schemas(
@@ -85,13 +85,13 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def stop(self, parent: Any) -> None:
         """Requeue the jobs that won't start, without waiting for the running ones."""
-        self._worker.pool.release(
+        self._worker.pool.requeue(
             lambda handover: not (handover.started_at or handover.has_custom_strategy)
         )
 
     def shutdown(self, parent: Any) -> None:
         """Requeue the jobs that are left, and record the last outcomes."""
-        self._worker.pool.release(lambda handover: True)
+        self._worker.pool.requeue(lambda handover: True)
         if self._running is not None:
             self._running.close()
 

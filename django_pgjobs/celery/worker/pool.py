@@ -106,7 +106,7 @@ class CeleryPool:
             self._moved_at = monotonic()
         if any(attempt.job.queue_name not in self.receivers for attempt in attempts):
             # Celery no longer consumes one of their queues. Requeue the undelivered jobs only.
-            self.release(lambda handover: False)
+            self.requeue(lambda handover: False)
         self.wake()
 
     def begin_drain(self) -> list[Attempt]:
@@ -143,7 +143,7 @@ class CeleryPool:
 
     # Called by the transport and the bootstep.
 
-    def release(self, is_dropped: Callable[[Handover], bool]) -> None:
+    def requeue(self, is_dropped: Callable[[Handover], bool]) -> None:
         """Requeue the jobs that haven't been delivered, and those that Celery has dropped."""
         end(self.begin_drain())
         for handover in filter(is_dropped, list(self._delivered.values())):
