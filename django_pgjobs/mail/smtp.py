@@ -131,7 +131,7 @@ class Session:
         sendmail, read_reply = vars(client).setdefault("_own", (client.sendmail, client.getreply))
 
         def getreply() -> Any:
-            # If the reply to the data can't be read, this stays True: the message may have arrived.
+            # If no reply to the data arrives, this stays True: the server may have the message.
             self.is_unanswered = self._is_in_data
             if client.sock and isinstance(client.timeout, int | float):
                 shortest_timeout = _DATA_TIMEOUT if self._is_in_data else 0
