@@ -27,7 +27,8 @@ JOB_TIMEOUT: Final = timedelta(minutes=2)
 #: The default ``TIMEOUT`` of a target.
 DEFAULT_SECONDS: Final = 15
 
-#: The longest ``TIMEOUT``, and how long a chunk may send. Both leave a margin below JOB_TIMEOUT.
+#: In seconds: the longest ``TIMEOUT``, and how long a chunk may spend sending. Both leave a margin
+#: below JOB_TIMEOUT.
 _LONGEST_SECONDS: Final = 100
 _CHUNK_SECONDS: Final = 110
 
@@ -44,7 +45,8 @@ _chunk: Final[ContextVar[_Chunk | None]] = ContextVar("pgjobs_outbox_chunk", def
 @contextmanager
 def delivering(jobs: Sequence[ChunkedJob]) -> Iterator[None]:
     """Tell ``has_time_for`` and ``note_accepted`` which chunk is being delivered."""
-    token = _chunk.set(_Chunk({str(one.id): one for one in jobs}, monotonic() + _CHUNK_SECONDS))
+    jobs_by_id = {str(job.id): job for job in jobs}
+    token = _chunk.set(_Chunk(jobs_by_id, monotonic() + _CHUNK_SECONDS))
     try:
         yield
     finally:
@@ -96,7 +98,8 @@ def send_in_turn(
 ) -> list[BaseException | None]:
     """Return the ``count`` outcomes of a generator, waiting at most ``seconds`` for each.
 
-    If it raises or is late, the remaining events fail too, because each would wait as long.
+    The generator runs in a thread. If it raises or is late, the remaining events fail too, because
+    each would wait as long.
     """
     ready: SimpleQueue[BaseException | None] = SimpleQueue()
     is_over = threading.Event()

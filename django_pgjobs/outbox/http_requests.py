@@ -21,7 +21,8 @@ from ..adapters import Assumption
 from ..exceptions import EventRefused
 from .deadlines import start_thread, timed_out
 
-#: A response's body is read only so that its connection can be reused. That isn't worth more.
+#: The most bytes and seconds to spend on a response's body. It is read only so that its connection
+#: can be reused, which isn't worth more.
 _BODY_BYTES: Final = 65_536
 _BODY_SECONDS: Final = 0.25
 
@@ -72,8 +73,10 @@ class Request:
     def end(self) -> urllib3.BaseHTTPResponse | Exception:
         """Stop the request if it is still running, and return its response or error."""
         with self._lock:
-            # Read first: headers that the shutdown cuts short would pass for a whole response.
-            outcome, self._has_ended = self._outcome, True
+            # Read the outcome before the shutdown. Headers that it cuts short would look like a
+            # complete response.
+            outcome = self._outcome
+            self._has_ended = True
             if self._socket is not None:
                 with suppress(OSError):
                     # Not SSLSocket.shutdown(), which turns off encryption for the other thread.
@@ -152,7 +155,7 @@ class _PublicConnection(_Connection):
         return _reject_private(connected)
 
     def _new_conn(self) -> socket.socket:
-        # Before the TLS handshake. request() checks again, without relying on a private method.
+        # Check before the TLS handshake. request() checks again, without a private method.
         return _reject_private(super()._new_conn())
 
 
@@ -182,7 +185,7 @@ class _PublicTlsPool(_Pool, HTTPSConnectionPool):
 
 
 def _probe_hooks() -> bool:
-    """Requests use our pools and connections, whose private methods urllib3 still calls."""
+    """Return whether urllib3 still uses our pools and connections, and their private methods."""
 
     def refuse() -> None:
         raise EventRefused

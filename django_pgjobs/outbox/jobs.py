@@ -25,7 +25,7 @@ from .events import Event
 from .targets import AsyncTarget, Target, get_target
 
 #: The most events per handler call.
-_CHUNK: Final = 100
+_CHUNK_SIZE: Final = 100
 
 _STAGES: Final = "django_pgjobs.outbox.stages.WebhookStages"
 
@@ -36,7 +36,7 @@ HAS_UID: Final = "has_uid"
 
 class _HostBreaker(Breaker):
     def _is_customer(self, name: str) -> bool:
-        # It may be another breaker's name, or its target may have been removed.
+        # The name may be another breaker's, or the breaker's target may have been removed.
         with suppress(ValueError, ImproperlyConfigured):
             target, host = json.loads(name.replace("outbox/", "[", 1) + "]")
             return get_target(target)._is_customer(host)  # noqa: SLF001
@@ -62,7 +62,7 @@ class EventArguments:
 
 @job(
     name="django_pgjobs.outbox.send",
-    chunk=_CHUNK,
+    chunk=_CHUNK_SIZE,
     schema=EventArguments,
     breaker=OUTBOX,
     timeout=JOB_TIMEOUT,
@@ -80,7 +80,7 @@ def send_events(jobs: list[ChunkedJob]) -> None:
 
 @job(
     name="django_pgjobs.outbox.asend",
-    chunk=_CHUNK,
+    chunk=_CHUNK_SIZE,
     schema=EventArguments,
     breaker=OUTBOX,
     timeout=JOB_TIMEOUT,
@@ -112,18 +112,18 @@ def _failing_only(jobs: Sequence[ChunkedJob]) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        # An error that fails the events of all customers at once is not one receiver's.
+        # An error that fails the events of all customers at once is the site's, not a receiver's.
         if any(FOR_CUSTOMER in member.meta for member in jobs):
             blame(error, Fault.SITE)
-        for one in jobs:
-            if one.outcome is None:
-                one.end(error)
+        for member in jobs:
+            if member.outcome is None:
+                member.end(error)
 
 
 def _by_target(jobs: Sequence[ChunkedJob]) -> dict[str, list[ChunkedJob]]:
     targets: dict[str, list[ChunkedJob]] = {}
-    for one in jobs:
-        targets.setdefault(one.arguments["target"], []).append(one)
+    for member in jobs:
+        targets.setdefault(member.arguments["target"], []).append(member)
     return targets
 
 
@@ -144,9 +144,9 @@ def _event_of(target: Target | AsyncTarget, queued: ChunkedJob) -> Event:
 
 
 def _record(jobs: Sequence[ChunkedJob], errors: Sequence[BaseException | None]) -> None:
-    for one, error in zip(jobs, errors, strict=True):
+    for member, error in zip(jobs, errors, strict=True):
         if error is None:
-            one.complete()
+            member.complete()
         else:
-            one.end(error)
+            member.end(error)
             blame(error, Fault.TARGET)

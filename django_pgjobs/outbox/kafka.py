@@ -84,7 +84,7 @@ class Kafka(AsyncTarget):
         await self._blame_topics(events, errors)
         # A failed batch leaves a gap in an idempotent producer's sequence numbers, after which
         # the broker rejects everything that it sends to that partition. An event that was refused
-        # before it joined a batch is no reason to take the producer away from other chunks.
+        # before it joined a batch leaves no gap, so other chunks can keep using the producer.
         if unacknowledged or any(error and fault_of(error) is None for error in errors):
             await self._producers.discard(producer)
         return errors
@@ -150,7 +150,7 @@ async def _stop(producer: AIOKafkaProducer) -> None:
 
 
 async def _probe_stop() -> bool:
-    # It connects only when it is started.
+    # A producer connects only when it is started, so this contacts no server.
     producer = AIOKafkaProducer()
     await _stop(producer)
     return callable(producer._message_accumulator.fail_all)

@@ -64,7 +64,8 @@ class MessageQueue(Target):
         self._seconds = seconds_of(timeout)
         # Leaves time to try another of several URLs.
         self._connect_seconds = self._seconds / 3
-        # Longer than the deadline, because it only has to end the thread that was abandoned there.
+        # Longer than the deadline, because it only has to end a thread that was abandoned at the
+        # deadline.
         self._reply_seconds = self._seconds + 1
         defaults = default_transport_options(
             connect_seconds=self._connect_seconds, reply_seconds=self._reply_seconds
@@ -116,7 +117,8 @@ class _Client:
 
     def send(self, event: Event) -> Exception | None:
         """Send an event and return its error, if any. Raises if the broker is unreachable."""
-        was_open, started = self._producer is not None, monotonic()
+        was_open = self._producer is not None
+        started = monotonic()
         if not was_open:
             connect(self._connection, reply_seconds=self._seconds)
         try:
@@ -134,8 +136,10 @@ class _Client:
         if self._producer is None:
             # Without a callback, py-amqp raises for an unroutable message: its queue was deleted.
             returned = self._returned
-            notice = None if self._exchange is None else lambda *message: returned.append(message)
-            self._producer = Producer(self._connection.default_channel, on_return=notice)
+            on_return = (
+                None if self._exchange is None else lambda *message: returned.append(message)
+            )
+            self._producer = Producer(self._connection.default_channel, on_return=on_return)
         self._declare(self._exchange or Queue(event.address))
         self._returned.clear()
         self._producer.publish(
@@ -159,7 +163,8 @@ class _Client:
         self._existing.add(entity.name)
 
     def _exists_in_rabbitmq(self, entity: Exchange | Queue) -> bool:
-        # RabbitMQ rejects a declaration that lacks the arguments of what exists, unless passive.
+        # Declare passively: RabbitMQ rejects any other declaration whose arguments differ from
+        # those of the existing queue or exchange.
         if self._connection.transport.driver_type != "amqp":
             return False
         # NotFound closes the channel, and py-amqp would reopen it without publisher confirms.
@@ -183,10 +188,10 @@ def _fifo_properties(event: Event) -> dict[str, str]:
     Without them, kombu puts all events in one message group, which only one consumer can read at
     a time.
     """
-    own = f"{event.source}/{event.uid}"
+    unique_id = f"{event.source}/{event.uid}"
     texts = {
-        "MessageGroupId": own if event.key is None else event.key,
-        "MessageDeduplicationId": own,
+        "MessageGroupId": unique_id if event.key is None else event.key,
+        "MessageDeduplicationId": unique_id,
     }
     # SQS allows at most 128 ASCII characters, without spaces.
     return {name: sha256(text.encode()).hexdigest() for name, text in texts.items()}

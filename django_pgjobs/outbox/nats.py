@@ -28,8 +28,8 @@ _NO_RECONNECTS: Final = {
     "reconnect_time_wait": 0.1,
 }
 
-#: A subject without a stream gets no response, or times out if it has a plain subscriber. So does
-#: one whose stream has no leader, which is an outage.
+#: A send to a subject without a stream gets no response, or times out if the subject has a plain
+#: subscriber. The same happens if the stream has no leader, which is an outage.
 _AMBIGUOUS: Final = (NoStreamResponseError, TimeoutError)
 
 #: How long a server may take to name a subject's stream, before it counts as down.
@@ -98,7 +98,7 @@ class JetStream(AsyncTarget):
         try:
             await streams.find_stream_name_by_subject(subject)
         except Exception as error:
-            # Any other error leaves it open, and must not replace the events' own errors.
+            # Any other error confirms nothing, and must not replace the events' own errors.
             return isinstance(error, NotFoundError)
         return False
 
@@ -119,7 +119,7 @@ class JetStream(AsyncTarget):
         body = event.as_json().encode()
         headers = {"Nats-Msg-Id": f"{event.source}/{event.uid}", "Content-Type": CONTENT_TYPE}
         # nats-py checks the size without headers. The server counts them, and disconnects.
-        if (size := len(body) + _size_of(headers)) > client.max_payload:
+        if (size := len(body) + _header_bytes(headers)) > client.max_payload:
             raise refusal(
                 f"The event has {size} bytes, but NATS's max_payload is {client.max_payload}."
             )
@@ -128,6 +128,6 @@ class JetStream(AsyncTarget):
         )
 
 
-def _size_of(headers: dict[str, str]) -> int:
+def _header_bytes(headers: dict[str, str]) -> int:
     lines = ["NATS/1.0", *(f"{name}: {value}" for name, value in headers.items()), ""]
     return sum(len(f"{line}\r\n".encode()) for line in lines)

@@ -75,11 +75,12 @@ def new_event(
     """
     target = get_target(to)
     try:
-        where = target.address_of(event_type, address)
+        destination = target.address_of(event_type, address)
     except ValueError as error:
         raise InvalidOption(f"Cannot publish {event_type!r} to {to!r}: {error}") from None
     job = asend_events if isinstance(target, AsyncTarget) else send_events
-    host, age = target.host_of(where), target.max_event_age
+    host = target.host_of(destination)
+    age = target.max_event_age
     marks = {
         MAX_AGE: age and age.total_seconds(),
         FOR_CUSTOMER: target._is_customer(host),  # noqa: SLF001
@@ -90,18 +91,18 @@ def new_event(
         tenant=tenant,
         expires=age,
         meta={HAS_UID: True} | {name: mark for name, mark in marks.items() if mark},
-        group=None if key is None else _group_of(to, key, target._other_host(host)),  # noqa: SLF001
+        group=None if key is None else _group_key(to, key, target._other_host(host)),  # noqa: SLF001
     )
     event = request.prepare(
         target=to,
         host=host,
-        address=where,
+        address=destination,
         type=event_type,
         time=timezone.now(),
         key=_as_text(key),
         data=data,
     )
-    digest = target._url_digest(where)  # noqa: SLF001
+    digest = target._url_digest(destination)  # noqa: SLF001
     return _with_digest(event, digest) if digest else event
 
 
@@ -116,6 +117,6 @@ def _as_text(key: object) -> object:
     return str(key) if isinstance(from_numpy(key), int | UUID) else key
 
 
-def _group_of(to: str, key: str, host: str | None) -> str:
+def _group_key(to: str, key: str, host: str | None) -> str:
     """Return the group that orders a key's events. It is per host, so no host delays another."""
     return shortened(f"{to}/{key}" if host is None else f"{to}@{host}/{key}")

@@ -74,6 +74,7 @@ class _Target(ABC):
         return None
 
     def _other_host(self, host: str | None) -> str | None:
+        """Return ``host``, or None if it is the host of the target's default address."""
         return None if self.address and host == self.host_of(self.address) else host
 
     def _is_customer(self, host: str | None) -> bool:
@@ -146,7 +147,7 @@ def _has_failed(future: asyncio.Future[Any]) -> bool:
 
 def warnings_of(target: Target | AsyncTarget) -> list[str]:
     """Return what the system checks should say about a target whose options are valid."""
-    return [f"PGJOBS['OUTBOX'][{target.name!r}]: {one}" for one in target._warnings]
+    return [f"PGJOBS['OUTBOX'][{target.name!r}]: {warning}" for warning in target._warnings]
 
 
 @cache
@@ -169,18 +170,21 @@ def _make(name: str, configured: Mapping[str, Any]) -> Target | AsyncTarget:
     if not isinstance(configured, Mapping) or not isinstance(configured.get("BACKEND"), str):
         raise ImproperlyConfigured(f"{where} must be a dict whose BACKEND is a dotted path.")
     options = {key.lower(): value for key, value in configured.items()}
-    own = {
+    attributes = {
         "source": options.pop("source", get_settings().schedule_owner),
         "address": options.pop("address", None),
         "queue": options.pop("queue", None) or None,
         "max_attempts": options.pop("max_attempts", _ATTEMPTS),
     }
     try:
-        is_text = isinstance(attempts := own["max_attempts"], str)
-        own["max_attempts"] = parse_integer(attempts.strip() or _ATTEMPTS) if is_text else attempts
+        attempts = attributes["max_attempts"]
+        attributes["max_attempts"] = (
+            parse_integer(attempts.strip() or _ATTEMPTS) if isinstance(attempts, str) else attempts
+        )
         if "max_event_age" in options:
             age = options.pop("max_event_age")
-            own["max_event_age"] = age = None if age in (None, "") else parse_duration(age)
+            age = None if age in (None, "") else parse_duration(age)
+            attributes["max_event_age"] = age
             if age is not None and age <= timedelta(0):
                 raise ValueError(f"MAX_EVENT_AGE must be positive or None, not {age}.")
         backend = import_string(options.pop("backend"))
@@ -193,7 +197,7 @@ def _make(name: str, configured: Mapping[str, Any]) -> Target | AsyncTarget:
         raise ImproperlyConfigured(f"{where}: {error}") from error
     if not isinstance(target, (Target, AsyncTarget)):
         raise ImproperlyConfigured(f"{where}: {backend!r} is neither a Target nor an AsyncTarget.")
-    for attribute, value in own.items():
+    for attribute, value in attributes.items():
         setattr(target, attribute, value)
     return target
 
