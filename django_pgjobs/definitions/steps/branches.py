@@ -2,7 +2,7 @@
 
 Each call runs in its own task, so that cancelling its caller doesn't abandon it. The handler gets
 new results one by one, as they are recorded. Stored results and all exceptions are held back until
-no call is running, and then released in the journal's order, so a race always has the same winner.
+no call is running, then delivered in the journal's order, so a race always has the same winner.
 """
 
 from __future__ import annotations
@@ -16,21 +16,32 @@ from ...outcomes import Suspended
 
 T = TypeVar("T")
 
-#: Orders outcomes. Those with the same first two numbers are released together.
+#: The order in which the handler gets outcomes: by the category below, and then by two numbers.
+#: Outcomes whose category and first number are equal are delivered together.
 Rank = tuple[int, int, int]
 NEW_RESULT, OLD_RESULT, OLD_FAILURE, NEW_WORK, NEW_ERROR, SUSPENSION = range(6)
 
-#: Iterations of the event loop in which an outcome passes through nested gathers and task groups.
-_TURNS: Final = 16
+#: Event loop iterations that an outcome needs to pass through nested gathers and task groups.
+_ITERATIONS: Final = 16
 
 #: Wraps each call in its task. The worker sets it, to halt the call along with its handler.
 call_wrapper: Final = ContextVar[Callable[[Awaitable[Any]], Awaitable[Any]]](
     "pgjobs_call_wrapper", default=lambda call: call
 )
 
+#: Whether a new step may raise Deferred. It is set for the first try of an async call.
+may_defer: Final = ContextVar("pgjobs_may_defer", default=False)
+
 
 class Deferred(BaseException):
-    """Raised by new work that has to wait until the other branches have replayed their past."""
+    """Raised by a new step that must wait until the other branches have replayed stored steps."""
+
+
+async def deferrable(function: Callable[[], Awaitable[T]]) -> T:
+    """Await a step or a wait, and allow it to raise Deferred."""
+    # Each call has its own task, so this needs no reset.
+    may_defer.set(True)
+    return await function()
 
 
 class Branches:
@@ -43,26 +54,32 @@ class Branches:
     def __init__(self, is_late: Callable[[], bool]) -> None:
         self._is_late = is_late
         self._calls: set[asyncio.Task[Any]] = set()
-        self._held: dict[asyncio.Future[None], Rank] = {}
-        self.is_concurrent = self._is_releasing = False
-        self._closer: asyncio.Task[Any] | None = None
-        self._is_aborted = self._has_raised = False
+        self._held_outcomes: dict[asyncio.Future[None], Rank] = {}
+        self.is_concurrent = False
+        self._is_delivering = False
+        self._closing_task: asyncio.Task[Any] | None = None
+        self._is_aborted = False
+        self._has_raised = False
 
     async def run(self, call: Callable[[], Awaitable[T]], rank: Callable[[object], Rank]) -> T:
         """Await a step or a wait. A cancellation takes effect at the caller's next ``await``."""
         # Don't begin if a cancellation is due, or an exception is about to end the handler.
-        await _take_turns(_TURNS if self._has_raised else 1)
-        if self._is_aborted or self._closer not in {None, asyncio.current_task()}:
+        await _yield_to_loop(_ITERATIONS if self._has_raised else 1)
+        if self._is_aborted or self._closing_task not in {None, asyncio.current_task()}:
             raise asyncio.CancelledError
         task = asyncio.create_task(_capture(call))
         self._calls.add(task)
         self.is_concurrent |= len(self._calls) > 1
         was_cancelled = False
         try:
-            was_cancelled = await self._outlast(task)
-            result, error = (None, asyncio.CancelledError()) if task.cancelled() else task.result()
+            was_cancelled = await self._wait_uncancelled(task)
+            if task.cancelled():
+                result = None
+                error: BaseException | None = asyncio.CancelledError()
+            else:
+                result, error = task.result()
             if self.is_concurrent or error is not None:
-                was_cancelled |= await self._outlast(self._hold(rank(error)))
+                was_cancelled |= await self._wait_uncancelled(self._hold(rank(error)))
             if error is None:
                 return cast("T", result)
             if was_cancelled and isinstance(error, Suspended | Deferred):
@@ -77,11 +94,11 @@ class Branches:
 
     async def close(self) -> None:
         """Refuse the calls of other tasks, and wait for those that have begun."""
-        self._closer = asyncio.current_task()
+        self._closing_task = asyncio.current_task()
         if self._is_late():
             self.abort()
-        # This also takes a deferred cancellation, which must not reach the worker's own code.
-        if await self._outlast(asyncio.gather(_take_turns(1), *self._calls)):
+        # This also consumes a deferred cancellation, which must not reach the worker's own code.
+        if await self._wait_uncancelled(asyncio.gather(_yield_to_loop(1), *self._calls)):
             raise asyncio.CancelledError
 
     def abort(self) -> None:
@@ -91,7 +108,7 @@ class Branches:
             for task in self._calls:
                 task.cancel()
 
-    async def _outlast(self, future: asyncio.Future[Any]) -> bool:
+    async def _wait_uncancelled(self, future: asyncio.Future[Any]) -> bool:
         """Wait for a future, and return whether this task was cancelled meanwhile."""
         was_cancelled = False
         while not future.done():
@@ -104,24 +121,30 @@ class Branches:
         return was_cancelled
 
     def _hold(self, rank: Rank) -> asyncio.Future[None]:
-        release = asyncio.get_running_loop().create_future()
-        self._held[release] = rank
-        if not self._is_releasing:
-            self._is_releasing = True
-            self._release(2 * _TURNS)
-        return release
+        """Return a future that is done when the handler may get the outcome with this rank."""
+        delivery = asyncio.get_running_loop().create_future()
+        self._held_outcomes[delivery] = rank
+        if not self._is_delivering:
+            self._is_delivering = True
+            self._deliver(2 * _ITERATIONS)
+        return delivery
 
-    def _release(self, turns: int) -> None:
-        """Release the outcomes in order, and let the handler react to each."""
-        if not turns:
-            first = min(self._held.values(), default=None)
-            if first is None or (first[0] != NEW_RESULT and len(self._held) < len(self._calls)):
-                self._is_releasing = False
+    def _deliver(self, iterations_left: int) -> None:
+        """Deliver the held outcomes in order, and give the handler time to react to each."""
+        if not iterations_left:
+            first = min(self._held_outcomes.values(), default=None)
+            if first is None or (
+                first[0] != NEW_RESULT and len(self._held_outcomes) < len(self._calls)
+            ):
+                self._is_delivering = False
                 return
-            together = [one for one, rank in self._held.items() if rank[:2] == first[:2]]
-            for release in sorted(together, key=self._held.pop):
-                release.set_result(None)
-        asyncio.get_running_loop().call_soon(self._release, turns - 1 if turns else 2 * _TURNS)
+            together = [
+                delivery for delivery, rank in self._held_outcomes.items() if rank[:2] == first[:2]
+            ]
+            for delivery in sorted(together, key=self._held_outcomes.pop):
+                delivery.set_result(None)
+        next_count = iterations_left - 1 if iterations_left else 2 * _ITERATIONS
+        asyncio.get_running_loop().call_soon(self._deliver, next_count)
 
 
 async def _capture(call: Callable[[], Awaitable[Any]]) -> tuple[Any, BaseException | None]:
@@ -131,7 +154,7 @@ async def _capture(call: Callable[[], Awaitable[Any]]) -> tuple[Any, BaseExcepti
         return None, error
 
 
-async def _take_turns(count: int) -> None:
+async def _yield_to_loop(count: int) -> None:
     for _ in range(count):
         await asyncio.sleep(0)
 

@@ -62,7 +62,8 @@ class Call:
     @uninterruptible
     def run(self) -> Any:
         """Return the step's result. Call its function unless the step has already finished."""
-        journal, step = self.journal, self._enter()
+        journal = self.journal
+        step = self._enter()
         if step.result is None:
             with journal.running(step):
                 started = perf_counter()
@@ -79,7 +80,8 @@ class Call:
         """Like ``run``, for a function that may return an awaitable."""
         if self.atomic:
             return await sync_to_async(self.run)()
-        journal, step = self.journal, await sync_to_async(self._enter)()
+        journal = self.journal
+        step = await sync_to_async(self._enter)()
         if step.result is None:
             with journal.running(step):
                 started = perf_counter()
@@ -117,12 +119,13 @@ class Call:
         except InvalidPayload as error:
             # The work of an atomic step is rolled back.
             self._is_unstorable = not self.atomic
-            done = "" if self.atomic else " Its function succeeded, and a retry calls it again."
-            raise StepError(f"Step {self.name!r} can't be recorded. {error}{done}") from error
+            note = "" if self.atomic else " Its function succeeded, and a retry calls it again."
+            raise StepError(f"Step {self.name!r} can't be recorded. {error}{note}") from error
 
     def _enter(self) -> Step:
         _check_function(self.name, self.function)
-        tries, backoff = self.max_attempts, self.backoff
+        tries = self.max_attempts
+        backoff = self.backoff
         if (tries, backoff) != (None, None) and (type(tries) is not int or tries < 1):
             raise StepError(
                 f"To retry step {short_repr(self.name)}, max_attempts must be a positive integer, "
@@ -146,7 +149,7 @@ class Call:
         is_interrupted = isinstance(exhaustion_in(error) or error, _INTERRUPTIONS)
         if self._is_outage(error) or is_interrupted or journal.is_late():
             raise error
-        # It may have been committed anyway, as when an on_commit hook raises.
+        # The step may have been committed anyway, as when an on_commit hook raises.
         if self.atomic and journal.has_finished(step):
             raise error
         may_repeat = 1 not in {self.max_attempts, journal.context.max_attempts}
@@ -159,12 +162,14 @@ class Call:
                 raise error
             journal.free_retries = retry.counts
         tries = step.retries + 1
+        # A try that fails while the job's circuit breaker is open doesn't count.
         counted = step.retries if self._has_retries and journal.is_breaker_open() else tries
         if counted >= (self.max_attempts or 1) or (delay := self._delay(tries, error)) is None:
             journal.fail(step, error, is_final=self.max_attempts is not None)
         if counted < tries:
             retry = count_retry(journal.context, "breaker")
-            delay, journal.free_retries = max(delay, slowdown(retry.number)), retry.counts
+            delay = max(delay, slowdown(retry.number))
+            journal.free_retries = retry.counts
         journal.retries.append(StepRetry(step.name, error, tries, self.max_attempts or 1))
         self._retry(replace(step, retries=counted), error, delay, tries)
 
@@ -176,7 +181,10 @@ class Call:
         self.journal.forget_start(step, error)
 
     def _suspend_if_signaled(self, step: Step, error: Exception) -> None:
-        """Retry for free after a deploy's signal. The handler must not compensate for that."""
+        """Retry the step without counting the try, if a deploy's stop signal caused ``error``.
+
+        The handler doesn't get the error, because it must not compensate for such a failure.
+        """
         context = self.journal.context
         wait_for_shutdown(context, error)
         if is_caused_by_shutdown(context, error) and not isinstance(error, Cancel):
@@ -196,11 +204,13 @@ class Call:
         return (self.max_attempts or 1) > 1
 
     def _is_outage(self, error: Exception) -> bool:
-        """Return whether the job's database is to blame, which the worker excuses."""
-        # Without retries, the handler is entitled to the error that the function has chosen.
+        """Return whether the job's own database was down. The worker doesn't count that."""
+        # A step without retries must pass on its function's own error, so ignore its causes.
         causes = chain_of(error) if self._has_retries else [error]
-        own = self.journal.connection
-        return any(is_unavailable(one) and connection_of(one) is own for one in causes)
+        connection = self.journal.connection
+        return any(
+            is_unavailable(cause) and connection_of(cause) is connection for cause in causes
+        )
 
     def _delay(self, tries: int, error: Exception) -> timedelta | None:
         """Return the backoff after a failure, or None if it is final."""
@@ -218,7 +228,7 @@ class Call:
 
 
 async def _complete(record: Awaitable[Step]) -> Step:
-    """Await the record of a step. A cancellation would drop it while it waits for its thread."""
+    """Await a step's write. Unshielded, a cancellation would drop it before its thread starts."""
     task = asyncio.ensure_future(record)
     try:
         return await asyncio.shield(task)

@@ -71,37 +71,43 @@ def recover_messages(error: Any, text: str) -> None:
         return
     code: Any = getattr(error, "code", Unrecorded())
 
-    def errors_of(messages: list[str]) -> list[ValidationError]:
+    def build_errors(messages: list[str]) -> list[ValidationError]:
         return [ValidationError(message, code) for message in messages]
 
     # A very long text was shortened.
     with suppress(SyntaxError, ValueError):
         match literal_eval(text):
             case dict(fields):
-                error.error_dict = {field: errors_of(fields[field]) for field in fields}
+                error.error_dict = {field: build_errors(fields[field]) for field in fields}
             case list(messages):
-                error.error_list = errors_of(messages)
+                error.error_list = build_errors(messages)
 
 
 def load_relation_errors() -> None:
     """Create each relation's ``RelatedObjectDoesNotExist``, which Django does on first use."""
     for model in apps.get_models():
-        for one in list(vars(model).values()):
-            if issubclass(type(one), (ForwardManyToOneDescriptor, ReverseOneToOneDescriptor)):
-                _ = one.RelatedObjectDoesNotExist
+        for descriptor in list(vars(model).values()):
+            if issubclass(
+                type(descriptor), (ForwardManyToOneDescriptor, ReverseOneToOneDescriptor)
+            ):
+                _ = descriptor.RelatedObjectDoesNotExist
 
 
 def load_client_errors() -> None:
     """Create the exception classes of each boto3 client, which botocore does on first use."""
     base = getattr(sys.modules.get("botocore.client"), "BaseClient", None)
-    kinds = [kind for kind in base.__subclasses__() if kind not in _loaded_clients] if base else []
-    if not kinds:
+    client_classes = (
+        [subclass for subclass in base.__subclasses__() if subclass not in _loaded_clients]
+        if base
+        else []
+    )
+    if not client_classes:
         return
     # The classes differ between sessions, and only the garbage collector can list the clients.
     # It skips frozen objects, which in a worker are all that were created at startup.
     gc.unfreeze()
-    for client in gc.get_referrers(*kinds):
-        if type(client) in kinds:
+    for client in gc.get_referrers(*client_classes):
+        if type(client) in client_classes:
             # Another thread may still be creating the client.
             with suppress(AttributeError):
                 _ = client.exceptions
@@ -112,7 +118,7 @@ def pydantic_parts(error: Any, text: str) -> list[Any]:
     """Return the title and the lines of a pydantic error whose ``str()`` is ``text``."""
     lines = error.errors()
     for line in lines:
-        # Otherwise the model has hide_input_in_errors.
+        # The text lacks the input if the model sets hide_input_in_errors.
         is_shown = "input_value=" in text
         line["input"] = redact(line["input"], *line["loc"][-1:]) if is_shown else REDACTED
     return [error.title, lines]
@@ -125,12 +131,12 @@ def build_pydantic_error(kind: Any, title: str, lines: list[dict[str, Any]]) -> 
     def as_custom(line: dict[str, Any]) -> dict[str, Any]:
         return line | {"type": custom(line["type"], line["msg"], line.get("ctx"))}
 
-    # Only built-in types have a URL. pydantic words their messages, by the kind of input.
+    # Only built-in types have a URL. pydantic writes their messages, which vary by input type.
     details = [line if "url" in line else as_custom(line) for line in lines]
     for input_type in ("python", "json"):
         with suppress(KeyError, TypeError):
             error: Any = kind.from_exception_data(title, details, input_type)
-            if [one["msg"] for one in error.errors()] == [line["msg"] for line in lines]:
+            if [detail["msg"] for detail in error.errors()] == [line["msg"] for line in lines]:
                 return cast(BaseException, error)
     return cast(BaseException, kind.from_exception_data(title, list(map(as_custom, lines))))
 
@@ -149,14 +155,14 @@ def _build_model(label: str, alias: str | None, pk: Any, numbers: Unrecorded) ->
     return row
 
 
-def _url_of(url: object, text: str) -> str:
-    """Drop the user and the query, unless the error's message has them and is stored anyway."""
-    whole = str(url or "")
-    return whole if whole in text else _PRIVATE_IN_URL.sub("", whole)
+def _storable_url(url: object, text: str) -> str:
+    """Drop a URL's credentials and query, unless the error's stored message has them anyway."""
+    full_url = str(url or "")
+    return full_url if full_url in text else _PRIVATE_IN_URL.sub("", full_url)
 
 
 def _request_parts(request: Any, text: str) -> list[Any]:
-    return [request.method, _url_of(request.url, text), Unrecorded()]
+    return [request.method, _storable_url(request.url, text), Unrecorded()]
 
 
 def _response_parts(response: Any) -> list[Any]:
@@ -164,7 +170,7 @@ def _response_parts(response: Any) -> list[Any]:
         name: REDACTED if _SECRET_HEADER.search(name) else redact(value)
         for name, value in response.headers.items()
     }
-    # The public attribute of requests would wait for a stream that nobody has read.
+    # The public attribute, response.content, would block on a stream that nobody has read.
     content = vars(response).get("_content")
     body = content if isinstance(content, bytes) else Unrecorded()
     return [response.status_code, headers, body]
@@ -175,13 +181,16 @@ def _requests_parts(response: Any, text: str) -> list[Any]:
         name: getattr(response, name)
         for name in ("reason", "encoding", "elapsed", "request", "history")
     }
-    state |= {"url": _url_of(response.url, text), "cookies": Unrecorded()}
+    state |= {"url": _storable_url(response.url, text), "cookies": Unrecorded()}
     return [state, *_response_parts(response)]
 
 
 def _build_requests_request(method: str, url: str, private: Unrecorded) -> Any:
     request = import_module("requests").PreparedRequest()
-    request.method, request.url, request.headers, request.body = method, url, private, private
+    request.method = method
+    request.url = url
+    request.headers = private
+    request.body = private
     return request
 
 
@@ -199,7 +208,7 @@ def _httpx_parts(response: Any, text: str) -> list[Any]:
         name: getattr(response, name).encode() for name in ("reason_phrase", "http_version")
     }
     for name in ("request", "elapsed"):
-        # They raise until they are set.
+        # These properties raise until they are set.
         with suppress(RuntimeError):
             state[name] = getattr(response, name)
     return [state, *_response_parts(response)]
@@ -213,7 +222,10 @@ def _build_httpx_request(method: str, url: str, private: Unrecorded) -> Any:
 
 def _build_httpx_response(state: dict[str, Any], status: int, headers: Any, body: Any) -> Any:
     httpx = import_module("httpx")
-    response = httpx.Response(status, **{"content" if isinstance(body, bytes) else "stream": body})
+    if isinstance(body, bytes):
+        response = httpx.Response(status, content=body)
+    else:
+        response = httpx.Response(status, stream=body)
     # Not in the constructor, which would decompress the body again.
     response.headers = httpx.Headers(headers, encoding="utf-8")
     for name, value in state.items():
@@ -229,7 +241,7 @@ class Form(NamedTuple):
     build: Callable[..., Any]
 
 
-#: By the name that is stored.
+#: The forms, by the name under which a failure stores them.
 FORMS: Final = {
     "message": Form(
         f"{__name__}.Message", lambda message, _: [str(message), message.text], Message.of

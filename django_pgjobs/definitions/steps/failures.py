@@ -1,8 +1,8 @@
 """The stored form of a step's exception, from which a replay raises an equivalent one.
 
 ``args`` and ``attributes`` hold plain values, in the form that every release reads. ``details``
-has better versions of the others, as trees of ``[kind, *parts]``. If one can't be written or read,
-a replay gets the plain version.
+has more exact versions of the values that aren't plain, as trees of ``[kind, *parts]``. If a
+detail can't be written or read, a replay gets the plain version.
 
 A stored name only selects among the classes and modules that are already loaded. It is never
 imported, nothing is unpickled, and the exception's own constructor is not called.
@@ -74,21 +74,25 @@ def rebuild_with_stand_in(stored: dict[str, Any]) -> tuple[BaseException, str | 
 
 class _Writer:
     def __init__(self, message: str, room: int) -> None:
-        self._message, self._room = message, room
+        self._message = message
+        self._bytes_left = room
         self.is_partial = False
 
     def describe(self, error: BaseException, depth: int) -> dict[str, Any]:
-        message, state = message_of(error), _state_of(error)
+        message = message_of(error)
+        state = _read_state(error)
         members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
         stored: dict[str, Any] = {
-            "classes": [_path(one) for one in type(error).__mro__ if one.__module__ != __name__],
+            "classes": [
+                _dotted_path(base) for base in type(error).__mro__ if base.__module__ != __name__
+            ],
             "message": message,
-            "args": [_plain(value) for value in error.args],
-            "attributes": {name: _plain(value) for name, value in state.items()},
+            "args": [_plain_form(value) for value in error.args],
+            "attributes": {name: _plain_form(value) for name, value in state.items()},
         }
-        self._room -= len(encode(stored))
+        self._bytes_left -= len(encode(stored))
         details = {}
-        for name, read in _details_of(error, state, stored).items():
+        for name, read in _detail_readers(error, state, stored).items():
             with _optional():
                 details[name] = self._pack(read(), error, depth)
             self.is_partial |= name not in details
@@ -100,45 +104,46 @@ class _Writer:
         }
 
     def _pack(self, value: Any, owner: BaseException, depth: int) -> list[Any]:
-        self._room -= 10
-        if self._room < 0:
+        self._bytes_left -= 10
+        if self._bytes_left < 0:
             raise OverflowError
         if value is owner:
             return ["self"]
         if issubclass(type(value), BaseException) and depth > 0:
             return ["error", self.describe(value, depth - 1)]
-        if (found := _take_apart(value, self._message)) is not None:
-            return [found[0], *(self._pack(part, owner, depth) for part in found[1])]
+        if (composite := _take_apart(value, self._message)) is not None:
+            kind, parts = composite
+            return [kind, *(self._pack(part, owner, depth) for part in parts)]
         with suppress(InvalidPayload):
             packed = _pack_single(value)
-            if (size := len(encode(packed).encode())) < self._room:
-                self._room -= size
+            if (size := len(encode(packed).encode())) < self._bytes_left:
+                self._bytes_left -= size
                 return packed
         self.is_partial = True
         return ["unrecorded", numbers_of(value)]
 
 
-def _state_of(error: BaseException) -> dict[str, Any]:
-    # Such as OSError.errno, which is not in vars().
+def _read_state(error: BaseException) -> dict[str, Any]:
+    # Slots, such as OSError.errno, are not in vars().
     slots = (name for name, _ in getmembers_static(type(error), ismemberdescriptor))
     state = {name: value for name in slots if (value := getattr(error, name, None)) is not None}
     if isinstance(error, psycopg.Error):
-        # What psycopg would pickle, which has the fields of ``diag`` as plain data.
+        # Add the state that psycopg would pickle, which has the fields of ``diag`` as plain data.
         return state | dict(*error.__reduce__()[2:3])
     return state | vars(error)
 
 
-def _plain(value: Any) -> str | dict[str, int]:
+def _plain_form(value: Any) -> str | dict[str, int]:
     with suppress(InvalidPayload):
         if not needs_guard(text := encode_limited(value, "value")):
             return text
     return numbers_of(value)
 
 
-def _details_of(
+def _detail_readers(
     error: BaseException, state: dict[str, Any], stored: dict[str, Any]
 ) -> dict[str, Callable[[], Any]]:
-    """Return a function for each value that its plain form may not reproduce."""
+    """Return a reader, by name, for each value that its plain form may not reproduce."""
 
     def read(value: Any, plain: object) -> Any:
         return value if isinstance(plain, str) else redact(value)
@@ -166,10 +171,10 @@ def _take_apart(value: Any, message: str) -> tuple[str, Any] | None:
     """Return the kind and the parts of a composite value."""
     kind = type(value)
     for base in kind.__mro__:
-        if name := _FORM_NAMES.get(_path(base)):
+        if name := _FORM_NAMES.get(_dotted_path(base)):
             return name, FORMS[name].parts(value, message)
     if issubclass(kind, Enum):
-        return "enum", [_path(kind), value.value]
+        return "enum", [_dotted_path(kind), value.value]
     if issubclass(kind, dict) and not issubclass(kind, MultiValueDict):
         return "dict", value.items()
     if issubclass(kind, list):
@@ -191,38 +196,41 @@ class _Reader:
     @cached_property
     def _errors(self) -> dict[str, list[type]]:
         load_relation_errors()
-        return _loaded(BaseException)
+        return _loaded_subclasses(BaseException)
 
     def find_classes(self, stored: dict[str, Any]) -> tuple[str, list[type]]:
-        """Return the first of an error's stored classes that exists, and the classes so named."""
+        """Return the first stored class path that is loaded, and all classes with that path."""
         if stored["classes"][0].startswith(CLIENT_ERRORS):
             load_client_errors()
             vars(self).pop("_errors", None)
-        found = ((path, self._errors.get(path) or _moved(path)) for path in stored["classes"])
-        return next((path, kinds) for path, kinds in found if kinds)
+        candidates = (
+            (path, self._errors.get(path) or _find_moved_class(path)) for path in stored["classes"]
+        )
+        return next((path, kinds) for path, kinds in candidates if kinds)
 
     def rebuild(self, stored: dict[str, Any]) -> BaseException:
         # A function that defines a class makes several with one name. The handler may catch any.
         _, kinds = self.find_classes(stored)
-        kind, *twins = reversed(kinds)
+        kind, *namesakes = reversed(kinds)
         try:
             error = self._instantiate(kind, stored)
         except TypeError as problem:
             raise StepError(
-                f"A step's {_path(kind)} can't be raised again. Catch it inside the step."
+                f"A step's {_dotted_path(kind)} can't be raised again. Catch it inside the step."
             ) from problem
-        if twins or message_of(error) != stored["message"]:
+        if namesakes or message_of(error) != stored["message"]:
             body = {"__str__": lambda _: stored["message"], "__module__": __name__}
             # Some classes of extension modules are final.
             with suppress(TypeError):
-                error = self._instantiate(type(kind.__name__, (kind, *twins), body), stored)
+                error = self._instantiate(type(kind.__name__, (kind, *namesakes), body), stored)
         return error
 
     def _instantiate(self, kind: Any, stored: dict[str, Any]) -> BaseException:
         state = {name: _read_plain(value) for name, value in stored["attributes"].items()}
         state["args"] = tuple(map(_read_plain, stored["args"]))
         state["__cause__"] = stored["cause"] and self.rebuild(stored["cause"])
-        details, error = dict(stored.get("details", {})), None
+        details = dict(stored.get("details", {}))
+        error = None
         if PYDANTIC_ERROR in stored["classes"] and "details" in stored:
             with _optional():
                 error = build_pydantic_error(kind, *self._unpack(details.pop(_LINES), None))
@@ -265,7 +273,7 @@ class _Reader:
             return singles[kind](*parts)
         parts = [self._unpack(part, owner) for part in parts]
         if kind == "enum":
-            return _loaded(Enum)[parts[0]][-1](parts[1])
+            return _loaded_subclasses(Enum)[parts[0]][-1](parts[1])
         return FORMS[kind].build(*parts) if kind in FORMS else _COLLECTIONS[kind](parts)
 
 
@@ -279,27 +287,28 @@ def _optional() -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        # Such as the job's timeout.
+        # An error that ends the attempt, such as the job's timeout, must not be swallowed.
         if isinstance(error, AttemptError) and not isinstance(error, StepError):
             raise
 
 
-def _moved(path: str) -> list[type]:
+def _find_moved_class(path: str) -> list[type]:
     """Return a moved or renamed exception class, if its former name still leads to it."""
-    module, names = path, list[str]()
+    module = path
+    names: list[str] = []
     while module and module not in sys.modules:
         module, _, name = module.rpartition(".")
         names.insert(0, name)
-    found: object = sys.modules.get(module)
+    target: object = sys.modules.get(module)
     for name in names:
-        found = getattr_static(found, name, None)
-    return [found] if isinstance(found, type) and issubclass(found, BaseException) else []
+        target = getattr_static(target, name, None)
+    return [target] if isinstance(target, type) and issubclass(target, BaseException) else []
 
 
-def _loaded(base: type) -> dict[str, list[type]]:
+def _loaded_subclasses(base: type) -> dict[str, list[type]]:
     loaded: dict[str, list[type]] = {}
-    for one in dict.fromkeys(_subclasses(base)):
-        loaded.setdefault(_path(one), []).append(one)
+    for subclass in dict.fromkeys(_subclasses(base)):
+        loaded.setdefault(_dotted_path(subclass), []).append(subclass)
     return loaded
 
 
@@ -310,5 +319,5 @@ def _subclasses(kind: type) -> Iterator[type]:
         yield from _subclasses(subclass)
 
 
-def _path(kind: type) -> str:
+def _dotted_path(kind: type) -> str:
     return f"{kind.__module__}.{kind.__qualname__}"

@@ -1,16 +1,20 @@
 """The journal: decides whether a step may run, so that a replay takes the path of the first run.
 
 A handler always runs from the top. A step that is in the journal returns its stored result, and
-any other step runs and is added. An exception that a step or a wait raises is one of two kinds:
+any other step runs and is added. The handler *continues past* an exception if it catches it, and
+then calls another step or returns. An exception from a step or a wait is one of two kinds:
 
-- A *failure* of the step's function is recorded as soon as the handler goes past it, and every
-  replay raises it again. If it ends the handler instead, the step runs again.
-- Any other one, such as a suspension or a StepError, *halts* the attempt. A replay would not raise
-  it, so the handler can't go past it: its next step, or its return, raises it again.
-  A suspension also replaces any error that follows it.
+- A *failure* of the step's function is recorded as soon as the handler continues past it, and
+  every replay raises it again. If it ends the handler instead, the next attempt runs the step.
+- Any other exception, such as a suspension or a StepError, *halts* the attempt. A replay would not
+  raise it, so the handler must not continue past it: its next step, or its return, raises it
+  again. A suspension also replaces any error that follows it.
 
 A step that the attempt has reached but not finished is stored without an outcome, so that
 unreached.py can tell if a replay misses it.
+
+The main entry points are ``call``, which wraps each step or wait, ``enter``, which looks it up,
+and ``settle``, which runs after the handler. branches.py orders the calls of an async handler.
 """
 
 from __future__ import annotations
@@ -21,8 +25,7 @@ import time
 from asyncio import CancelledError
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
-from contextvars import ContextVar
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
@@ -39,8 +42,9 @@ from ..attempts.output import Section
 from ..attempts.timeouts import has_timed_out
 from ..gates.exhaustion import exhaustion_in
 from . import branches
-from .branches import Branches, Deferred
+from .branches import Branches, Deferred, deferrable, may_defer
 from .failures import rebuild_with_stand_in
+from .raised import Failure, Halt
 from .records import Records, enclosing_step
 from .values import FAILED, name_problem
 from .withdrawals import is_withdrawn
@@ -54,22 +58,12 @@ T = TypeVar("T")
 MAX_STEPS: Final = 1_000
 MAX_BYTES: Final = 64 * 1024 * 1024
 
-#: A step begins only if the job's timeout leaves this multiple of the longest step so far.
+#: A step begins only if the time until the job's timeout is at least this multiple of the
+#: attempt's longest step.
 _TIME_MARGIN: Final = 1.5
 
 #: These halt the attempt even if the handler tries the same step again.
 _PERMANENT: Final = (StepError, Suspended)
-
-_may_defer: Final = ContextVar("pgjobs_may_defer", default=False)
-
-
-@dataclass(slots=True)
-class _Failure:
-    step: Step
-    error: BaseException
-    # Retrying the job is pointless: the step has used its own attempts, or the error is recorded.
-    is_final: bool
-    has_reached_handler: bool = False
 
 
 class Journal(Records):
@@ -79,7 +73,7 @@ class Journal(Records):
         reached: The names of the steps and waits that the handler has called.
 
     Args:
-        last_step: suspend the attempt as soon as this step is recorded. Tests simulate a crash so.
+        last_step: Suspend the attempt as soon as this step is recorded, to simulate a crash.
     """
 
     def __init__(self, context: JobContext, last_step: str | None = None) -> None:
@@ -87,35 +81,37 @@ class Journal(Records):
         self._last_step = last_step
         self.has_reached_last_step = False
         self.reached: set[str] = set()
-        self._used: set[str] = set()
-        # The steps whose functions were due, whether or not they were called.
-        self._due: dict[str, Step] = {}
-        self._longest = timedelta(0)
-        self._failures: dict[str, _Failure] = {}
-        # The exception that halts the attempt, and the name of the step that raised it.
-        self._halt: tuple[BaseException, str] | None = None
+        # The stored names of the steps that this attempt has entered. None may be entered twice.
+        self._used_names: set[str] = set()
+        # The steps that were about to run, whether or not their functions were then called.
+        self._due_steps: dict[str, Step] = {}
+        self._longest_step = timedelta(0)
+        self._failures: dict[str, Failure] = {}
+        self._halt: Halt | None = None
+        # Whether a step, and not only a wait, has suspended the attempt.
         self._has_paused_step = False
-        # The stored steps that the handler has yet to get, in the order in which they finished.
-        self._past: dict[str, int] = {}
+        # The finished steps that the handler has yet to replay, numbered as they finished.
+        self._unreplayed: dict[str, int] = {}
         self._sequence = itertools.count()
 
     def call(self, name: str, function: Callable[[], T]) -> T:
         """Run a step or a wait for the handler."""
-        with self._watching(name):
+        with self._tracking_outcome(name):
             return function()
 
     async def acall(self, name: str, function: Callable[[], Awaitable[T]]) -> T:
         """Async version of ``call``."""
         self._branches = self._branches or Branches(self.is_late)
         rank = partial(self._rank, name)
-        with self._watching(name):
+        with self._tracking_outcome(name):
             try:
                 with suppress(Deferred):
-                    return await self._branches.run(partial(_deferrable, function), rank)
+                    # A new step raises Deferred until the other branches have replayed theirs.
+                    return await self._branches.run(partial(deferrable, function), rank)
                 return await self._branches.run(function, rank)
             except Exception as error:
-                # The handler must not react to a failure while a sibling has tries left.
-                is_new = any(one.step.result is None for one in self._failures_with(error))
+                # The handler must not react to a failure while a concurrent step has tries left.
+                is_new = any(failure.step.result is None for failure in self._failures_with(error))
                 if is_new and self._has_paused_step and self._suspension:
                     raise self._suspension from None
                 raise
@@ -130,16 +126,20 @@ class Journal(Records):
         self._check_call(name)
         if not self._is_current:
             self.persist(self._load)
-            done = (one for one in self._steps.values() if one.result and not one.stopped_early)
-            past = (one for one in done if one.name not in self._used)
-            self._past = {one.name: index for index, one in enumerate(past)}
-        self._record_failures(self._unrecorded())
+            finished_names = [
+                step.name
+                for step in self._steps.values()
+                if step.result and not step.stopped_early and step.name not in self._used_names
+            ]
+            self._unreplayed = {finished: index for index, finished in enumerate(finished_names)}
+        # By calling a step, the handler has continued past the failures that it has received.
+        self._record_failures(self._unrecorded_failures())
         step = self._find(self._stored_name(name), kind, awaited_id)
         if step.stopped_early:
             step = replace(step, result=None, error=None)
         if step.result is None:
             self._check_may_begin(step)
-        self._used.add(step.name)
+        self._used_names.add(step.name)
         stored = self.decrypt(step.name, step.error or "{}")
         if step.result == FAILED or stored.get("is_held"):
             error, stand_in = rebuild_with_stand_in(stored)
@@ -156,7 +156,7 @@ class Journal(Records):
                 "max_attempts=1, so it will not run again. Check what it has done before you "
                 "retry the job, which runs the step again."
             )
-            # Unlike the error, a suspension passes the handler's except clauses.
+            # Suspend, because the handler could catch the error. settle() raises it afterward.
             self._has_paused_step = True
             self.suspend(step.name, timedelta(0))
         if runs_once or step.is_started or step.stopped_early or step.is_unreached:
@@ -172,23 +172,26 @@ class Journal(Records):
     @contextmanager
     def running(self, step: Step) -> Iterator[None]:
         """Mark the block that calls a step's function and records it."""
-        token, started = enclosing_step.set(step.name), time.perf_counter()
+        token = enclosing_step.set(step.name)
+        started = time.perf_counter()
         self._running[step.name] = step.position
         try:
             yield
         finally:
             self._running.pop(step.name, None)
-            self._longest = max(self._longest, timedelta(seconds=time.perf_counter() - started))
+            duration = timedelta(seconds=time.perf_counter() - started)
+            self._longest_step = max(self._longest_step, duration)
             enclosing_step.reset(token)
 
     def fail(self, step: Step, error: BaseException, *, is_final: bool) -> NoReturn:
-        """Raise the failure of a step, which the handler may go past."""
-        self._failures[step.name] = _Failure(step, error, is_final)
+        """Raise the failure of a step, which the handler may catch and continue past."""
+        self._failures[step.name] = Failure(step, error, is_final)
         raise error
 
     def last_failure(self) -> BaseException | None:
-        """Return the latest failure that the handler has got, and has not gone past."""
-        return next((one.error for one in reversed(self._unrecorded())), None)
+        """Return the latest failure that the handler has received and not continued past."""
+        failures = self._unrecorded_failures()
+        return failures[-1].error if failures else None
 
     def is_late(self) -> bool:
         """Return whether the job has timed out."""
@@ -204,37 +207,49 @@ class Journal(Records):
         self._settle(error, self._suspension_before(error))
 
     def _suspension_before(self, error: BaseException | None) -> Suspended | None:
-        """Return the suspension that may have caused ``error``, as a result of gather() can."""
+        """Return the suspension that came before the handler's ``error``, and replaces it.
+
+        The suspension may be the error's cause. With ``gather(return_exceptions=True)``, for
+        example, the handler gets it in place of a result, and fails when it uses that.
+        """
         if not isinstance(error, Exception | BaseExceptionGroup) or isinstance(error, StepError):
             return None
-        # A step's failure is released before the waits of other branches, so it came first.
+        # A step's failure is delivered before the waits of other branches, so it came first.
         causes = set(map(id, chain_of(error)))
-        is_failure = any(id(one.error) in causes for one in self._unrecorded())
+        is_failure = any(id(failure.error) in causes for failure in self._unrecorded_failures())
         is_failure |= any(map(self._failures_with, (error, error.__cause__)))
         if self._halt is None or self.is_late() or (is_failure and not self._has_paused_step):
             return None
-        return suspension_in(self._halt[0])
+        return suspension_in(self._halt.error)
 
     def _settle(self, error: BaseException | None, suspension: BaseException | None) -> None:
-        error, failures = suspension or suspension_in(error) or error, self._unrecorded()
+        """Store the attempt's failures and open steps, and raise what replaces ``error``."""
+        error = suspension or suspension_in(error) or error
+        failures = self._unrecorded_failures()
         if self._suspension and isinstance(error, Suspended | None):
             self._hold_failures()
         causes = set() if error is None else set(map(id, chain_of(error)))
         is_interrupted = self.is_late() or not isinstance(error, Exception | Suspended | None)
-        if self._halt and not isinstance(self._halt[0], Suspended):
-            # gather() may have raised this instead of the failures.
+        if self._halt and not isinstance(self._halt.error, Suspended):
+            # gather() may have raised the halting error instead of the failures.
             is_interrupted = True
-        if is_interrupted or any(id(one.error) in causes for one in failures):
-            self._show_failures(failures, error)
+        if is_interrupted or any(id(failure.error) in causes for failure in failures):
+            # The handler has not continued past these failures, so their steps run again.
+            self._save_for_display(failures, error)
         else:
             self._record_failures(failures)
             self._replay_early()
+        # The job isn't retried if the handler has ended with a final failure.
         raised = error.exceptions if isinstance(error, BaseExceptionGroup) else (error,)
-        final = set(map(id, raised))
+        raised_ids = set(map(id, raised))
         if error is not None and not (is_interrupted or isinstance(error, Retry)):
             # The handler may have wrapped a failure in an error of its own.
-            final |= {id(error.__cause__)} | causes & {id(one.error) for one in failures}
-        if any(one.is_final and id(one.error) in final for one in self._failures.values()):
+            failure_ids = {id(failure.error) for failure in failures}
+            raised_ids |= {id(error.__cause__)} | (causes & failure_ids)
+        if any(
+            failure.is_final and id(failure.error) in raised_ids
+            for failure in self._failures.values()
+        ):
             self.context._final_error = error
         self._store_ending(error, causes)
         if replacement := self.context._step_error or suspension:
@@ -247,7 +262,7 @@ class Journal(Records):
         suspension = self._suspension_before(error)
         if self._branches is not None:
             await self._branches.close()
-        if self._failures or self._postponed(error):
+        if self._failures or self._postponed_steps(error):
             await sync_to_async(self._settle)(error, suspension)
         else:
             self._settle(error, suspension)
@@ -261,7 +276,8 @@ class Journal(Records):
         """Raise if the handler goes on although the attempt was halted."""
         if self._halt is None:
             return
-        error, name = self._halt
+        error = self._halt.error
+        name = self._halt.step_name
         # A step in a finally block, or in another branch, runs when the job is resumed.
         if not isinstance(error, Suspended) or self._branches or suspension_in(sys.exception()):
             raise error
@@ -271,106 +287,124 @@ class Journal(Records):
         )
 
     @contextmanager
-    def _watching(self, name: str) -> Iterator[None]:
-        """Note the exception that a step or a wait passes to the handler."""
+    def _tracking_outcome(self, name: str) -> Iterator[None]:
+        """Note the result or the exception that a step or a wait passes to the handler."""
         if isinstance(name, str):
             self.reached.add(self._stored_name(name))
         try:
             yield
         except (Exception, Suspended) as error:
             failures = self._failures_with(error)
-            for one in failures:
-                one.has_reached_handler = True
-                self._past.pop(one.step.name, None)
-                self._passed = Section(one.step.position)
-                self.failed_positions.add(one.step.position)
-            # A timeout is final by itself.
+            for failure in failures:
+                failure.has_reached_handler = True
+                self._unreplayed.pop(failure.step.name, None)
+                self._passed = Section(failure.step.position)
+                self.failed_positions.add(failure.step.position)
+            # A timeout needs no halt, because check_time() raises it again.
             if not (failures or self._halt or isinstance(error, JobTimeout)):
-                self._halt = error, name
+                self._halt = Halt(error, name)
             if isinstance(error, Suspended):
-                # What a finally block writes now, it writes again when the job really ends.
+                # Drop further output: a finally block writes it again when the job really ends.
                 self._passed = None
             raise
-        self._past.pop(stored := self._stored_name(name), None)
+        stored_name = self._stored_name(name)
+        self._unreplayed.pop(stored_name, None)
         # A step that middleware has repeated keeps its first name.
-        if step := self._steps.get(stored) or self._steps.get(name):
+        if step := self._steps.get(stored_name) or self._steps.get(name):
             self._passed = Section(step.position)
 
-    def _failures_with(self, error: object) -> list[_Failure]:
-        return [one for one in list(self._failures.values()) if one.error is error]
+    def _failures_with(self, error: object) -> list[Failure]:
+        return [failure for failure in list(self._failures.values()) if failure.error is error]
 
     def _rank(self, name: str, error: object) -> branches.Rank:
+        """Return the rank that decides when an async handler gets the outcome of a call."""
         if error is None:
-            if (index := self._past.get(self._stored_name(name))) is not None:
+            if (index := self._unreplayed.get(self._stored_name(name))) is not None:
                 return branches.OLD_RESULT, index, 0
             return branches.NEW_RESULT, next(self._sequence), 0
-        for one in self._failures_with(error):
-            return (
-                branches.OLD_FAILURE if one.step.result else branches.NEW_ERROR,
-                0,
-                one.step.position,
-            )
+        if failures := self._failures_with(error):
+            step = failures[0].step
+            return branches.OLD_FAILURE if step.result else branches.NEW_ERROR, 0, step.position
         if isinstance(error, Deferred):
             return branches.NEW_WORK, 0, 0
         return branches.SUSPENSION if isinstance(error, Suspended) else branches.NEW_ERROR, 0, 0
 
-    def _unrecorded(self) -> list[_Failure]:
+    def _unrecorded_failures(self) -> list[Failure]:
+        """Return the failures that the handler has received, and a replay wouldn't raise yet."""
         failures = list(self._failures.values())
-        return [one for one in failures if one.has_reached_handler and one.step.result is None]
+        return [
+            failure
+            for failure in failures
+            if failure.has_reached_handler and failure.step.result is None
+        ]
 
-    def _postponed(self, error: BaseException | None) -> list[Step]:
+    def _postponed_steps(self, error: BaseException | None) -> list[Step]:
         """Return the steps that the attempt leaves for the next one, and has not stored."""
         # A job that has recorded nothing starts over, and its arguments can still be replaced.
         if not self._steps or (error is None and self._halt is None):
             return []
-        # The thread for queries may be stuck in a step that was cut short.
+        # Storing them needs the ORM thread, which may be stuck in an interrupted step.
         if self._branches and (self.is_late() or isinstance(error, CancelledError)):
             return []
-        return [step for name, step in self._due.items() if name not in self._steps]
+        return [step for name, step in self._due_steps.items() if name not in self._steps]
 
     def _store_ending(self, error: BaseException | None, causes: set[int]) -> None:
         """Store the postponed steps, and mark the recorded failures that have led to ``error``."""
         with suppress(Error, LeaseLost):
-            for step in self._postponed(error):
+            for step in self._postponed_steps(error):
                 self.open(step)
-        recorded = (one for one in self._failures.values() if one.step.result == FAILED)
-        names = [one.step.name for one in recorded if id(one.error) in causes]
+        recorded = (
+            failure for failure in self._failures.values() if failure.step.result == FAILED
+        )
+        names = [failure.step.name for failure in recorded if id(failure.error) in causes]
         if names and isinstance(error, Exception) and not isinstance(error, Snooze):
             self.mark(mark_fatal, names)
 
-    def _show_failures(self, failures: list[_Failure], error: BaseException | None) -> None:
-        # These only show which step failed, so they must not replace its error.
+    def _save_for_display(self, failures: list[Failure], error: BaseException | None) -> None:
+        """Store the errors for operators to see. A replay runs these steps again."""
+        # These writes only show which step failed, so their errors must not replace the step's.
         with suppress(Error, LeaseLost):
-            for one in failures:
-                step = self.forget_start(one.step, error)
-                self.save_failure(replace(step, retries=0), one.error)
+            for failure in failures:
+                step = self.forget_start(failure.step, error)
+                self.save_failure(replace(step, retries=0), failure.error)
                 # Middleware may call the handler again.
-                self._used.discard(one.step.name)
-                one.has_reached_handler = False
+                self._used_names.discard(failure.step.name)
+                failure.has_reached_handler = False
 
     def _hold_failures(self) -> None:
         """Keep the failures that the handler hasn't seen, for the next attempt to raise."""
-        for one in self._failures.values():
-            if not (one.has_reached_handler or one.step.result):
-                self.save_failure(one.step, one.error, is_held=True, is_final=one.is_final)
+        for failure in self._failures.values():
+            if not (failure.has_reached_handler or failure.step.result):
+                self.save_failure(
+                    failure.step, failure.error, is_held=True, is_final=failure.is_final
+                )
 
     def _replay_early(self) -> None:
-        """Find out now, not after the wait, whether the handler needs what wasn't recorded."""
+        """Resume at once if a failure was recorded only in part.
+
+        If the handler needs the missing part, its replay then fails now, not after the wait.
+        """
         # A wait keeps its deadline, but a step would lose its backoff.
         if self._has_partial_failure and self._suspension and not self._has_paused_step:
             self._suspension.delay = timedelta(0)
 
-    def _record_failures(self, failures: list[_Failure]) -> None:
-        for one in failures:
-            step = replace(one.step, result=FAILED)
-            self.save_failure(step, one.error)
-            one.step, one.is_final = step, True
+    def _record_failures(self, failures: list[Failure]) -> None:
+        """Store failures so that every replay raises them again."""
+        for failure in failures:
+            step = replace(failure.step, result=FAILED)
+            self.save_failure(step, failure.error)
+            failure.step = step
+            failure.is_final = True
 
     def _check_call(self, name: str) -> None:
-        if self._halt and self._halt[1] == name and not isinstance(self._halt[0], _PERMANENT):
-            # Trying the same step again is not going past it. It may have been committed anyway.
-            self._halt, self._is_current = None, False
-            self._used.discard(self._stored_name(name))
+        """Raise if the handler may not call this step or wait now."""
+        halt = self._halt
+        if halt and halt.step_name == name and not isinstance(halt.error, _PERMANENT):
+            # The handler tries the same step again, which is not continuing past it. Read the
+            # steps again, because that step may have been committed despite the error.
+            self._halt = None
+            self._is_current = False
+            self._used_names.discard(self._stored_name(name))
         self.check_not_suspended()
         if problem := name_problem(name):
             raise StepError(problem)
@@ -385,16 +419,17 @@ class Journal(Records):
                 "Instead of @job(atomic=True) or transaction.atomic(), use step(…, atomic=True)."
             )
 
-    def _stored_name(self, given: str) -> str:
-        """Number a name that is used again after a failure."""
-        name, count = given, 1
-        while name in self._used and name in self._failures:
+    def _stored_name(self, base_name: str) -> str:
+        """Return a step's name in the journal: "name#2" if it is used again after a failure."""
+        name = base_name
+        count = 1
+        while name in self._used_names and name in self._failures:
             count += 1
-            name = f"{given}#{count}"
+            name = f"{base_name}#{count}"
         return name
 
     def _find(self, name: str, kind: str, awaited_id: int | None) -> Step:
-        if name in self._used:
+        if name in self._used_names:
             raise StepError(
                 f"Job {self.job_id} uses the step name {name!r} twice. In a loop, put an id or a "
                 "counter in the name."
@@ -413,7 +448,7 @@ class Journal(Records):
         return step
 
     def _new_step(self, name: str, kind: str, awaited_id: int | None) -> Step:
-        if max(len(self._steps), len(self._used)) >= MAX_STEPS:
+        if max(len(self._steps), len(self._used_names)) >= MAX_STEPS:
             raise StepError(
                 f"Job {self.job_id} can't add step {name!r}, because it already has {MAX_STEPS} "
                 "steps. For a long loop, use context.save_cursor() or enqueue a batch."
@@ -422,12 +457,13 @@ class Journal(Records):
         return Step(name, kind, self._last_position, awaited_id)
 
     def _check_may_begin(self, step: Step) -> None:
+        """Raise or suspend if a step without a result must not begin now."""
         context = self.context
-        if _may_defer.get() and self._past:
+        if may_defer.get() and self._unreplayed:
             raise Deferred
-        # The next attempt won't take a path that responds to a cancellation or a timeout.
+        # The next attempt won't reach a step that responds to a cancellation or a timeout.
         if step.kind == "step" and not (context._has_seen_stop or self.is_late()):
-            self._due[step.name] = step
+            self._due_steps[step.name] = step
         if self._cancel_requested or context.is_cancelled or is_withdrawn(self):
             raise Cancel(f"The job was cancelled before step {step.name!r}.")
         self.check_time()
@@ -439,11 +475,13 @@ class Journal(Records):
         if step.kind != "step":
             return
         backoff = max(step.time_left or timedelta(0), timedelta(0))
-        if backoff and not (self._branches and self._unfinished > 1):
-            # No other branch can have resumed the job early, so an operator has.
+        if backoff and not (self._branches and self._unfinished_count > 1):
+            # No other branch can have resumed the job early, so an operator has. Skip the backoff.
             backoff = timedelta(0)
-        left = context.time_left if self.finished_steps else None
-        may_time_out = left is not None and timedelta(0) < left < self._longest * _TIME_MARGIN
+        time_left = context.time_left if self.finished_steps else None
+        may_time_out = (
+            time_left is not None and timedelta(0) < time_left < self._longest_step * _TIME_MARGIN
+        )
         if backoff or context.is_stopping or may_time_out:
             self._has_paused_step = True
             self.suspend(step.name, backoff)
@@ -455,9 +493,3 @@ class Journal(Records):
             self._failures.clear()
             self.suspend(step.name, timedelta(0))
         return step
-
-
-async def _deferrable(function: Callable[[], Awaitable[T]]) -> T:
-    # Each call has its own task, so this needs no reset.
-    _may_defer.set(True)
-    return await function()

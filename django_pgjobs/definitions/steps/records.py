@@ -39,7 +39,7 @@ T = TypeVar("T")
 _TRIES: Final = 20
 _PAUSE: Final = 0.01
 
-#: Failures get details until the steps take this much, which leaves the rest for results.
+#: Failures are stored with details until all steps take this many bytes. The rest is for results.
 _DETAILS_UNTIL_BYTES: Final = 8 * MAX_DETAIL_BYTES
 
 #: The name of the step whose function is running.
@@ -79,31 +79,36 @@ class Records:
     Attributes:
         finished_steps: How many functions have succeeded in this attempt.
         failed_steps: How many have failed, and are retried by their step.
-        retries: Those of the failures that no shutdown has caused.
-        free_retries: The counts to store with the snooze before such a retry.
-        failed_positions: The steps whose errors the handler has got.
-        stopped_steps: The names of those whose functions have seen a cancellation.
+        retries: The failures of those steps, except the ones that a shutdown has caused.
+        free_retries: The job's counts of free retries, to store with the snooze before a retry.
+        failed_positions: The positions of the steps whose errors the handler has received.
+        stopped_steps: The names of the steps whose functions have seen a cancellation.
     """
 
     def __init__(self, context: JobContext) -> None:
-        self.job_id, self.fence_token = context.id, context._fence_token
+        self.job_id = context.id
+        self.fence_token = context._fence_token
         self.context = context
-        self.finished_steps = self.failed_steps = 0
+        self.finished_steps = 0
+        self.failed_steps = 0
         self.retries: list[StepRetry] = []
         self.free_retries: str | None = None
         self.failed_positions: set[int] = set()
         self.stopped_steps: set[str] = set()
         self._owner = Owner(context.id, context.tenant_id)
         self._steps: dict[str, Step] = {}
-        # A first claim has nothing to read.
+        # Whether _steps matches the database. On a job's first claim, there is nothing to read.
         self._is_current = context.claims == 1
-        self._last_position = self._size = self._unfinished = 0
-        self._cancel_requested = self._has_partial_failure = False
+        self._last_position = 0
+        self._size = 0
+        self._unfinished_count = 0
+        self._cancel_requested = False
+        self._has_partial_failure = False
         self._suspension: Suspended | None = None
         # The positions of the steps that have begun and are not recorded yet.
         self._running: dict[str, int] = {}
         self._branches: Branches | None = None
-        # The section after the last step whose result or error the handler has got.
+        # The output section after the last step whose result or error the handler has received.
         self._passed: Section | None = START
 
     @property
@@ -118,7 +123,8 @@ class Records:
     def note_seen_stop(self, *, is_foreign: bool) -> None:
         """Note that the caller's step knows of a cancellation, and so may leave work undone.
 
-        A foreign thread lacks the handler's variables, so it may work for any running step.
+        ``is_foreign`` means that the calling thread lacks the handler's context variables. Such
+        a thread may be working for any running step.
         """
         if name := enclosing_step.get() or _calling_step.get():
             self.stopped_steps.add(name)
@@ -128,10 +134,11 @@ class Records:
     def section(self, *, is_foreign: bool) -> Section | None:
         """Return the section of the output that the caller writes to, or None to drop its text.
 
-        A foreign thread lacks the handler's variables. It writes for the only running step, as
-        does any thread while the handler itself is busy with a sync step.
+        A foreign thread, which lacks the handler's context variables, writes to the running step
+        if there is only one. So does any other thread while the handler is busy with a sync step.
         """
-        name, running = enclosing_step.get() or _calling_step.get(), list(self._running)
+        name = enclosing_step.get() or _calling_step.get()
+        running = list(self._running)
         if name is None and (is_foreign or not self._branches) and len(running) == 1:
             (name,) = running
         position = self._running.get(name or "")
@@ -150,7 +157,8 @@ class Records:
             self.persist(save)
         except Error as error:
             if is_unavailable(error):
-                # The handler can't go on without its session's state, but the step is done.
+                # The step is done, so record it on a new connection. Still raise, because the
+                # handler can't go on without the state of its old session.
                 self.connection.close()
                 self.persist(save)
             raise
@@ -159,22 +167,23 @@ class Records:
     def finish_atomically(self, step: Step, function: Callable[[], str], started: float) -> Step:
         """Like ``finish``, in one transaction with the function that returns the text."""
         self.persist(self.connection.ensure_connection)
-        own, session = HandlerTransaction(self.context), self.connection.connection
+        handler_transaction = HandlerTransaction(self.context)
+        session = self.connection.connection
         try:
-            with own.open():
+            with handler_transaction.open():
                 step = replace(step, result=self._encrypt(step, function()))
-                own.note_returned()
+                handler_transaction.note_returned()
                 begin_record(self.connection)
                 self._save(step, started)
         except Error as error:
-            if own.may_repeat_after(error):
+            if handler_transaction.may_repeat_after(error):
                 try:
                     self.suspend(step.name, timedelta(0))
                 except Suspended as suspension:
                     raise suspension from error
             # The handler can't go on without the state that it gave its session.
             had_state = session is getattr(self.connection, "pgjobs_changed_session", None)
-            if had_state or not (own.is_recording and is_unavailable(error)):
+            if had_state or not (handler_transaction.is_recording and is_unavailable(error)):
                 raise
             # Only the response to the commit may have been lost.
             if not self.has_finished(step):
@@ -215,8 +224,8 @@ class Records:
 
     def is_breaker_open(self) -> bool:
         """Ask the database whether the job's circuit breaker excuses a failure."""
-        keyed = self.context._breaker
-        return self.persist(lambda: is_breaker_open(self.connection, self.job_id, keyed))
+        breaker_key = self.context._breaker
+        return self.persist(lambda: is_breaker_open(self.connection, self.job_id, breaker_key))
 
     def persist(self, query: Callable[[], T]) -> T:
         """Run a query that is safe to repeat, waiting for the end of an outage if necessary."""
@@ -256,7 +265,7 @@ class Records:
         positions = (step.position for step in self._steps.values())
         self._last_position = max([self._last_position, *positions])
         self._size = sum(step.size for step in self._steps.values())
-        self._unfinished = sum(
+        self._unfinished_count = sum(
             step.result is None or step.stopped_early for step in self._steps.values()
         )
         self._is_current = True
@@ -299,11 +308,12 @@ class Records:
         """Return whether a redrive must run a step again, although it has an outcome."""
         if step.result is None or step.name not in self.stopped_steps:
             return False
-        # A returned value may be the cursor at which the next step continues. A failure has none.
+        # Keep a returned value, which may be the cursor for the next step. A failure has no value.
         return get_settings().strict_steps or self.decrypt(step.name, step.result) is None
 
     def _reset_attempts(self) -> None:
-        # This transaction holds other locks, so it must not wait. Else the next step tries again.
+        # This transaction holds other locks, so it must not wait for the job's row. If every try
+        # finds the row locked, the next step resets the attempts.
         for _ in range(_TRIES):
             if reset_attempts(self.connection, self.job_id, self.fence_token):
                 return
@@ -312,10 +322,11 @@ class Records:
     def _note(self, step: Step) -> Step:
         self._steps[step.name] = step
         if step.error is None:
-            # Middleware has called the handler again.
+            # The step may have failed earlier, if middleware has called the handler again.
             self.failed_positions.discard(step.position)
         self._size += step.size
-        self.finished_steps += step.kind == "step" and step.error is None
+        if step.kind == "step" and step.error is None:
+            self.finished_steps += 1
         if step.result is not None:
             self.context.attempt = 1
             self.context._timeout_extension.note_progress()

@@ -44,7 +44,7 @@ def check_reached(context: JobContext) -> None:
     """Mark the unfinished steps that a handler has not reached, after it has returned.
 
     Raises:
-        StepError: There are any, and ``STRICT_STEPS`` is on.
+        StepError: There are such steps, and ``STRICT_STEPS`` is on.
     """
     connection = connections[context.database]
     if is_in_transaction(connection):

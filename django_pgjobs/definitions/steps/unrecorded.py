@@ -1,4 +1,4 @@
-"""What takes the place of the parts of a step's exception that are not recorded."""
+"""Placeholders for the parts of a step's exception that are not recorded."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ..arguments.secret_values import find_secret
 
 
 class Unrecorded:
-    """Replaces an object that can't be stored. Using it fails, instead of changing the path."""
+    """Replaces an object that can't be stored. Using it raises, so a replay can't diverge."""
 
     def __init__(self, numbers: dict[str, int] | None = None) -> None:
         vars(self).update(numbers or {})
@@ -36,16 +36,16 @@ def _refusal(part: str) -> StepError:
 
 
 def numbers_of(value: object) -> dict[str, int]:
-    """Return what is kept of an unknown object. Its text may contain credentials."""
+    """Return an unknown object's integer attributes. Its strings may contain credentials."""
     fields = getattr(value, "__dict__", {})
-    return {name: item for name, item in fields.items() if isinstance(item, int)}
+    return {name: field for name, field in fields.items() if isinstance(field, int)}
 
 
 def redact(value: Any, name: object = "") -> Any:
     """Replace the strings in plain data that look like secrets, by their name or their prefix."""
     if type(value) is dict:
-        return {key: redact(item, key) for key, item in value.items()}
+        return {key: redact(member, key) for key, member in value.items()}
     if type(value) in {list, tuple}:
-        return type(value)(redact(item, name) for item in value)
+        return type(value)(redact(member, name) for member in value)
     is_secret = type(value) is str and find_secret(encode({str(name): value})) is not None
     return REDACTED if is_secret else value

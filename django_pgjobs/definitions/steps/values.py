@@ -14,8 +14,8 @@ from ..arguments.payloads import decode_stored, encode_bounded
 from ..registry import registry
 from ..validation import MAX_NAME_BYTES, is_text
 
-#: The result of a step whose failure is recorded. A worker of an older release takes it for a
-#: value whose key it lacks, and requeues the job instead of running the step again.
+#: The result of a step whose failure is recorded. To a worker of an older release it looks like a
+#: value encrypted with an unknown key, so it requeues the job instead of running the step again.
 FAILED: Final = '{"$encrypted": ["00000000", "gAAAA"]}'
 
 
@@ -30,8 +30,8 @@ class Owner:
         """Return an encoded value as it is stored. It is encrypted with the first key."""
         if not encrypts:
             return guard_value(text, text)
-        sealed = encrypt_arguments({name: json.loads(text)}, [name], **self._binding)
-        return guard_value(json.dumps(sealed[name]), text)
+        encrypted = encrypt_arguments({name: json.loads(text)}, [name], **self._binding)
+        return guard_value(json.dumps(encrypted[name]), text)
 
     def decrypt(self, name: str, stored: str) -> Any:
         """Return a stored value as parsed JSON, decrypted if necessary.
@@ -48,7 +48,7 @@ class Owner:
 
     @property
     def _binding(self) -> dict[str, Any]:
-        # The id instead of the name, because a job can be moved to another name.
+        # Bind to the id instead of the name, because a job can be moved to another name.
         return {"job_name": f"job {self.job_id}", "tenant_id": self.tenant_id}
 
 

@@ -44,8 +44,8 @@ Deadline = Duration | date
 #: The size limit for the outcomes of a batch.
 MAX_OUTCOME_BYTES: Final = 16 * 1024 * 1024
 
-#: How long a timeout waits for an open transaction that has sent the message, and when it tries
-#: again. The commit resumes the job earlier.
+#: How long a timed-out wait blocks on a sender's open transaction, and when it checks again. The
+#: sender's commit resumes the job earlier.
 _LOCK_TIMEOUT: Final = "100ms"
 _RETRY_TIMEOUT_AFTER: Final = timedelta(seconds=5)
 
@@ -90,7 +90,7 @@ def receive(
     step = journal.enter(name, "receive")
     if step.result is None:
         if step.message is None:
-            step.topics = None if on is None else _topics_of(name, on)
+            step.topics = None if on is None else _parse_topics(name, on)
         wait = _begin(journal, step, timeout)
         if wait.message is None:
             at_most = LONGEST_DURATION if wait.unread_for is None else wait.unread_for
@@ -107,8 +107,8 @@ def receive(
         step = journal.finish(step, text)
     if step.timed_out:
         return Message(False)
-    sent = step.message or name
-    topic = sent if sent in (step.topics or [name]) else sent.rpartition("#")[0]
+    sent_name = step.message or name
+    topic = sent_name if sent_name in (step.topics or [name]) else sent_name.rpartition("#")[0]
     return Message(True, journal.read(step), topic)
 
 
@@ -116,7 +116,7 @@ def wait_for(
     journal: Journal, name: str, kind: str, awaited: object, timeout: Deadline | None
 ) -> list[EndedParent] | None:
     """Return the outcomes of a job or a batch once it has finished, or None after the timeout."""
-    awaited_id = _id_of(name, kind, awaited)
+    awaited_id = _parse_awaited_id(name, kind, awaited)
     step = journal.enter(name, kind, awaited_id)
     if step.result is None:
         if step.has_ended:
@@ -131,32 +131,33 @@ def wait_for(
         step = journal.finish(replace(step, timed_out=outcomes is None), outcomes or "null")
     if step.timed_out:
         return None
-    return [decode_parent(*one) for one in journal.decrypt(step.name, step.result or "[]")]
+    return [decode_parent(*outcome) for outcome in journal.decrypt(step.name, step.result or "[]")]
 
 
-def _topics_of(name: str, on: object) -> list[str]:
+def _parse_topics(name: str, on: object) -> list[str]:
     topics: list[Any] = list(on) if isinstance(on, list | tuple | set | frozenset) and on else [on]
-    for problem in filter(None, map(name_problem, topics)):
-        raise StepError(f"Step {name!r} has an invalid `on`. {problem}")
+    for topic in topics:
+        if problem := name_problem(topic):
+            raise StepError(f"Step {name!r} has an invalid `on`. {problem}")
     return topics
 
 
-def _deadline_of(step: Step, given: Deadline | None) -> timedelta | datetime | None:
+def _parse_deadline(step: Step, deadline: Deadline | None) -> timedelta | datetime | None:
     """Validate the deadline of a new wait. A stored wait keeps its own."""
-    if step.is_stored or (given is None and step.kind != "sleep"):
+    if step.is_stored or (deadline is None and step.kind != "sleep"):
         return None
     try:
-        if isinstance(given, date):
-            return parse_datetime(given)
-        return min(max(parse_duration(given), timedelta(0)), LONGEST_DURATION)
+        if isinstance(deadline, date):
+            return parse_datetime(deadline)
+        return min(max(parse_duration(deadline), timedelta(0)), LONGEST_DURATION)
     except ParseError as error:
         raise StepError(f"Step {step.name!r} takes a duration or a datetime. {error}") from None
 
 
 def _begin(
-    journal: Journal, step: Step, given: Deadline | None, *, is_watched: bool = False
+    journal: Journal, step: Step, deadline: Deadline | None, *, is_watched: bool = False
 ) -> Wait:
-    timeout = _deadline_of(step, given)
+    timeout = _parse_deadline(step, deadline)
     attempt = journal.job_id, journal.fence_token
     wait = journal.persist(
         lambda: begin_wait(journal.connection, *attempt, step, timeout, is_watched=is_watched)
@@ -199,8 +200,8 @@ def _wait_for_senders(journal: Journal, step: Step) -> None:
 def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str | None, str | None]:
     """Return the shard of what a step waits for, and its encoded outcomes if it has finished.
 
-    Both are None while it may be on an unreachable shard, so the wait goes on. A step that waits
-    for a superseded job is changed to wait for its successor.
+    Both are None while the job or batch may be on an unreachable shard, so the wait goes on. A
+    step that waits for a superseded job is changed to wait for its successor.
     """
 
     def read() -> tuple[str, Awaited] | None:
@@ -212,7 +213,7 @@ def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str |
         return (alias, awaited) if awaited.is_known else None
 
     try:
-        found = journal.persist(lambda: ask_for(awaited_id, read))
+        answer = journal.persist(lambda: ask_for(awaited_id, read))
     except ShardUnavailable as error:
         logger.warning(
             "A wait could not be checked, because a shard is unreachable: id=%s shards=%s",
@@ -220,9 +221,9 @@ def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str |
             ",".join(error.errors),
         )
         return None, None
-    if found is None:
+    if answer is None:
         _refuse(step, f"it doesn't exist, was purged, or is past its retention. {_ENQUEUE_AGAIN}")
-    alias, awaited = found
+    alias, awaited = answer
     if awaited.successor_id:
         step.follow(awaited.successor_id)
         return _read_outcomes(journal, step, awaited.successor_id)
@@ -239,7 +240,7 @@ def _refuse(step: Step, reason: str) -> NoReturn:
     raise StepError(f"Step {step.name!r} can't wait for {step.kind} {step.awaited_id}: {reason}.")
 
 
-def _id_of(name: str, kind: str, awaited: object) -> int:
+def _parse_awaited_id(name: str, kind: str, awaited: object) -> int:
     try:
         return parse_id(awaited)
     except ParseError:

@@ -19,7 +19,11 @@ _FORWARDS_AT_MOST: Final = 1_000
 
 
 def is_withdrawn(records: Records) -> bool:
-    """Ask before each step. ``replace`` can't lock a running job's row, so no worker is told."""
+    """Return whether this job, or a workflow that it is a child of, has been superseded.
+
+    The journal asks before each step. ``replace`` can't lock a running job's row, so it has no way
+    to tell the worker.
+    """
     if not get_settings().full_replace:
         return False
     if get_settings().shards:
@@ -38,12 +42,17 @@ def own_and_workflow_ids(context: JobContext) -> list[int]:
 
 
 def _forward_requests(records: Records) -> None:
-    """Don't wait for maintenance, or the step could adopt a child of the superseded workflow."""
+    """Send this job's requests to cancel its predecessor's children to the other shards.
+
+    If that were left to maintenance, the next step could adopt a child of the superseded workflow.
+    """
     forwards = records.persist(
         lambda: children.list_forwards(
             records.connection, successor_id=records.job_id, limit=_FORWARDS_AT_MOST
         )
     )
-    for alias in get_shards().keys() - {records.connection.alias} if forwards else ():
+    if not forwards:
+        return
+    for alias in get_shards().keys() - {records.connection.alias}:
         with noting_outage(alias, {}):
             children.deliver_forwards(connections[alias], forwards)
