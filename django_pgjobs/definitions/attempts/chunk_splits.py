@@ -20,7 +20,7 @@ from ...store.execute import JobId
 
 
 class Verdict(StrEnum):
-    """How a sample has fared. The statement ``check_samples`` has the same values."""
+    """The outcome of a sample. The statement ``check_samples`` has the same values."""
 
     PASSED = "passed"
     UNTRIED = "untried"
@@ -29,12 +29,12 @@ class Verdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Split:
-    """A job's place in a split chunk. It is stored until a snooze or a redrive.
+    """A job's role in a split chunk. It is stored until a snooze or a redrive.
 
     Attributes:
         part: Only jobs of the same part share a call.
-        samples: The jobs of which one must pass before this part is halved.
-        verdict: How this job has fared, if it is a sample.
+        samples: The ids of the samples. One must pass before this part is halved.
+        verdict: This job's outcome, if it is a sample.
     """
 
     part: str
@@ -53,25 +53,25 @@ def split_of(meta: str | None) -> Split | None:
 
 
 def best_of(verdicts: Collection[str]) -> Verdict:
-    """Return the verdict on a chunk, given those on its samples."""
+    """Return the verdict on a chunk: the best of the verdicts on its samples."""
     return next(verdict for verdict in Verdict if verdict in verdicts)
 
 
 def take_samples(job_id: JobId, failed: Sequence[JobId]) -> Split:
-    """Return a job's place after the first failure of its chunk."""
+    """Return a job's split after the first failure of its chunk. A sample gets its own part."""
     # Far apart, because bad jobs tend to be enqueued together.
     samples = sorted({failed[0], failed[len(failed) // 2], failed[-1]})
     if job_id in samples:
-        return Split(_name([job_id]), verdict=Verdict.UNTRIED)
-    return Split(_name(failed), samples)
+        return Split(_part_name([job_id]), verdict=Verdict.UNTRIED)
+    return Split(_part_name(failed), samples)
 
 
 def halve(job_id: JobId, failed: Sequence[JobId]) -> Split:
-    """Return a job's place in its half of the jobs that have failed together."""
+    """Return the split that puts a job in its half of the jobs that have failed together."""
     middle = len(failed) // 2
-    first = failed[:middle]
-    return Split(_name(first if job_id in first else failed[middle:]))
+    first_half = failed[:middle]
+    return Split(_part_name(first_half if job_id in first_half else failed[middle:]))
 
 
-def _name(part: Sequence[JobId]) -> str:
+def _part_name(part: Sequence[JobId]) -> str:
     return f"{part[0]}-{part[-1]}"

@@ -43,7 +43,7 @@ from .writing import BaseWriter
 
 
 class StopReason(IntEnum):
-    """Why a handler should stop. A later one replaces an earlier one, but not the reverse."""
+    """Why a handler should stop. A higher value replaces a lower one, but not the reverse."""
 
     NONE = 0
     CANCELLED = auto()
@@ -104,7 +104,7 @@ class JobContext(BaseWriter, BaseJobContext):
     _has_encrypted: bool = field(default=False, repr=False)
     _has_saved_cursor: bool = field(default=False, repr=False)
     _has_replaced_itself: bool = field(default=False, repr=False)
-    # The worker reads this instead of is_cancelled, which notes that the handler knows.
+    # The worker reads this instead of is_cancelled, which also sets _has_seen_stop.
     _stop_reason: StopReason = StopReason.NONE
     _has_seen_stop: bool = field(default=False, repr=False, compare=False)
     # Shared by all attempts of a worker.
@@ -166,10 +166,12 @@ class JobContext(BaseWriter, BaseJobContext):
         Raises:
             StepError: A name is invalid.
         """
-        for problem in filter(None, map(name_problem, names)):
-            raise StepError(problem)
+        for name in names:
+            if problem := name_problem(name):
+                raise StepError(problem)
         self._skipped_steps += names
-        self._skips_all_steps |= not names
+        if not names:
+            self._skips_all_steps = True
 
     def progress(self, current: float, total: float | None = None, message: str = "") -> None:
         """Report the handler's progress. You can call this as often as you like.

@@ -26,10 +26,10 @@ def cursor_of(job_id: int, fence_token: int) -> Any:
 
 
 def _take(job_id: int, fence_token: int) -> Any:
-    found = take_cursor(get_connection(), job_id, fence_token)
-    if not found:
+    rows = take_cursor(get_connection(), job_id, fence_token)
+    if not rows:
         raise _lost(job_id, fence_token)
-    return json.loads(found[0] or "null")
+    return json.loads(rows[0] or "null")
 
 
 def move_cursor(job_id: int, fence_token: int, value: Any, *, encrypts: bool = False) -> None:
@@ -55,7 +55,8 @@ def move_cursor(job_id: int, fence_token: int, value: Any, *, encrypts: bool = F
 
 
 def _encrypt(job_id: int, value: Any, stored: Any) -> str:
-    # Each token is different, but saving the same cursor again must not count as progress.
+    # Encrypting gives a new ciphertext each time. Reuse the stored one for an unchanged cursor,
+    # because saving the same cursor again must not count as progress.
     is_same = has_first_key(stored) and repr(CURSOR.decrypt(job_id, stored)) == repr(value)
     return json.dumps(stored) if is_same else CURSOR.dumps(job_id, value)
 

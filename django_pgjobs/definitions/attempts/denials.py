@@ -32,7 +32,7 @@ class NoChildProcess(Exception):
     """The worker could not start a child process."""
 
 
-#: By the ``error_class`` of an attempt.
+#: The classes above, by the ``error_class`` that an attempt stores.
 DENIALS: Final[dict[str, type[Exception]]] = {
     class_path(denial()): denial
     for denial in (ConnectionFailed, PasswordRejected, TooManyConnections, NoChildProcess)

@@ -1,8 +1,8 @@
 """Encryption of what an attempt stores: its result, cursor, output and log.
 
-A sealed value looks like an encrypted argument. It is bound to its kind and its job's id, but not
-to a tenant or a job name, which the saved copies of a result lack. Readers go by the stored form
-and never by the setting, so that it can be turned on and off.
+An encrypted value looks like an encrypted argument. It is bound to its kind and its job's id, but
+not to a tenant or a job name, which the saved copies of a result lack. Readers check the stored
+form and never the setting, so that the setting can be turned on and off.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ from ..arguments.encryption import (
 )
 from ..steps.values import is_encrypted
 
-#: What reading a sealed value may raise.
+#: What reading an encrypted value may raise.
 UNREADABLE: Final = (EncryptionKeyMissing, UndecodablePayload)
 
 _ENCRYPTED_TEXT: Final = re.compile(rf'\{{"\$encrypted": \[{CIPHERTEXT}\]\}}')
 
-#: No serializer accepts this, so a release that can't decrypt the rest raises an error.
+#: A prefix that no serializer accepts, so a release that can't decrypt the rest raises an error.
 _ENCRYPTED_BYTES: Final = b"\xc1pgjobs-encrypted:"
 
 
@@ -40,17 +40,17 @@ def encrypts_results() -> bool:
 
 
 def encrypts(job_name: str, *, has_encrypted: bool = False) -> bool:
-    """Return whether a job's values are sealed. An on_failure job inherits ``has_encrypted``."""
+    """Return whether to encrypt a job's values. An on_failure job inherits ``has_encrypted``."""
     return encrypts_results() and (has_encrypted or is_encrypted(job_name))
 
 
 def is_ciphertext(stored: Any) -> bool:
-    """Return whether parsed JSON is a sealed value."""
+    """Return whether parsed JSON is an encrypted value."""
     return bool(encrypted_names({"value": stored}))
 
 
 def has_first_key(stored: Any) -> bool:
-    """Return whether parsed JSON is sealed with the key that encrypts."""
+    """Return whether parsed JSON is encrypted with the first key, which new values get."""
     return is_ciphertext(stored) and not needs_new_key({"value": stored})
 
 
@@ -106,13 +106,13 @@ def encrypt_bytes(data: bytes) -> bytes:
     return dump_bytes(RESULT.encrypt(None, b64encode(data).decode()))
 
 
-def dump_bytes(sealed: Any) -> bytes:
+def dump_bytes(encrypted: Any) -> bytes:
     """Reverse ``parse_bytes``."""
-    return _ENCRYPTED_BYTES + json.dumps(sealed).encode()
+    return _ENCRYPTED_BYTES + json.dumps(encrypted).encode()
 
 
 def parse_bytes(stored: bytes) -> Any:
-    """Return the sealed value in a Celery result, or None if it is plain."""
+    """Return the encrypted value in a Celery result, or None if it is plain."""
     return (
         json.loads(stored[len(_ENCRYPTED_BYTES) :])
         if stored.startswith(_ENCRYPTED_BYTES)
@@ -122,5 +122,5 @@ def parse_bytes(stored: bytes) -> Any:
 
 def decrypt_bytes(stored: bytes) -> bytes:
     """Return a Celery result, decrypted if necessary. Raises one of ``UNREADABLE``."""
-    sealed = parse_bytes(stored)
-    return stored if sealed is None else b64decode(RESULT.decrypt(None, sealed))
+    encrypted = parse_bytes(stored)
+    return stored if encrypted is None else b64decode(RESULT.decrypt(None, encrypted))

@@ -70,14 +70,15 @@ def class_path(error: BaseException) -> str:
 
 def chain_of(error: BaseException) -> Iterator[BaseException]:
     """Yield an error, the errors that led to it, and the members of their groups."""
-    left: list[BaseException | None] = [error]
+    pending: list[BaseException | None] = [error]
     seen = set()
-    while left:
-        if (one := left.pop()) is not None and id(one) not in seen:
-            seen.add(id(one))
-            yield one
-            left += [one.__cause__, one.__context__]
-            left += one.exceptions if isinstance(one, BaseExceptionGroup) else ()
+    while pending:
+        if (current := pending.pop()) is not None and id(current) not in seen:
+            seen.add(id(current))
+            yield current
+            pending += [current.__cause__, current.__context__]
+            if isinstance(current, BaseExceptionGroup):
+                pending += current.exceptions
 
 
 def message_of(error: BaseException) -> str:
@@ -107,20 +108,23 @@ def fingerprint_of(error: BaseException, job_name: str = "") -> str:
     numbers, memory addresses and ids, so it survives unrelated edits to a file. It also ignores
     recursion depth and the pool that ran the handler.
 
-    It has 16 digits, six more for a class with digits, like ``Http404``, and six for ``job_name``.
-    An HTTP error's status code comes last. So it contains what older releases stored and muted.
+    It starts with 16 digits. Six more follow if the class's name has digits, like ``Http404``, and
+    six for ``job_name``. An HTTP error's status code comes last. So a fingerprint contains the
+    shorter ones that older releases stored, and that operators may have muted.
     """
-    every = traceback.extract_tb(error.__traceback__)
-    frames = [frame for frame in every if not frame.filename.startswith(BETWEEN)] or every
+    all_frames = traceback.extract_tb(error.__traceback__)
+    frames = [
+        frame for frame in all_frames if not frame.filename.startswith(BETWEEN)
+    ] or all_frames
     locations = (f"{frame.filename.rpartition('/')[2]}:{frame.name}" for frame in frames)
     path = [location for location, _ in itertools.groupby(locations)]
     kind = class_path(error)
     text = "\n".join([kind, *path])
     text = _VARYING.sub("N", _LINE_NUMBER.sub("line N", text))
-    of_class = _hash(kind)[:_VARIANT_DIGITS] if _VARYING.search(kind) else ""
-    of_job = _hash(kind + job_name)[:_VARIANT_DIGITS] if job_name else ""
+    class_digits = _hash(kind)[:_VARIANT_DIGITS] if _VARYING.search(kind) else ""
+    job_digits = _hash(kind + job_name)[:_VARIANT_DIGITS] if job_name else ""
     stem: str = vars(error).get(_STEM) or _hash(text)[:_DIGITS]
-    return stem + of_class + of_job + _http_status_of(error)
+    return stem + class_digits + job_digits + _find_http_status(error)
 
 
 def group_under(error: BaseException, stem: str) -> None:
@@ -138,12 +142,12 @@ def was_refused(fingerprint: str | None) -> bool:
     return (fingerprint or "").startswith(NEEDS_NEWER_CODE)
 
 
-def _http_status_of(error: BaseException) -> str:
+def _find_http_status(error: BaseException) -> str:
     """Return the HTTP status code of an error, or of one that led to it; empty if none has one."""
-    for one, read in itertools.product(chain_of(error), _STATUS_READERS):
+    for cause, read in itertools.product(chain_of(error), _STATUS_READERS):
         # The attribute may be missing, or a property that raises anything.
         with suppress(Exception):
-            if isinstance(status := read(one), int) and status in _UNSUCCESSFUL:
+            if isinstance(status := read(cause), int) and status in _UNSUCCESSFUL:
                 return str(int(status))
     return ""
 

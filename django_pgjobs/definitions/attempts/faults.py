@@ -26,7 +26,7 @@ def fault_of(error: BaseException) -> Fault | None:
 
 
 def blame(error: BaseException, fault: Fault) -> None:
-    """Mark an error, unless code closer to its cause has done so."""
+    """Mark an error, unless code closer to its cause has already marked it."""
     vars(error).setdefault(_MARK, fault)
 
 
@@ -41,10 +41,11 @@ def blaming(fault: Fault) -> Iterator[None]:
 
 
 def extended_attempts(error: BaseException, *, max_attempts: int) -> int | None:
-    """Return a higher ``max_attempts`` that makes up for a failure of an event that awaits a fix.
+    """Return ``max_attempts`` plus one if the event waits for a fix of its setup or topic.
 
-    No breaker protects such an event. Its failures must count, or health wouldn't report them. It
-    keeps all the attempts that it had left, because an outage during the wait can cost a few.
+    No circuit breaker protects such an event. Its failures must count, or the health check
+    wouldn't report them, so each adds an attempt. The event keeps all the attempts that it had
+    left, because an outage during the wait can cost a few.
     """
     awaits_fix = fault_of(error) in {Fault.SETUP, Fault.TOPIC}
     if awaits_fix and 1 < max_attempts < _ATTEMPTS_AT_MOST:

@@ -17,7 +17,8 @@ from ...states import FREE_SHUTDOWNS
 if TYPE_CHECKING:
     from .context import JobContext
 
-#: The cause that ``reap_leases`` counts too. Progress restarts its count, despite its limit.
+#: The cause when a worker shuts down. ``reap_leases`` counts it too. Unlike the other causes with
+#: a limit, its count restarts when the job makes progress.
 SHUTDOWN: Final = "shutdown"
 
 #: The cause when an argument can't be rebuilt from its annotation.
@@ -26,8 +27,9 @@ UNBUILT: Final = "unbuilt"
 #: The cause when a chunk fails again before its samples have run. See chunk_splits.py.
 UNSAMPLED: Final = "unsampled"
 
-#: Beyond these, attempts count. An outage interrupts a job once, because nothing is claimed
-#: until it is over. But while only new connections are refused, workers go on claiming.
+#: The number of free retries for each cause. Further retries use an attempt. "interrupted" needs
+#: few: an outage interrupts a job once, because nothing is claimed until it is over. "refused"
+#: needs many: while only new connections are refused, workers go on claiming.
 _LIMITS: Final = {
     "interrupted": 5,
     "refused": 100,
@@ -64,7 +66,8 @@ def count_retry(context: JobContext, cause: str) -> FreeRetry:
         counts = {}
     elif has_advanced and cause == SHUTDOWN:
         counts.pop(cause, None)
-    number = counts[cause] = counts.get(cause, 0) + 1
+    number = counts.get(cause, 0) + 1
+    counts[cause] = number
     limit = _LIMITS.get(cause, number)
     return FreeRetry(number, json.dumps(counts), number <= limit, number == limit + 1)
 

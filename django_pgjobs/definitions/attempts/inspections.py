@@ -13,7 +13,8 @@ from ..arguments.encryption import decrypt_arguments, encrypt_arguments
 if TYPE_CHECKING:
     from ...models import ActiveJob
 
-#: The name is encrypted with the value. No argument has this one, so the two can't be swapped.
+#: The log's name, which is encrypted with it. No argument has this name, so an encrypted log and
+#: an encrypted argument can't be swapped.
 _LOG: Final = "$log"
 
 

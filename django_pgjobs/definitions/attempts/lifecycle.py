@@ -23,7 +23,7 @@ TIME_LIMIT: Final = "task_time_limit"
 
 
 class Lifecycle:
-    """What a kind of job adds to its attempts. This one adds the steps of an ordinary job."""
+    """Hooks that a kind of job adds to its attempts. This base class handles durable steps."""
 
     #: Another framework chooses the handler's pool, keeps the job's context from it, and has acted
     #: on its result by the time it returns. A success then stands, even after a cancellation.
@@ -100,6 +100,6 @@ class Lifecycle:
         return context._journal is not None and context._journal.is_in_step
 
     def abort(self, context: JobContext) -> None:
-        """Cancel even such work. Called in its event loop."""
+        """Cancel the work that ``is_shielded`` protects. Call this in the handler's event loop."""
         if context._journal is not None:
             context._journal.abort()

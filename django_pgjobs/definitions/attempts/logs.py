@@ -38,5 +38,5 @@ class AttemptLog:
         if not self._entries or not (has_failed or self.kept == "all"):
             return None
         note = [f"… {self._dropped} earlier …"] if self._dropped else []
-        # Copied in one step, because the handler may be logging in another thread.
+        # Copy the entries in one call, because the handler may be logging in another thread.
         return "\n".join([*note, *self._entries.copy()])

@@ -48,12 +48,15 @@ class Output:
         self, sink: OutputSink, key: tuple[int, int], claims: int, *, encrypts: bool = False
     ) -> None:
         self.encrypts = encrypts
-        self.key, self.claims = (JobId(key[0]), FenceToken(key[1])), claims
+        self.key = (JobId(key[0]), FenceToken(key[1]))
+        self.claims = claims
         self._sink = sink
-        self._open: set[Section] = set()
-        self._writes = self._flushed = 0
+        self._open_sections: set[Section] = set()
+        self._writes = 0
+        self._flushed = 0
         # This only bounds memory. The worker applies the limit, after dropping replayed text.
-        self._room = 2 * MAX_OUTPUT
+        self._characters_left = 2 * MAX_OUTPUT
+        # The characters written to each section, by section[:2], which is (step, in_step).
         self._sizes: dict[tuple[int, bool], int] = {}
         self._discarded = 0
 
@@ -61,18 +64,18 @@ class Output:
         """Append text, or a mark that the section is closed or discarded."""
         size = self._sizes.get(section[:2], 0)
         if section.is_discard:
-            self._room += size
+            self._characters_left += size
             self._discarded += size
             size = 0
         # One character too many tells the worker that the text is cut.
-        text = text[: max(min(self._room, MAX_OUTPUT + 1 - size), 0)]
+        text = text[: max(min(self._characters_left, MAX_OUTPUT + 1 - size), 0)]
         if text or section.is_closed or section.is_discard:
-            self._room -= len(text)
+            self._characters_left -= len(text)
             self._sizes[section[:2]] = size + len(text)
             self._sink.add(self, section, text)
             self._writes += 1
             if text and not section.in_step:
-                self._open.add(section)
+                self._open_sections.add(section)
 
     def discard(self, section: Section) -> None:
         """Delete a section's text, including that of earlier attempts."""
@@ -87,9 +90,9 @@ class Output:
 
     def close_sections(self, *, but_after: int | None = None) -> None:
         """Keep the text that was written between steps, so that a replay doesn't repeat it."""
-        for section in list(self._open):
+        for section in list(self._open_sections):
             if section.step != but_after:
-                self._open.discard(section)
+                self._open_sections.discard(section)
                 self.write(section._replace(is_closed=True), "")
 
     def flush(self) -> bool:

@@ -23,12 +23,13 @@ _CONFLICTS: Final = (errors.SerializationFailure, errors.DeadlockDetected, error
 
 def outlast_outage(context: JobContext, write: Callable[[], T]) -> T:
     """Like ``retry_write``, for as long as the attempt may still have its lease."""
-    return retry_write(write, _pauses_of(context))
+    return retry_write(write, _outage_pauses(context))
 
 
-def _pauses_of(context: JobContext) -> Iterator[float]:
-    started, lease = monotonic(), get_settings().lease_duration.total_seconds()
-    # Often only this connection was lost.
+def _outage_pauses(context: JobContext) -> Iterator[float]:
+    started = monotonic()
+    lease = get_settings().lease_duration.total_seconds()
+    # Retry at once, because often only this connection was lost.
     yield 0.0
     while (waited := monotonic() - started) < LONGEST_OUTAGE:
         # A cancelled job's finished work is still worth recording, but a lost attempt's isn't.
@@ -41,7 +42,7 @@ def retry_write(write: Callable[[], T], pauses: Iterable[float]) -> T:
     """Call ``write``. After an outage or a conflict, call it again after each of the ``pauses``.
 
     It must be safe to repeat, because a statement can commit and its response be lost. In the
-    caller's transaction nothing is retried: that is lost as a whole.
+    caller's transaction nothing is retried, because the whole transaction is lost.
     """
     remaining = iter(pauses)
     while True:
@@ -57,7 +58,7 @@ def retry_write(write: Callable[[], T], pauses: Iterable[float]) -> T:
                 raise
             if (pause := next(remaining, None)) is None:
                 raise
-            # In this block, so that a timeout during the pause has the outage as its context.
+            # Sleep in the except block, so that a timeout then has the outage as its context.
             sleep(pause)
 
 

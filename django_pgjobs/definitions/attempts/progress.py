@@ -84,7 +84,8 @@ class Progress:
         message = message if type(message) is str else text_of(message, "A progress message")
         if current != self._latest[0]:
             self._moved_at = monotonic()
-        previous, self._latest = self._latest, (current, total, message)
+        previous = self._latest
+        self._latest = (current, total, message)
         return previous != self._latest
 
     def encode(self) -> str | None:

@@ -1,4 +1,4 @@
-"""Why a worker can't run a job, in words that health, alerts and all staff may see.
+"""Why a worker can't run a job, in words that are safe for health checks, alerts and all staff.
 
 Workers of 0.9 quote values when they can't rebuild an argument: a validator's message, or a dict's
 key. Newer workers quote none, and their messages start differently.

@@ -1,7 +1,7 @@
 """Reruns: the runs that a job triggers by saving a row whose receiver enqueues it again.
 
-A row that advances through its states looks just like one that only gets a new version. So reruns
-are counted, and a long streak ends with a dead job, which is seen and can be redriven.
+A row that advances through its states looks just like one that is saved in an endless loop. So
+reruns are counted, and a long streak ends with a dead job, which operators see and can redrive.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _CLOCK_SKEW: Final = 1.0
 
 @dataclass(slots=True)
 class RerunState:
-    """What an attempt remembers, to judge the enqueues of its own key.
+    """What an attempt remembers, to decide what an enqueue of its own unique key means.
 
     Attributes:
         has_key: The job has a unique key. Without one, it can't enqueue its own.
@@ -92,9 +92,9 @@ def extend_streak(
     """Return the streak of a job's rerun, or None if the rerun would only repeat that job.
 
     Args:
-        streak: That of the running job.
+        streak: The running job's streak.
         is_changed: Whether the rerun has other arguments.
-        at: The time that it is enqueued for, if any.
+        at: The time that the rerun is enqueued for, if any.
         now: The current time.
         run_time: Seconds since the attempt began.
     """
@@ -110,8 +110,8 @@ def extend_streak(
 def _extend_overdue(streak: Streak, *, at: float, lag: float, run_time: float) -> Streak:
     """Count a rerun for a later, overdue time only if that time seems to follow the clock.
 
-    Such a time stays equally overdue, and advances unevenly. A row's schedule catches up, falls
-    behind, or keeps its period to the microsecond.
+    A time that is computed from the clock stays equally overdue, and advances unevenly. A time
+    from a row's schedule catches up, falls behind, or keeps its period to the microsecond.
     """
     period = None if streak.at is None else round(at - streak.at, 6)
     # The handler may have read the clock at any point of the attempt.

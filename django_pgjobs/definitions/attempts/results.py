@@ -23,7 +23,7 @@ logger = logging.getLogger("django_pgjobs")
 @unpickled_with_defaults
 @dataclass(frozen=True, slots=True)
 class Misfit:
-    """Stands for a result that no longer fits its class, until the project asks for it."""
+    """Replaces a result that no longer fits its class. Reading that result raises an error."""
 
     reason: str
     data: Any = field(default=None, repr=False)
@@ -57,25 +57,25 @@ def load_result(job_id: int, stored: Any, job_name: str) -> Any:
     return load_decrypted(job_id, RESULT.decrypt(job_id, stored), job_name)
 
 
-def load_decrypted(job_id: int, unsealed: Any, job_name: str) -> Any:
+def load_decrypted(job_id: int, decrypted: Any, job_name: str) -> Any:
     """Like ``load_result``, for a result that is already decrypted."""
-    if is_typed(unsealed):
-        return _rebuild(job_id, job_name, unsealed)
-    data = decode_stored(unsealed)
+    if is_typed(decrypted):
+        return _rebuild(job_id, job_name, decrypted)
+    data = decode_stored(decrypted)
     if data is not None and get_settings().exact_types and (job := registry.find(job_name)):
         return with_members(job.function, data)
     return data
 
 
-def _rebuild(job_id: int, job_name: str, unsealed: Any) -> Any:
-    typed = decode_typed(unsealed)
+def _rebuild(job_id: int, job_name: str, decrypted: Any) -> Any:
+    typed = decode_typed(decrypted)
     if (definition := registry.find(job_name)) is None:
         return typed.data
     try:
         return rebuild_returned(definition.function, typed)
     except InvalidPayload as error:
-        # Again, because a validator may have changed it.
-        data = decode_typed(unsealed).data
+        # Decode it again, because a validator may have changed the data.
+        data = decode_typed(decrypted).data
         if has_exact_outcomes():
             return Misfit(str(error), data)
         logger.warning("%s It is read as plain data: id=%s name=%s", error, job_id, job_name)

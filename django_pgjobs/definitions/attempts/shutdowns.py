@@ -1,7 +1,7 @@
 """Shutdowns: recognize a failure that the signal of a deploy has caused.
 
-Some platforms signal every process, in no particular order. So a job's program may die a moment
-before its worker begins to stop, and such a failure waits for that moment.
+Some platforms signal every process, in no particular order. So a job's subprocess may die a moment
+before its worker begins to stop. After such a failure, the attempt waits for the worker's signal.
 """
 
 from __future__ import annotations
@@ -50,7 +50,8 @@ def wait_for_shutdown(context: JobContext, error: BaseException) -> None:
     if codes - _KILLED:
         stopping.wait(SIGNAL_SPREAD if codes & _STOPPED else _UNCLEAR_SPREAD)
     elif context.is_stopping:
-        # A deploy kills the worker next, which the reaper excuses. The OOM killer doesn't.
+        # After a deploy's SIGKILL, the worker is killed next, and the reaper doesn't count the
+        # attempt. If the worker survives this wait, the OOM killer was the cause.
         sleep(SIGNAL_SPREAD)
 
 
@@ -62,9 +63,9 @@ def signal_codes(context: JobContext, error: BaseException) -> set[int]:
     codes = {code for read in exit_code_readers for code in read(context)}
     # Inspecting an exception runs the project's code.
     with suppress(Exception):
-        for one in chain_of(error):
-            given = (getattr(one, name, None) for name in ("returncode", "exit_code"))
-            codes.update(code for code in given if type(code) is int)
-            if isinstance(one, BrokenExecutor):
+        for cause in chain_of(error):
+            cause_codes = (getattr(cause, name, None) for name in ("returncode", "exit_code"))
+            codes.update(code for code in cause_codes if type(code) is int)
+            if isinstance(cause, BrokenExecutor):
                 codes.add(_UNCLEAR)
     return codes & {*_STOPPED, *_KILLED, _UNCLEAR}

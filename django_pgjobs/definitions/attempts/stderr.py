@@ -15,9 +15,9 @@ from ..steps.values import is_encrypted
 from .context import JobContext
 from .errors import MAX_MESSAGE, MAX_TRACEBACK, chain_of, message_of, storable
 
-#: Characters kept from the end. More are masked first, so that the cut exposes no secret.
-_KEPT: Final = 2_000
-_MASKED: Final = 16_000
+#: How much of the end of stderr is kept. More is masked first, so that the cut exposes no secret.
+_KEPT_CHARACTERS: Final = 2_000
+_MASKED_CHARACTERS: Final = 16_000
 
 #: The first word of a command, unless it is shell syntax such as ``PASSWORD=…``.
 _PROGRAM: Final = re.compile(r"[\w./+-]+(?=\s|$)")
@@ -32,13 +32,13 @@ def message_without_arguments(error: BaseException) -> str:
         # A subclass may lack the attribute, or have a __str__() that raises.
         with suppress(Exception):
             text = str(error).replace(
-                f"Command '{error.cmd}'", f"Command '{_program_of(error.cmd)}'"
+                f"Command '{error.cmd}'", f"Command '{_program_name(error.cmd)}'"
             )
             return storable(text, MAX_MESSAGE)
     return message_of(error)
 
 
-def _program_of(command: Any) -> str:
+def _program_name(command: Any) -> str:
     start = command[0] if isinstance(command, list | tuple) else command
     match = _PROGRAM.match(os.fsdecode(start))
     return match[0] if match else "…"
@@ -53,8 +53,8 @@ def with_stderr(traceback: str, error: BaseException, context: JobContext) -> st
     if stderr and not _has_private_arguments(context):
         # The prefix keeps a Python program's frames from being read as the job's.
         stderr = indent(mask_text(stderr), "stderr: ")
-        cut = "stderr: …" if len(stderr) > _KEPT else ""
-        traceback = f"{traceback.rstrip()}\n{cut}{stderr[-_KEPT:]}"
+        cut = "stderr: …" if len(stderr) > _KEPT_CHARACTERS else ""
+        traceback = f"{traceback.rstrip()}\n{cut}{stderr[-_KEPT_CHARACTERS:]}"
     return storable(traceback, MAX_TRACEBACK)
 
 
@@ -65,13 +65,17 @@ def _has_private_arguments(context: JobContext) -> bool:
 
 
 def _find_stderr(error: BaseException) -> str:
-    for one in chain_of(error):
-        if isinstance(one, CalledProcessError | TimeoutExpired):
-            stderr = getattr(one, "stderr", None)
+    for cause in chain_of(error):
+        if isinstance(cause, CalledProcessError | TimeoutExpired):
+            stderr = getattr(cause, "stderr", None)
             if isinstance(stderr, bytes | bytearray):
-                stderr = stderr[-_MASKED:].decode(errors="replace")
+                stderr = stderr[-_MASKED_CHARACTERS:].decode(errors="replace")
             if isinstance(stderr, str):
-                return stderr[-_MASKED:].strip()
-        if one.__suppress_context__ and one.__cause__ is None and one.__context__ is not None:
+                return stderr[-_MASKED_CHARACTERS:].strip()
+        if (
+            cause.__suppress_context__
+            and cause.__cause__ is None
+            and cause.__context__ is not None
+        ):
             break  # "raise … from None" hides the rest on purpose.
     return ""

@@ -49,7 +49,7 @@ def warning_of_stray_writes(job_name: str, shard: str) -> Iterator[None]:
             _warn_once(job_name, shard)
         return result
 
-    # Not execute_wrapper(), which pops the last item: a library may append its own on connecting.
+    # Not execute_wrapper(), which pops the last wrapper: a library may append one on connecting.
     wrappers = connection.execute_wrappers
     try:
         wrappers.insert(0, watch)

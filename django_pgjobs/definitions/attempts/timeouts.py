@@ -62,5 +62,8 @@ NO_EXTENSION: Final = TimeoutExtension(0.0)
 
 def has_timed_out(context: JobContext, *, since: float = 0.0) -> bool:
     """Return whether the handler's time has been up for ``since`` seconds, interrupted or not."""
-    at = context._expires_at
-    return at is not None and monotonic() >= at + context._timeout_extension.seconds + since
+    expires_at = context._expires_at
+    return (
+        expires_at is not None
+        and monotonic() >= expires_at + context._timeout_extension.seconds + since
+    )

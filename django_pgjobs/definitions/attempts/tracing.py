@@ -87,7 +87,8 @@ def sending(jobs: Sequence[NewJob]) -> Iterator[tuple[GuardedSpan, list[NewJob]]
 
 @contextmanager
 def _send_span(jobs: Sequence[NewJob]) -> Iterator[Span]:
-    names, queues = {job.job_name for job in jobs}, {job.queue for job in jobs}
+    names = {job.job_name for job in jobs}
+    queues = {job.queue for job in jobs}
     name = f"send {names.pop()}" if len(names) == 1 else "send"
     attributes = _attributes("send", queues.pop() if len(queues) == 1 else None)
     if len(jobs) != 1:
@@ -134,11 +135,11 @@ def _processing(context: JobContext) -> Iterator[None]:
 @contextmanager
 def _process_span(context: JobContext) -> Iterator[Span]:
     meta = claimed_meta(context)
-    creation = _creation_of(context)
+    creation = _enqueue_context(context)
     sent = trace.get_current_span(creation).get_span_context()
     links = [Link(sent)] if sent.is_valid else []
     is_child = get_settings().tracing == "parent"
-    entries = _baggage_of(context)
+    entries = _shared_baggage(context)
     # Span processors read the baggage from the parent, and handlers from the current context.
     parent = _with_baggage(creation if is_child else Context(), entries)
     attributes: dict[str, Any] = {
@@ -174,17 +175,17 @@ def _process_span(context: JobContext) -> Iterator[Span]:
         yield span
 
 
-def _jobs_of(context: JobContext) -> Sequence[JobContext]:
+def _jobs_in_call(context: JobContext) -> Sequence[JobContext]:
     return context.chunk if isinstance(context, ChunkedJob) and context.chunk else [context]
 
 
-def _creation_of(context: JobContext) -> Context:
+def _enqueue_context(context: JobContext) -> Context:
     return propagate.extract(claimed_meta(context).get(TRACE, {}), context=Context())
 
 
-def _baggage_of(context: JobContext) -> dict[str, object]:
+def _shared_baggage(context: JobContext) -> dict[str, object]:
     """Return the baggage that all jobs of a call share: a chunk serves many requests."""
-    first, *others = (baggage.get_all(_creation_of(job)) for job in _jobs_of(context))
+    first, *others = (baggage.get_all(_enqueue_context(job)) for job in _jobs_in_call(context))
     return {
         name: value
         for name, value in first.items()
@@ -209,7 +210,7 @@ def _attached(context: Context) -> Iterator[None]:
 
 
 def _is_private(context: JobContext) -> bool:
-    return is_encrypted(context.name) or any(job._has_encrypted for job in _jobs_of(context))  # noqa: SLF001
+    return is_encrypted(context.name) or any(job._has_encrypted for job in _jobs_in_call(context))  # noqa: SLF001
 
 
 def _record_without_message(span: Span, error: BaseException) -> None:

@@ -33,11 +33,12 @@ class HandlerTransaction:
         alias = self.context.database
         # Inside a test's transaction, the hooks run later or never.
         is_outermost = not connections[alias].in_atomic_block
-        # In this order, because a commit hook may write wherever it likes.
+        # The warning ends before the commit, because a commit hook may write to any database.
         with transaction.atomic(using=alias), warning_of_stray_writes(self.context.name, alias):
             if is_outermost:
                 transaction.on_commit(lambda: setattr(self, "is_committed", True), using=alias)
-                # A hook that raises skips those after it, and django-cacheops has added one.
+                # Move ours to the front: a hook that raises skips those after it, and
+                # django-cacheops has already added one.
                 hooks = connections[alias].run_on_commit
                 hooks.insert(0, hooks.pop())
             yield
@@ -52,7 +53,7 @@ class HandlerTransaction:
         return self._has_returned and not self.is_committed
 
     def may_repeat_after(self, error: BaseException) -> bool:
-        """Return whether it lost to another transaction, and runs again without being counted."""
+        """Return whether the transaction hit a conflict, and is retried without being counted."""
         return (
             self.is_recording
             and isinstance(error, OperationalError)

@@ -40,7 +40,7 @@ _NOTES: Final = "$notes"
 
 def returned_classes(handler: Handler) -> list[Any]:
     """Return the models, dataclasses and enums that a handler's return annotation leads to."""
-    kinds = catalog_of(annotation_of(_receiver_of(handler), _NAME)).classes.values()
+    kinds = catalog_of(annotation_of(_result_receiver(handler), _NAME)).classes.values()
     return [kind for kind in kinds if has_fields(kind) or isinstance(kind, EnumType)]
 
 
@@ -52,12 +52,12 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
     except InvalidPayload as error:
         if handler is None or isinstance(error, PayloadTooLarge):
             raise
-        receiver = _receiver_of(handler)
+        receiver = _result_receiver(handler)
         with _named_result(), _savepoints():
             typed = to_storable(receiver, _NAME, result, is_result=True)
         if not isinstance(typed, Typed):
             raise
-    # A result near the size limit is better stored without this note than not at all.
+    # A result near the size limit is better stored without its field names than not at all.
     with suppress(PayloadTooLarge):
         return _encode_typed(with_fields(receiver, _NAME, result, typed), max_bytes)
     return _encode_typed(typed, max_bytes)
@@ -68,22 +68,22 @@ def _encode_typed(typed: Typed, max_bytes: int) -> str:
     return encode({UNKEPT: {UNKEPT: _retagged(encoded, PAIRS, UNKEPT)}})
 
 
-def is_typed(unsealed: Any) -> bool:
+def is_typed(decrypted: Any) -> bool:
     """Return whether a result, given as decrypted and parsed JSON, was returned as an object."""
-    tag, content = split_tag(unsealed)
+    tag, content = split_tag(decrypted)
     return tag == UNKEPT and split_tag(content)[0] == UNKEPT
 
 
-def unwrapped(unsealed: Any) -> Any:
+def unwrapped(decrypted: Any) -> Any:
     """Return the encoded data of any result, for display."""
-    if not is_typed(unsealed):
-        return unguard_result(unsealed)
-    return to_json(Typed(decode_typed(unsealed).data), (_NAME,))[TYPED]
+    if not is_typed(decrypted):
+        return unguard_result(decrypted)
+    return to_json(Typed(decode_typed(decrypted).data), (_NAME,))[TYPED]
 
 
-def decode_typed(unsealed: Any) -> Typed:
+def decode_typed(decrypted: Any) -> Typed:
     """Return the data and notes of a result that ``is_typed``, or raise UndecodablePayload."""
-    data = decode_stored(_retagged(unsealed[UNKEPT][UNKEPT], UNKEPT, PAIRS))
+    data = decode_stored(_retagged(decrypted[UNKEPT][UNKEPT], UNKEPT, PAIRS))
     if not isinstance(data, dict):
         return Typed(data)
     notes = data.pop(_NOTES, {})
@@ -95,12 +95,12 @@ def rebuild_returned(handler: Handler, typed: Typed) -> Any:
     if not returned_classes(handler):
         return typed.data
     with _named_result():
-        return rebuild(_receiver_of(handler), _NAME, typed, is_result=True)
+        return rebuild(_result_receiver(handler), _NAME, typed, is_result=True)
 
 
 def with_members(handler: Handler, plain: Any) -> Any:
     """Restore the members of choices in a result. They are stored as their plain values."""
-    receiver = _receiver_of(handler)
+    receiver = _result_receiver(handler)
     kinds = classes_in(annotation_of(receiver, _NAME)) or returned_classes(handler)
     if kinds and all(isinstance(kind, EnumType) for kind in kinds):
         with suppress(InvalidPayload):
@@ -123,16 +123,16 @@ def _retagged(encoded: Any, old: str, new: str) -> Any:
     """Replace a type tag throughout an encoded value, but no dict's key that looks like it."""
     tag, content = split_tag(encoded)
     if isinstance(content, list):
-        content = [_retagged(item, old, new) for item in content]
+        content = [_retagged(member, old, new) for member in content]
     elif isinstance(content, dict):
-        content = {key: _retagged(item, old, new) for key, item in content.items()}
+        content = {key: _retagged(member, old, new) for key, member in content.items()}
     if tag is None:
         return content
     return {new if tag == old else tag: content}
 
 
 @lru_cache(1024)
-def _receiver_of(handler: Handler) -> Handler:
+def _result_receiver(handler: Handler) -> Handler:
     """Return a function that takes what a handler returns, so results follow arguments' rules."""
     annotation = read_signature(handler).return_annotation
     parameter = Parameter(_NAME, Parameter.KEYWORD_ONLY, annotation=annotation)
@@ -143,6 +143,7 @@ def _receiver_of(handler: Handler) -> Handler:
 
 @contextmanager
 def _named_result() -> Iterator[None]:
+    """Make an error that is raised in the block say "The result", not "The argument result"."""
     try:
         yield
     except InvalidPayload as error:
