@@ -60,29 +60,29 @@ def field_names(kind: Any) -> list[str]:
 def state_of(instance: Any) -> dict[str, Any]:
     """Return all attributes of an object by name, except its cached properties."""
     kind: type = type(instance)
-    ignored = _caches_of(kind)
+    ignored = _cached_names(kind)
     attributes = getattr(instance, "__dict__", {})
-    state = {name: item for name, item in attributes.items() if name not in ignored}
+    state = {name: value for name, value in attributes.items() if name not in ignored}
     if is_model(kind):
         return state | (instance.model_extra or {}) | (instance.__pydantic_private__ or {})
-    names = (*field_names(kind), *_slots_of(kind))
+    names = (*field_names(kind), *_slot_names(kind))
     return state | {name: getattr(instance, name) for name in names if hasattr(instance, name)}
 
 
-def _descriptors_of(kind: type, *types: type) -> list[str]:
+def _descriptor_names(kind: type, *types: type) -> list[str]:
     members = (member for base in kind.__mro__ for member in vars(base).items())
     return [name for name, member in members if issubclass(type(member), types)]
 
 
 @functools.lru_cache(1024)
-def _caches_of(kind: Any) -> set[str]:
+def _cached_names(kind: Any) -> set[str]:
     # Box[int](…) notes its type parameters on the instance.
-    return {"__orig_class__", *_descriptors_of(kind, functools.cached_property, cached_property)}
+    return {"__orig_class__", *_descriptor_names(kind, functools.cached_property, cached_property)}
 
 
 @functools.lru_cache(1024)
-def _slots_of(kind: Any) -> list[str]:
-    return _descriptors_of(kind, MemberDescriptorType)
+def _slot_names(kind: Any) -> list[str]:
+    return _descriptor_names(kind, MemberDescriptorType)
 
 
 def set_attribute(instance: Any, name: str, value: Any) -> None:
@@ -101,7 +101,7 @@ def set_attribute(instance: Any, name: str, value: Any) -> None:
 def forget_caches(instance: Any) -> None:
     """Drop the values of cached properties, which a constructor may have read."""
     kind: type = type(instance)
-    for name in _caches_of(kind):
+    for name in _cached_names(kind):
         getattr(instance, "__dict__", {}).pop(name, None)
 
 
@@ -125,10 +125,10 @@ def inputs_of(instance: Any) -> dict[str, Any]:
         return {"root": instance.root}
     declared = kind.model_fields
     inputs = {
-        name: item
-        for name, item in vars(instance).items()
+        name: value
+        for name, value in vars(instance).items()
         if name in declared
-        and (name in instance.model_fields_set or not _stays_unset(declared[name], item))
+        and (name in instance.model_fields_set or not _stays_unset(declared[name], value))
     }
     return inputs | (instance.model_extra or {})
 
@@ -139,12 +139,15 @@ def _is_input(field: Field[Any], instance: Any) -> bool:
     return field.init
 
 
-def _stays_unset(field: Any, item: Any) -> bool:
-    """Return whether a field's default gives ``item`` again. A Literal may tell models apart."""
-    if get_args(field.annotation) == (item,):
+def _stays_unset(field: Any, value: Any) -> bool:
+    """Return whether a field can be left out of the data, because its default gives ``value``.
+
+    A Literal field is always stored, because it may tell the models of a union apart.
+    """
+    if get_args(field.annotation) == (value,):
         return False
-    is_empty = field.default_factory in (dict, *COLLECTIONS) and not item
-    return is_empty or is_equal(item, field.default)
+    is_empty = field.default_factory in (dict, *COLLECTIONS) and not value
+    return is_empty or is_equal(value, field.default)
 
 
 def to_data(value: Any, leaf: Callable[[Any], Any] = lambda value: value) -> Any:
@@ -159,12 +162,12 @@ def to_data(value: Any, leaf: Callable[[Any], Any] = lambda value: value) -> Any
         # Not model_dump(): it is meant for output, and may rename, mask or drop fields.
         leaf = data_of_field if is_model(kind) else leaf
         inputs = inputs_of(value).items()
-        data = {stored_name(kind, name): to_data(item, leaf) for name, item in inputs}
+        data = {stored_name(kind, name): to_data(part, leaf) for name, part in inputs}
         return data["root"] if is_root_model(kind) else data
     if kind is dict:
-        items = [[to_data(key, leaf), to_data(item, leaf)] for key, item in value.items()]
+        items = [[to_data(key, leaf), to_data(part, leaf)] for key, part in value.items()]
     elif kind in COLLECTIONS:
-        items = [to_data(item, leaf) for item in value]
+        items = [to_data(part, leaf) for part in value]
     else:
         return leaf(value)
     try:
@@ -174,7 +177,10 @@ def to_data(value: Any, leaf: Callable[[Any], Any] = lambda value: value) -> Any
 
 
 def data_of_field(value: Any) -> Any:
-    """Return pydantic's JSON for what we can't store, such as a URL. It would mask a secret."""
+    """Return pydantic's JSON for what we can't store, such as a URL.
+
+    A secret is returned as it is, because pydantic would mask it.
+    """
     if type(value) is bytes:
         text = value.decode(errors="replace")
         return text if text.encode() == value and is_plain(text) else value.hex()
@@ -191,9 +197,10 @@ def members_in(value: Any) -> Iterator[Enum]:
     if isinstance(value, Enum):
         yield value
     elif isinstance(value, (dict, *COLLECTIONS)):
-        for item in (*value, *value.values()) if isinstance(value, dict) else value:
-            if type(item) is not str and type(item) is not int:
-                yield from members_in(item)
+        parts = (*value, *value.values()) if isinstance(value, dict) else value
+        for part in parts:
+            if type(part) is not str and type(part) is not int:
+                yield from members_in(part)
 
 
 def is_equal(first: Any, second: Any) -> bool:
@@ -204,7 +211,10 @@ def is_equal(first: Any, second: Any) -> bool:
 
 
 def find_change(sent: Any, arrived: Any, seen: set[tuple[int, int]] | None = None) -> str | None:
-    """Return where two values differ in type or state, such as ``.lines.key``, or None."""
+    """Return where two values differ in type or state, such as ``.lines.key``.
+
+    The result is "" if they differ in no named attribute, and None if they don't differ.
+    """
     if sent is arrived:
         return None
     seen = set() if seen is None else seen

@@ -48,7 +48,7 @@ class Builder:
 
     def __init__(self, *, former: FormerFields | None = None) -> None:
         self._former = former
-        self._hints_of: Callable[[Any], dict[str, Any]] = cache(get_type_hints)
+        self._get_hints: Callable[[Any], dict[str, Any]] = cache(get_type_hints)
         self._outcomes: dict[tuple[int, Any], Any] = {}
 
     def build(self, data: Any, annotation: Any) -> Any:
@@ -112,8 +112,8 @@ class Builder:
             supplied = {*data, *_aliases_in(data, kind).values()}
             _check_removed(kind, data, unknown, supplied, self._former)
             data = {name: data[name] for name in data if name not in unknown}
-        hints = self._hints_of(kind)
-        inputs = {name: self.build(item, hints.get(name)) for name, item in data.items()}
+        hints = self._get_hints(kind)
+        inputs = {name: self.build(value, hints.get(name)) for name, value in data.items()}
         try:
             return kind(**inputs)
         except TypeError:
@@ -127,7 +127,7 @@ class Builder:
 
     def _build_model(self, data: Any, kind: Any) -> Any:
         model = kind.model_validate(data, strict=False)
-        if not _is_kept(data, to_data(model)):
+        if not _has_kept_data(data, to_data(model)):
             if self._former is None:
                 raise unknown_field(kind)
             _check_used(data, model, self._former)
@@ -147,7 +147,7 @@ class LenientBuilder(Builder):
         former: FormerFields | None = None,
     ) -> None:
         super().__init__(former=former)
-        self._hints_of = cache(hints_of)
+        self._get_hints = cache(hints_of)
         self._read = read
 
     def build(self, data: Any, annotation: Any) -> Any:  # noqa: PLR0911
@@ -159,7 +159,7 @@ class LenientBuilder(Builder):
         if kind in COLLECTIONS and type(data) in COLLECTIONS:
             return kind(map(self.build, data, item_types(annotation)))
         if is_typed_dict(kind) and isinstance(data, dict):
-            return {key: self.build(data[key], self._hints_of(kind).get(key)) for key in data}
+            return {key: self.build(data[key], self._get_hints(kind).get(key)) for key in data}
         if is_union(annotation):
             return self._build_union(data, annotation)
         if kind is dict and parts and isinstance(data, dict):
@@ -235,16 +235,18 @@ def _choose(data: Any, choices: tuple[Any, ...]) -> Any:
     raise _not_valid(data, Literal)
 
 
-def _is_kept(stored: Any, rebuilt: Any) -> bool:
+def _has_kept_data(stored: Any, rebuilt: Any) -> bool:
     """Return False if a model has ignored stored data, as it would after a field's rename."""
     if isinstance(rebuilt, Unhashables):
         # A worker of 0.9 fails here, and would try the next member of a union.
         return False
     if isinstance(stored, dict) and isinstance(rebuilt, dict):
         has_keys = set(map(str, stored)) <= set(map(str, rebuilt))
-        return has_keys and all(_is_kept(item, rebuilt.get(key)) for key, item in stored.items())
+        return has_keys and all(
+            _has_kept_data(value, rebuilt.get(key)) for key, value in stored.items()
+        )
     if isinstance(stored, list | tuple) and isinstance(rebuilt, list | tuple):
-        return all(map(_is_kept, stored, rebuilt))
+        return all(map(_has_kept_data, stored, rebuilt))
     return True
 
 
@@ -274,7 +276,7 @@ def _check_removed(
 
 
 def _check_used(data: Any, built: Any, former: FormerFields | None) -> None:
-    """Like ``_is_kept``, for data that may use a field's name or any of its aliases."""
+    """Like ``_has_kept_data``, but raise Misfit. The data may use a field's name or an alias."""
     kind = type(built)
     if is_root_model(kind):
         _check_used(data, built.root, former)
@@ -289,8 +291,8 @@ def _check_used(data: Any, built: Any, former: FormerFields | None) -> None:
         keys = built if built.keys() <= data.keys() else data
         _check_used([data[key] for key in keys], list(built.values()), former)
     elif isinstance(data, list | tuple) and isinstance(built, list | tuple):
-        for item, copy in zip(data, built, strict=False):
-            _check_used(item, copy, former)
+        for stored_part, built_part in zip(data, built, strict=False):
+            _check_used(stored_part, built_part, former)
 
 
 def _used_inputs(instance: Any) -> dict[str, Any]:

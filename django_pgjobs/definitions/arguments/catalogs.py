@@ -24,7 +24,7 @@ from .attributes import COLLECTIONS, field_names, has_fields, is_model
 SCALARS: Final = (NoneType, bool, str, int, float, datetime, date, time, timedelta, Decimal, UUID)
 _PLAIN: Final = (*SCALARS, *COLLECTIONS, dict)
 
-#: What linters move under TYPE_CHECKING, and we can supply.
+#: The names that linters tend to move under TYPE_CHECKING, and that we can supply instead.
 _USUAL_NAMES: Final = (
     vars(typing) | vars(collections.abc) | {kind.__name__: kind for kind in SCALARS}
 )
@@ -38,7 +38,7 @@ class _Unresolved:
 class Catalog:
     """What an annotation leads to. Stored data can name no other class."""
 
-    #: By qualified name, with the module.
+    #: The classes, by module and qualified name.
     classes: dict[str, Any] = field(default_factory=dict)
     #: The declared names and aliases of fields, which an error may quote.
     names: set[str] = field(default_factory=set)
@@ -56,7 +56,7 @@ def classes_in(annotation: Any) -> list[Any]:
     kind = get_origin(annotation) or annotation
     if isinstance(kind, EnumType) or is_dataclass(kind) or is_model(kind):
         return [kind]
-    return [found for part in get_args(annotation) for found in classes_in(part)]
+    return [named_class for part in get_args(annotation) for named_class in classes_in(part)]
 
 
 def unwrapped(annotation: Any) -> Any:
@@ -82,11 +82,13 @@ def _expand_alias(alias: Any) -> Any:
         # It is evaluated only now, and may use a name that is imported for type checking.
         return GenericAlias(_Unresolved, arguments)
     if classes_in(alias):
-        given = dict(zip(alias.__type_params__, arguments, strict=False))
+        substitutions = dict(zip(alias.__type_params__, arguments, strict=False))
         with suppress(AttributeError, TypeError):
             if isinstance(value, typing.TypeVar):
-                return given.get(value, value)
-            return value[tuple(given.get(variable, variable) for variable in value.__parameters__)]
+                return substitutions.get(value, value)
+            return value[
+                tuple(substitutions.get(variable, variable) for variable in value.__parameters__)
+            ]
     return value
 
 
@@ -151,13 +153,14 @@ def _read_catalog(roots: tuple[Any, ...]) -> Catalog:
         if not (has_fields(kind) or is_typed_dict(kind)):
             continue
         hints = hints_of(kind)
-        for name in field_names(kind) if has_fields(kind) else hints:
+        names = field_names(kind) if has_fields(kind) else hints
+        for name in names:
             types = list(_types_in(hints.get(name)))
             waiting += types
             catalog.names.add(name)
             if is_model(kind):
                 catalog.names.update(aliases_of(kind.model_fields[name]))
-            catalog.problems += _problems_of(kind, name, types)
+            catalog.problems += _field_problems(kind, name, types)
     catalog.is_complete = _Unresolved not in seen
     return catalog
 
@@ -191,7 +194,7 @@ def has_alternatives(annotation: Any) -> bool:
     for kind in catalog_of(annotation).classes.values():
         if has_fields(kind) or is_typed_dict(kind):
             annotations += hints_of(kind).values()
-    return any(_is_choice(part) for whole in annotations for part in _parts_in(whole, []))
+    return any(_is_choice(part) for root in annotations for part in _parts_in(root, []))
 
 
 def _is_choice(annotation: Any) -> bool:
@@ -201,7 +204,7 @@ def _is_choice(annotation: Any) -> bool:
     return any(map(has_fields, catalog_of(annotation).classes.values()))
 
 
-def _problems_of(owner: Any, name: str, types: list[Any]) -> Iterator[str]:
+def _field_problems(owner: Any, name: str, types: list[Any]) -> Iterator[str]:
     if is_dataclass(owner) and name not in {field.name for field in fields(owner) if field.init}:
         # The constructor may supply it.
         return
@@ -244,8 +247,8 @@ def adapter_of(kind: Any) -> Any:
 
 def lacks_objects(value: Any, annotation: Any) -> bool:
     """Return whether a value has plain data where its annotation allows only an object."""
-    is_wanted = value is not None and catalog_of(annotation).has_objects
-    return is_wanted and not has_type(value, annotation)
+    needs_object = value is not None and catalog_of(annotation).has_objects
+    return needs_object and not has_type(value, annotation)
 
 
 def has_type(value: Any, annotation: Any) -> bool:  # noqa: PLR0911

@@ -38,16 +38,16 @@ def code_of(
         for option, value in options.items()
         if value is not None and (value or None) != (defaults.get(option) or None)
     }
-    imports = _imports_of([*arguments.values(), *options.values()])
+    imports = _needed_imports([*arguments.values(), *options.values()])
     if definition is None or not _is_importable(definition):
         imports.add("from django_pgjobs import enqueue")
-        call = _call("enqueue", [repr(name), repr(dict(arguments))], options)
+        call = _format_call("enqueue", [repr(name), repr(dict(arguments))], options)
     else:
         function = definition.function
         imports.add(f"from {function.__module__} import {function.__name__}")
         using = ", ".join(f"{option}={value!r}" for option, value in options.items())
         target = function.__name__ + (f".using({using})" if using else "")
-        call = _call(f"{target}.enqueue", [], arguments)
+        call = _format_call(f"{target}.enqueue", [], arguments)
     if "zoneinfo.ZoneInfo" in call:
         imports.add("import zoneinfo")
     # "import x" before "from x import y", as isort has it.
@@ -55,7 +55,7 @@ def code_of(
     return "\n".join([*ordered, "", call])
 
 
-def _call(function: str, positional: list[str], named: Mapping[str, Any]) -> str:
+def _format_call(function: str, positional: list[str], named: Mapping[str, Any]) -> str:
     arguments = [*positional, *(f"{name}={value!r}" for name, value in named.items())]
     if not all(name.isidentifier() for name in named):
         arguments = [f"**{dict(named)!r}"]
@@ -69,8 +69,8 @@ def _is_importable(definition: JobDefinition) -> bool:
     return "." not in definition.function.__qualname__
 
 
-def _imports_of(value: Any) -> set[str]:
+def _needed_imports(value: Any) -> set[str]:
     if isinstance(value, list | dict | tuple | set | frozenset):
         parts = value.values() if isinstance(value, dict) else value
-        return {line for part in parts for line in _imports_of(part)}
+        return {line for part in parts for line in _needed_imports(part)}
     return {line for kind, line in _IMPORTS.items() if isinstance(value, kind)}

@@ -125,7 +125,7 @@ def _encode_float(value: float, path: Path) -> Any:
 
 def _encode_list(value: Iterable[Any], path: Path) -> list[Any]:
     _check_depth(path)
-    return [to_json(item, (*path, index)) for index, item in enumerate(value)]
+    return [to_json(element, (*path, index)) for index, element in enumerate(value)]
 
 
 def _encode_tuple(value: tuple[Any, ...], path: Path) -> dict[str, Any]:
@@ -143,7 +143,9 @@ def _encode_members(value: set[Any] | frozenset[Any], path: Path) -> list[Any]:
     except TypeError:
         raise _invalid(path, "has a member that would arrive as a list or a dict.") from None
     # The order of a set differs between processes.
-    return sorted(members, key=lambda one: (0, one) if type(one) is int else (1, json.dumps(one)))
+    return sorted(
+        members, key=lambda member: (0, member) if type(member) is int else (1, json.dumps(member))
+    )
 
 
 def _encode_dict(value: dict[Any, Any], path: Path) -> dict[str, Any]:
@@ -152,17 +154,17 @@ def _encode_dict(value: dict[Any, Any], path: Path) -> dict[str, Any]:
         return {PAIRS: _encode_list(map(list, value.items()), path)}
     encoded: dict[Any, Any] = {}
     has_int_keys = False
-    for key, item in value.items():
+    for key, element in value.items():
         name = key if type(key) is str else _plain_key(key, path)
         if isinstance(name, str):
             checked_text(name, (*path, name))
         else:
             has_int_keys = True
-        encoded[name] = to_json(item, (*path, name))
+        encoded[name] = to_json(element, (*path, name))
     if len(encoded) < len(value):
         raise _invalid(path, "has two keys with the same text, so one value would be lost.")
     if has_int_keys:
-        return {INT_KEYS: {_write_key(name): item for name, item in encoded.items()}}
+        return {INT_KEYS: {_write_key(name): element for name, element in encoded.items()}}
     if len(encoded) == 1 and next(iter(encoded)).startswith("$"):
         return {"$dict": encoded}
     return encoded
@@ -203,7 +205,7 @@ def _read_key(text: str) -> str | int:
 
 def _encode_lazy_text(value: Any, path: Path) -> str:
     text = str(value)
-    # lazy() can wrap any type. An ngettext_lazy() that still needs its number is true, but empty.
+    # lazy() can wrap any type. An ngettext_lazy() without its number is truthy, with empty text.
     if value != text or bool(value) != bool(text):
         raise _invalid(path, "is a lazy object that is not a complete text. Pass its value.")
     return checked_text(text, path)
@@ -221,7 +223,7 @@ def _encode_datetime(value: datetime, path: Path) -> dict[str, str]:
     _check_offset(value.utcoffset(), path)
     text = datetime.isoformat(value)
     if value.tzinfo is None:
-        return {"$datetime": text + _FOLD * value.fold}
+        return {"$datetime": text + (_FOLD if value.fold else "")}
     if isinstance(value.tzinfo, ZoneInfo):
         if value.tzinfo.key is None:
             raise _invalid(path, "is in a time zone without a name.")
@@ -233,7 +235,7 @@ def _encode_time(value: time, path: Path) -> dict[str, str]:
     if isinstance(value.tzinfo, ZoneInfo):
         raise _invalid(path, "is a time with a named time zone, which has no fixed UTC offset.")
     _check_offset(value.utcoffset(), path)
-    return {"$time": time.isoformat(value) + _FOLD * value.fold}
+    return {"$time": time.isoformat(value) + (_FOLD if value.fold else "")}
 
 
 def _check_offset(offset: timedelta | None, path: Path) -> None:
@@ -282,7 +284,7 @@ def _reject_django_objects(value: Any, path: Path) -> None:
 def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
     _reject_django_objects(value, path)
     if isinstance(value, LazyObject):
-        # It poses as its value, which json rejects. isinstance() has made it load that value.
+        # json rejects the proxy, so encode the value in it, which isinstance() has made it load.
         return lambda lazy, path: to_json(lazy._wrapped, path)
     if isinstance(value, Promise):
         return _encode_lazy_text
@@ -291,7 +293,7 @@ def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
     if type(from_numpy(value)) in {bool, int, float}:
         return lambda number, path: to_json(from_numpy(number), path)
     # A subclass is stored as its base class: json ignores overridden methods.
-    # The classes are those of the table, because freezegun replaces this module's names.
+    # Take the classes from _ENCODERS, because freezegun replaces this module's names.
     for base, encoder in _ENCODERS.items():
         if isinstance(value, base):
             return encoder
@@ -326,14 +328,14 @@ def _invalid(path: Path, problem: str) -> InvalidPayload:
 def from_json(value: Any) -> Any:
     """Reverse :func:`to_json`."""
     if type(value) is list:
-        return [from_json(item) for item in value]
+        return [from_json(content) for content in value]
     if type(value) is not dict:
         return value
     if len(value) == 1:
-        ((key, item),) = value.items()
+        ((key, content),) = value.items()
         if key.startswith("$"):
-            return _DECODERS[key](item)
-    return {key: from_json(item) for key, item in value.items()}
+            return _DECODERS[key](content)
+    return {key: from_json(content) for key, content in value.items()}
 
 
 def split_tag(encoded: Any) -> tuple[str | None, Any]:
@@ -349,7 +351,7 @@ def _decode_items(items: Any) -> list[Any]:
     # Typed JSON such as MongoDB's {"$set": {…}} must not be taken for a set.
     if type(items) is not list:
         raise TypeError
-    return [from_json(item) for item in items]
+    return [from_json(element) for element in items]
 
 
 def _decode_typed(encoded: Any) -> Typed:
@@ -388,11 +390,11 @@ _DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
     "$uuid": UUID,
     TYPED: _decode_typed,
     PAIRS: lambda pairs: dict(_decode_items(pairs)),
-    "$dict": lambda items: {key: from_json(item) for key, item in items.items()},
+    "$dict": lambda items: {key: from_json(element) for key, element in items.items()},
     TUPLE: lambda items: tuple(_decode_items(items)),
     SET: lambda items: set(_decode_items(items)),
     FROZENSET: lambda items: frozenset(_decode_items(items)),
-    INT_KEYS: lambda items: {_read_key(key): from_json(item) for key, item in items.items()},
+    INT_KEYS: lambda items: {_read_key(key): from_json(element) for key, element in items.items()},
     # The reason, or the result itself: see old_workers.guard_result.
     UNKEPT: lambda content: from_json(content) if isinstance(content, list | dict) else None,
 }

@@ -81,9 +81,9 @@ def _collect_keys(value: Any, objects: list[tuple[str, ...]]) -> None:
         if len(value) > 1:
             objects.append(tuple(value))
         value = value.values()
-    for item in value:
-        if type(item) is dict or type(item) is list:
-            _collect_keys(item, objects)
+    for child in value:
+        if type(child) is dict or type(child) is list:
+            _collect_keys(child, objects)
 
 
 def _describe(keys: Iterable[str], stored: Iterable[str]) -> str:
@@ -104,7 +104,7 @@ def _parse(order: str) -> Iterator[list[int]]:
 
 def _reordered(value: Any, remaining: Iterator[list[int]]) -> Any:
     if type(value) is list:
-        return [_reordered(item, remaining) for item in value]
+        return [_reordered(child, remaining) for child in value]
     if type(value) is not dict:
         return value
     keys: Iterable[str] = value

@@ -40,8 +40,8 @@ def reads_arguments(as_postgresql: _Compile) -> _Compile:
     def guarded(lookup: Any, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
         column, names = _compared_arguments(lookup)
 
-        def compile_lookup(one: Any) -> Any:
-            sql, params = as_postgresql(one, compiler, connection)
+        def compile_lookup(variant: Any) -> Any:
+            sql, params = as_postgresql(variant, compiler, connection)
             if not (names and get_settings().encryption_keys):
                 return sql, params
             return _unless_encrypted(sql, params, compiler.compile(column), names)
@@ -53,8 +53,9 @@ def reads_arguments(as_postgresql: _Compile) -> _Compile:
             for condition in _conditions_on_rows(lookup, compiler.query.where)
             if _compares_other_column(condition, column)
         ]
-        for name in names if get_settings().encryption_keys else ():
-            _check_argument(name, conditions, column, compiler)
+        if get_settings().encryption_keys:
+            for name in names:
+                _check_argument(name, conditions, column, compiler)
         if tasks := find_tasks(names, _job_names_in(conditions)):
             return compile_for_tasks(compile_lookup, lookup, column, tasks, compiler)
         return compile_lookup(lookup)
@@ -103,7 +104,8 @@ def _check_argument(name: str, conditions: list[Any], column: Any, compiler: SQL
             "filter is meant for another job, name that with of_job()."
         )
     elif job_names and any(
-        _has_encrypted_rows(one, model, conditions, compiler) for one in stored_names
+        _has_encrypted_rows(stored_name, model, conditions, compiler)
+        for stored_name in stored_names
     ):
         _report(
             f"The argument {name!r} of some {min(job_names)} jobs was stored encrypted, so a "
@@ -123,9 +125,11 @@ def _conditions_beside(lookup: Any, node: Any) -> list[Any] | None:
     """Return the conditions that AND joins to a lookup, or None if it isn't in ``node``."""
     if node is lookup:
         return []
-    for child in node.children if isinstance(node, WhereNode) else ():
-        if (found := _conditions_beside(lookup, child)) is not None:
-            return found + node.children if node.connector == AND else found
+    if not isinstance(node, WhereNode):
+        return None
+    for child in node.children:
+        if (conditions := _conditions_beside(lookup, child)) is not None:
+            return conditions + node.children if node.connector == AND else conditions
     return None
 
 
@@ -163,10 +167,13 @@ def _find_encrypting_job(name: str, job_names: set[str]) -> JobDefinition | None
 def _has_encrypted_rows(
     name: str, model: Any, conditions: list[Any], compiler: SQLCompiler
 ) -> bool:
-    """Look for a backlog from an earlier declaration. The history is too large to search."""
+    """Look for active jobs that an earlier declaration encrypted. The history is too large."""
     if model._meta.db_table == "jobs_completed":
         return False
-    filters = [Q((f"{one.lhs.target.name}__{one.lookup_name}", one.rhs)) for one in conditions]
+    filters = [
+        Q((f"{condition.lhs.target.name}__{condition.lookup_name}", condition.rhs))
+        for condition in conditions
+    ]
     rows = model.objects.using(compiler.connection.alias).filter(*filters)
     rows = rows.alias(argument=KeyTransform(name, "payload"))
     # Written as a range, which an index on the argument can serve. Arrays sort before objects.

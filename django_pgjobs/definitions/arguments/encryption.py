@@ -97,7 +97,9 @@ def decrypt_for_search(arguments: Any, *, job_name: str, tenant_id: int) -> Any:
     if not isinstance(arguments, Mapping):
         return arguments
     return {
-        name: _open(value, name, job_name, tenant_id)[1] if _is_encrypted(value) else value
+        name: _decrypt_token(value, name, job_name, tenant_id)[1]
+        if _is_encrypted(value)
+        else value
         for name, value in unguard_payload(arguments).items()
     }
 
@@ -111,10 +113,11 @@ def reencrypt_arguments(
     """
     encrypted = dict(arguments)
     for name in names:
-        owner, value = job_name, arguments[name]
+        owner = job_name
+        value = arguments[name]
         if _is_encrypted(value):
-            owner, value = _open(value, name, job_name, tenant_id)
-        reader = job_name if _is_for(owner, job_name) else owner
+            owner, value = _decrypt_token(value, name, job_name, tenant_id)
+        reader = job_name if _may_read(owner, job_name) else owner
         encrypted |= encrypt_arguments({name: value}, [name], job_name=reader, tenant_id=tenant_id)
     return encrypted
 
@@ -204,7 +207,7 @@ def needs_new_key(arguments: Mapping[str, Any]) -> bool:
 
 def key_ids_in(arguments: Mapping[str, Any]) -> set[str]:
     """Return the ids of the keys that the arguments are encrypted with."""
-    return {_parts(arguments[name][ENCRYPTED])[0] for name in encrypted_names(arguments)}
+    return {_split_token(arguments[name][ENCRYPTED])[0] for name in encrypted_names(arguments)}
 
 
 def list_key_ids() -> list[str]:
@@ -258,15 +261,15 @@ def _is_encrypted(value: Any) -> bool:
 
 
 def _decrypt(value: Any, name: str, job_name: str, tenant_id: int) -> Any:
-    owner, plain = _open(value, name, job_name, tenant_id)
-    if not _is_for(owner, job_name):
-        raise _misplaced(_describe(name, job_name), name, owner, tenant_id)
+    owner, plain = _decrypt_token(value, name, job_name, tenant_id)
+    if not _may_read(owner, job_name):
+        raise _wrong_owner_error(_describe(name, job_name), name, owner, tenant_id)
     return plain
 
 
-def _open(value: Any, name: str, job_name: str, tenant_id: int) -> tuple[str, Any]:
+def _decrypt_token(value: Any, name: str, job_name: str, tenant_id: int) -> tuple[str, Any]:
     """Check a token's tenant and argument, and return its job's name and its value."""
-    key_id, token = _parts(value[ENCRYPTED])
+    key_id, token = _split_token(value[ENCRYPTED])
     fernet = _fernets(get_settings().encryption_keys).get(key_id)
     what = _describe(name, job_name)
     if fernet is None:
@@ -281,7 +284,7 @@ def _open(value: Any, name: str, job_name: str, tenant_id: int) -> tuple[str, An
     except InvalidToken:
         raise UndecodablePayload(f"{what} cannot be decrypted because it was changed.") from None
     if (tenant, argument) != (tenant_id, name):
-        raise _misplaced(what, argument, owner, tenant)
+        raise _wrong_owner_error(what, argument, owner, tenant)
     return owner, plain
 
 
@@ -291,14 +294,14 @@ def _describe(name: str, job_name: str) -> str:
     return f"The {what} of {job_name}"
 
 
-def _misplaced(what: str, argument: str, owner: str, tenant: int) -> UndecodablePayload:
+def _wrong_owner_error(what: str, argument: str, owner: str, tenant: int) -> UndecodablePayload:
     return UndecodablePayload(
         f"{what} cannot be used: it was encrypted for the argument {argument!r} of {owner} and "
         f"tenant {tenant}."
     )
 
 
-def _parts(stored: Any) -> tuple[str, str]:
+def _split_token(stored: Any) -> tuple[str, str]:
     """Return the id of the key and the token."""
     match stored:
         case [str(key_id), str(token)]:
@@ -306,7 +309,7 @@ def _parts(stored: Any) -> tuple[str, str]:
     raise UndecodablePayload("An encrypted argument is malformed: expected a key id and a token.")
 
 
-def _is_for(owner: str, job_name: str) -> bool:
+def _may_read(owner: str, job_name: str) -> bool:
     """Return whether a job may read ``owner``'s arguments: it is ``owner`` or its on_failure."""
     while owner != job_name:
         definition = registry.find(owner)

@@ -61,11 +61,12 @@ def offload(payload: str, definition: JobDefinition) -> str:
         PayloadTooLarge: the part that must stay in the row is too large. No file was written.
         StorageUnavailable: a file could not be written.
     """
-    size, limit = len(payload.encode()), get_settings().max_payload_bytes
+    size = len(payload.encode())
+    limit = get_settings().max_payload_bytes
     if size <= limit:
         return payload
     arguments = json.loads(payload)
-    movable = arguments.keys() - _read_at_claim(definition)
+    movable = arguments.keys() - _arguments_needed_at_claim(definition)
     savings = {name: len(encode(arguments[name]).encode()) - _REFERENCE_BYTES for name in movable}
     chosen = []
     for name in sorted(movable, key=lambda name: (-savings[name], name)):
@@ -119,8 +120,10 @@ def read_remaining_files(arguments: Any) -> tuple[Any, list[str]]:
 
 def files_of(arguments: Any) -> dict[str, PayloadFile]:
     """Return the files that encoded arguments refer to, by argument name."""
+    if not isinstance(arguments, Mapping):
+        return {}
     files = {}
-    for argument, value in arguments.items() if isinstance(arguments, Mapping) else ():
+    for argument, value in arguments.items():
         # A dict with more keys is the caller's own data: see payloads.py.
         match value.get(_FILE) if isinstance(value, dict) and len(value) == 1 else None:
             case [str(name), int(size), str(digest)] if _NAME.fullmatch(name):
@@ -131,30 +134,33 @@ def files_of(arguments: Any) -> dict[str, PayloadFile]:
 def list_files(*, before: date = date.max, since: date = date.min) -> set[str]:
     """Return the names of the files that were written between two UTC dates."""
     with _storage("list its files") as storage:
-        folders = [f"{_FOLDER}/{day}" for day in _days(storage) if str(since) <= day < str(before)]
+        folders = [
+            f"{_FOLDER}/{day}" for day in _list_days(storage) if str(since) <= day < str(before)
+        ]
         names = [name for folder in folders for name in _list_folder(storage, folder)]
     return set(filter(_NAME.fullmatch, names))
 
 
 def select_own(names: Iterable[str]) -> set[str]:
     """Return the files that this installation is known to have written."""
-    routes = {route for one in _installations() for route in one.routes}
-    return {name for name in names if _stem_of(name)[:ROUTE_DIGITS] in routes}
+    routes = {route for installation in _installations() for route in installation.routes}
+    return {name for name in names if _base_name(name)[:ROUTE_DIGITS] in routes}
 
 
 def select_foreign(names: set[str]) -> set[str]:
     """Return the files that exist, and that another installation may have written.
 
-    Another route, such as a pooler, is ours if one of these files or a recent one came through it
-    from the server that is running now.
+    A name starts with the id of the route to the database, and then that of the server. An unknown
+    route, such as a pooler, counts as ours if one of these files, or a recent one, has both that
+    route and the server that is running now.
     """
     if not names or not (others := names - select_own(names)):
         return set()
-    servers = tuple(one.server for one in _installations(fresh=True))
+    servers = tuple(installation.server for installation in _installations(fresh=True))
     with suppress(StorageUnavailable), _storage("find its files") as storage:
-        stems = map(_stem_of, others | list_files(since=datetime.now(UTC).date() - timedelta(1)))
-        routes = {one[:ROUTE_DIGITS] for one in stems if one.startswith(servers, ROUTE_DIGITS)}
-        others = {name for name in others if _stem_of(name)[:ROUTE_DIGITS] not in routes}
+        stems = map(_base_name, others | list_files(since=datetime.now(UTC).date() - timedelta(1)))
+        routes = {stem[:ROUTE_DIGITS] for stem in stems if stem.startswith(servers, ROUTE_DIGITS)}
+        others = {name for name in others if _base_name(name)[:ROUTE_DIGITS] not in routes}
         others = set(filter(storage.exists, others))
     return others
 
@@ -166,13 +172,14 @@ def delete_files(names: Iterable[str]) -> None:
             storage.delete(name)
 
 
-def _read_at_claim(definition: JobDefinition | None) -> set[str]:
+def _arguments_needed_at_claim(definition: JobDefinition | None) -> set[str]:
     """Return the arguments that a worker needs to admit this job or its on_failure job."""
     if definition is None:
         return set()
     names = [name for limit in definition.limits for name in limit.arguments]
-    names += definition.breaker.by if definition.breaker else ()
-    return {*definition.stored_names(names), *_read_at_claim(definition.on_failure)}
+    if definition.breaker:
+        names += definition.breaker.by
+    return {*definition.stored_names(names), *_arguments_needed_at_claim(definition.on_failure)}
 
 
 def _write(value: Any) -> PayloadFile:
@@ -190,11 +197,13 @@ def _write(value: Any) -> PayloadFile:
 
 def _new_stem() -> str:
     # Earlier releases read only names of 32 hexadecimal digits.
-    ids = next((one.routes[0] + one.server for one in _installations()), "")
+    ids = next(
+        (installation.routes[0] + installation.server for installation in _installations()), ""
+    )
     return (ids + token_hex(16))[:32]
 
 
-def _stem_of(name: str) -> str:
+def _base_name(name: str) -> str:
     return name.rpartition("/")[2]
 
 
@@ -213,7 +222,7 @@ def _read(file: PayloadFile) -> bytes | None:
                 content: bytes = stream.read()
         except Exception as error:
             # If no folders exist at all, the volume may just not be mounted yet.
-            if not (_is_missing(storage, file.name, error) and _days(storage)):
+            if not (_is_missing(storage, file.name, error) and _list_days(storage)):
                 raise
             return None
     return content
@@ -228,7 +237,7 @@ def _is_missing(storage: Storage, name: str, error: Exception) -> bool:
     return not storage.exists(name) and name not in _list_folder(storage, dirname(name))
 
 
-def _days(storage: Storage) -> set[str]:
+def _list_days(storage: Storage) -> set[str]:
     try:
         folders, files = storage.listdir(_FOLDER)
     except FileNotFoundError:
@@ -240,7 +249,7 @@ def _days(storage: Storage) -> set[str]:
 
 def _list_folder(storage: Storage, folder: str) -> list[str]:
     _, files = storage.listdir(folder)
-    return [f"{folder}/{_stem_of(file)}" for file in files]
+    return [f"{folder}/{_base_name(file)}" for file in files]
 
 
 @contextmanager

@@ -5,8 +5,8 @@ ignored, unless the class also has a new field, which may be the same one under 
 The same rule lets an old process read a result with an added field.
 
 The data alone can't always show what is new: a model leaves out the fields that have their
-defaults or adds extra ones, and a union's data doesn't name its class. Such a result notes the
-fields of its classes.
+defaults or adds extra ones, and a union's data doesn't name its class. Such a result is stored
+with a note that lists the fields of its classes.
 """
 
 from __future__ import annotations
@@ -86,7 +86,10 @@ class FormerFields:
         )
 
     def _has_closer_namesake(self, kind: Any, data: Any) -> bool:
-        """The notes don't tell the members of ``cards.Receipt | banks.Receipt`` apart."""
+        """Return whether another class with the same name fits the data better.
+
+        The notes don't tell the members of ``cards.Receipt | banks.Receipt`` apart.
+        """
         return self._has_alternatives and any(
             self.likeness(other, data) > self.likeness(kind, data)
             for other in self._classes
@@ -137,5 +140,6 @@ def _objects_in(value: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
         yield value, inputs
         value = inputs
     if type(value) in (dict, *COLLECTIONS):
-        for item in value.values() if type(value) is dict else value:
-            yield from _objects_in(item)
+        parts = value.values() if type(value) is dict else value
+        for part in parts:
+            yield from _objects_in(part)

@@ -51,8 +51,8 @@ def check_scheduled(receiver: Receiver, arguments: Arguments) -> None:
     if isinstance(receiver, type) and (field := _find_in_schema(receiver, arguments)):
         report_inexact(receiver, "schema", _IN_SCHEDULE.format(field=field))
     elif not is_model(receiver):
-        for name, given in arguments.items():
-            if field := _find_in_argument(receiver, name, given):
+        for name, passed in arguments.items():
+            if field := _find_in_argument(receiver, name, passed):
                 report_inexact(receiver, name, _IN_SCHEDULE.format(field=field))
 
 
@@ -79,7 +79,7 @@ def check_attempt(
                 report_inexact(receiver, name, _IN_ATTEMPT.format(field=field))
         elif field or (is_converted and catalog_of(annotation).has_objects):
             suspects.append(name)
-    # A waiting job is held back only on proof, because a factory may just read a setting.
+    # Refuse a waiting job only if two builds differ, because a factory may just read a setting.
     copies = build_again() if suspects else {}
     for name in suspects:
         if where := find_change(built[name], copies.get(name)):
@@ -100,51 +100,51 @@ def _find_in_schema(schema: Any, arguments: Arguments) -> str | None:
     return None
 
 
-def _find_in_argument(receiver: Receiver, name: str, given: Any) -> str | None:
+def _find_in_argument(receiver: Receiver, name: str, passed: Any) -> str | None:
     annotation = annotation_of(receiver, name)
     if not catalog_of(annotation).has_objects:
         return None
-    field = next(_find_defaults(given, given, set()), None)
+    field = next(_find_defaults(passed, passed, set()), None)
     if field or not get_settings().exact_types:
         return field
     # Storing the argument reports what is invalid.
     with suppress(InvalidPayload, RecursionError):
-        data = to_data(untagged(given))
-        if data == given and not lacks_objects(given, annotation):
+        data = to_data(untagged(passed))
+        if data == passed and not lacks_objects(passed, annotation):
             # The annotation allows plain data, so nothing is built.
             return None
         typed = edited(receiver, name, data)
         first = rebuild(receiver, name, deepcopy(typed))
         if where := find_change(first, rebuild(receiver, name, deepcopy(typed))):
             return name + where
-        return next(_find_defaults(first, given, set()), None)
+        return next(_find_defaults(first, passed, set()), None)
     return None
 
 
-def _find_defaults(value: Any, given: Any, seen: set[int]) -> Iterator[str]:
-    """Yield the fields in a value that a factory has generated, because ``given`` lacks them."""
-    given = untagged(given)
-    if has_fields(type(given)):
-        value = given
+def _find_defaults(value: Any, passed: Any, seen: set[int]) -> Iterator[str]:
+    """Yield the fields in a value that a factory has generated, because ``passed`` lacks them."""
+    passed = untagged(passed)
+    if has_fields(type(passed)):
+        value = passed
     if not _is_container(value) or id(value) in seen:
         return
     seen.add(id(value))
     if is_root_model(type(value)):
-        yield from _find_defaults(value.root, None if given is value else given, seen)
+        yield from _find_defaults(value.root, None if passed is value else passed, seen)
     elif has_fields(type(value)):
-        yield from _find_in_object(value, given if isinstance(given, Mapping) else {}, seen)
+        yield from _find_in_object(value, passed if isinstance(passed, Mapping) else {}, seen)
     else:
-        sources = chain(_items_of(given), repeat(None))
-        for item, source in zip(_items_of(value), sources, strict=False):
-            yield from _find_defaults(item, source, seen)
+        sources = chain(_elements(passed), repeat(None))
+        for element, source in zip(_elements(value), sources, strict=False):
+            yield from _find_defaults(element, source, seen)
 
 
-def _find_in_object(instance: Any, given: Arguments, seen: set[int]) -> Iterator[str]:
+def _find_in_object(instance: Any, passed: Arguments, seen: set[int]) -> Iterator[str]:
     kind = type(instance)
     state = state_of(instance)
     for name, info in input_fields(kind).items():
         keys = [name, *aliases_of(info)] if is_model(kind) else [name]
-        sources = [given[key] for key in keys if key in given]
+        sources = [passed[key] for key in keys if key in passed]
         # A dataclass doesn't remember which of its fields were passed.
         is_explicit = sources or (is_model(kind) and name in instance.model_fields_set)
         if not is_explicit and _has_factory(info) and _may_vary(state.get(name)):
@@ -153,17 +153,20 @@ def _find_in_object(instance: Any, given: Arguments, seen: set[int]) -> Iterator
 
 
 def _may_vary(default: Any) -> bool:
-    """Judge a factory by its value. Only a mutable constant needs a factory at all."""
+    """Guess from a factory's value whether its next call may return another one.
+
+    A constant needs a factory only if it is mutable, so any value but a container may vary.
+    """
     if not _is_container(default):
         return True
-    return any(isinstance(item, date | time | UUID) for item in _items_of(default))
+    return any(isinstance(element, date | time | UUID) for element in _elements(default))
 
 
 def _is_container(value: Any) -> bool:
     return isinstance(value, (dict, *COLLECTIONS)) or has_fields(type(value))
 
 
-def _items_of(value: Any) -> list[Any]:
+def _elements(value: Any) -> list[Any]:
     if isinstance(value, dict):
         return list(value.values())
     return list(value) if isinstance(value, COLLECTIONS) else []

@@ -62,9 +62,9 @@ def from_person(receiver: Receiver, arguments: Arguments, stored: Arguments) -> 
             value = edited(receiver, name, entered.data, former)
         else:
             # A pydantic schema converts its own input.
-            value = entered if is_model(receiver) else _tagged(receiver, name, entered)
+            value = entered if is_model(receiver) else _tag_plain_data(receiver, name, entered)
         is_changed = value != former
-        built = (rebuild_input if is_changed else rebuild)(receiver, name, _copy_of(value))
+        built = (rebuild_input if is_changed else rebuild)(receiver, name, _copy_if_typed(value))
         converted[name] = built if is_changed and get_settings().exact_types else value
     return converted
 
@@ -72,8 +72,8 @@ def from_person(receiver: Receiver, arguments: Arguments, stored: Arguments) -> 
 def reject_blind_edits(arguments: Arguments, stored: Arguments) -> None:
     """Raise InvalidPayload if a person has edited an object of which they saw only a part.
 
-    With its old generated key, a new payment would be dropped. With a new key, a corrected one
-    could be made twice.
+    The hidden part may be a generated idempotency key. If the edit kept it, a new payment would be
+    dropped as a duplicate. If it got a new one, a corrected payment could be made twice.
     """
     for name, entered in arguments.items():
         if has_hidden_state(former := stored.get(name)) and untagged(entered) != untagged(former):
@@ -87,13 +87,13 @@ def reject_blind_edits(arguments: Arguments, stored: Arguments) -> None:
 def from_schedule(receiver: Receiver, arguments: Arguments) -> dict[str, Any]:
     """Return the arguments that a schedule stores, or raise InvalidPayload."""
     stored = {}
-    for name, given in arguments.items():
-        value = to_storable(receiver, name, given)
+    for name, passed in arguments.items():
+        value = to_storable(receiver, name, passed)
         if isinstance(value, Typed):
             value = for_many_runs(receiver, name, value)
         elif not is_model(receiver):
-            value = _tagged(receiver, name, value)
-            rebuild_input(receiver, name, _copy_of(value))
+            value = _tag_plain_data(receiver, name, value)
+            rebuild_input(receiver, name, _copy_if_typed(value))
         stored[name] = value
     return stored
 
@@ -102,7 +102,7 @@ def from_scheduled_run(receiver: Receiver, arguments: Arguments) -> dict[str, An
     """Tag the data of a schedule that was saved without ``EXACT_TYPES``, or without the code."""
     if is_model(receiver):
         return dict(arguments)
-    return {name: _tagged(receiver, name, value) for name, value in arguments.items()}
+    return {name: _tag_plain_data(receiver, name, value) for name, value in arguments.items()}
 
 
 def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> dict[str, Any]:
@@ -117,7 +117,7 @@ def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> d
         if not catalog_of(annotation).has_objects:
             converted[name] = value
         elif not is_plain(Typed(value)) and not lacks_objects(value, annotation):
-            # It has returned the object itself.
+            # upcast has returned the object itself.
             converted[name] = value
             if former or is_added:
                 with suppress(InvalidPayload):
@@ -125,25 +125,25 @@ def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> d
         elif former or (is_added and classes_in(annotation)):
             converted[name] = edited(receiver, name, to_data(value), former)
         else:
-            converted[name] = _tagged(receiver, name, value)
+            converted[name] = _tag_plain_data(receiver, name, value)
     return converted
 
 
 def _find_renamed(data: Any, removed: list[Typed]) -> Typed | None:
     """Return the one removed argument that has this data, apart from added fields."""
-    found = [typed for typed in removed if typed.data == data]
-    if not found and isinstance(data, dict):
+    matches = [typed for typed in removed if typed.data == data]
+    if not matches and isinstance(data, dict):
         objects = [typed for typed in removed if isinstance(typed.data, dict)]
-        found = [typed for typed in objects if typed.data.items() <= data.items()]
-    return found[0] if len(found) == 1 else None
+        matches = [typed for typed in objects if typed.data.items() <= data.items()]
+    return matches[0] if len(matches) == 1 else None
 
 
-def _copy_of(value: Any) -> Any:
+def _copy_if_typed(value: Any) -> Any:
     """Protect data from a constructor that changes its input."""
     return deepcopy(value) if isinstance(value, Typed) else value
 
 
-def _tagged(receiver: Receiver, name: str, value: Any) -> Any:
+def _tag_plain_data(receiver: Receiver, name: str, value: Any) -> Any:
     """With ``EXACT_TYPES``, tag plain data that stands where the annotation needs an object."""
     if isinstance(value, Typed) or not lacks_objects(value, annotation_of(receiver, name)):
         return value

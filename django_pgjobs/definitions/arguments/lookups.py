@@ -40,10 +40,10 @@ from .text_lookups import TEXT_LOOKUPS
 #: A piece of SQL with its parameters.
 Sql: TypeAlias = tuple[str, tuple[Any, ...]]
 
-#: The ways from an argument to its data: a plain value, an object, and an object with notes.
+#: The paths from an argument to its data: for a plain value, an object, and an object with notes.
 _TO_DATA: Final = ((), (TYPED,), (TYPED, NOTED, "0"))
 
-#: An equal Decimal is found with up to this many places.
+#: A Decimal also matches equal ones with up to this many decimal places.
 _PLACES: Final = 20
 
 _TIMEDELTA: Final = re.compile(r'\{"\$timedelta": \[[-0-9, ]+\]\}')
@@ -123,7 +123,9 @@ class PayloadContains(DataContains):
         if keys and not _is_expression(self.rhs) and self.rhs is not None:
             return _part_contains(column, keys, self.rhs)
         if not keys and _is_arguments(self.rhs):
-            return _join("AND", [_has_argument(column, *item) for item in self.rhs.items()])
+            return _join(
+                "AND", [_has_argument(column, *argument) for argument in self.rhs.items()]
+            )
         return super().as_postgresql(compiler, connection)
 
 
@@ -149,22 +151,22 @@ def _split(expression: Any, compiler: SQLCompiler) -> tuple[Sql, list[str]]:
 
 
 def _equals(column: Sql, keys: Sequence[str], values: Sequence[Any]) -> Sql:
-    forms = [form for value in values for form in _forms_of(value, keys[0])]
+    forms = [form for value in values for form in _stored_forms(value, keys[0])]
     if len(keys) > 1:
         return _compare(_find(column, _paths(keys)), "=", forms)
     typed = [{TYPED: form} for form in forms]
-    found = _compare(_find(column, [keys]), "=", forms + typed)
+    matches = _compare(_find(column, [keys]), "=", forms + typed)
     if all(to_data(value) == value for value in values):
         # Only objects have notes. An index on the argument can't serve a search of those.
-        return found
+        return matches
     noted = _compare(_find(column, [[*keys, *_TO_DATA[-1]]]), "=", forms)
-    return _join("OR", [found, _or_false(noted)])
+    return _join("OR", [matches, _or_false(noted)])
 
 
 def _has_argument(column: Sql, name: str, value: Any) -> Sql:
     forms = [
         {name: stored}
-        for form in _forms_of(value, name)
+        for form in _stored_forms(value, name)
         for stored in (form, {TYPED: form}, {TYPED: {NOTED: [form]}})
     ]
     argument = _find(column, [[name]])
@@ -172,9 +174,9 @@ def _has_argument(column: Sql, name: str, value: Any) -> Sql:
 
 
 def _part_contains(column: Sql, keys: Sequence[str], value: Any) -> Sql:
-    forms = _forms_of(value, keys[0])
+    forms = _stored_forms(value, keys[0])
     if isinstance(value, COLLECTIONS):
-        members = _forms_of(list(value), keys[0])
+        members = _stored_forms(list(value), keys[0])
     else:
         # PostgreSQL finds a single number or string in an array. A UUID must be found there too.
         members = [] if isinstance(value, Mapping) else [[form] for form in forms]
@@ -199,7 +201,7 @@ def _has_durations(part: Sql, name: str, value: Any) -> list[Sql]:
     return [(f"strpos({sql}::text, %s) > 0", (*params, text)) for text in durations]
 
 
-def _forms_of(value: Any, name: str) -> list[Any]:
+def _stored_forms(value: Any, name: str) -> list[Any]:
     """Return the JSON values that may stand for a value.
 
     Raises:
@@ -255,7 +257,7 @@ def _find(column: Sql, paths: Sequence[Sequence[str]]) -> Sql:
     if len(paths[0]) == 1:
         return f"({sql} -> %s::text)", (*params, paths[0][0])
     values = ", ".join(f"{sql} #> %s::text[]" for _path in paths)
-    return f"coalesce({values})", tuple(one for path in paths for one in (*params, list(path)))
+    return f"coalesce({values})", tuple(param for path in paths for param in (*params, list(path)))
 
 
 def _compare(left: Sql, operator: str, forms: Iterable[Any]) -> Sql:

@@ -20,9 +20,9 @@ def mask(value: Any, name: object = "") -> Any:
         if isinstance(value, Typed):
             return Typed(mask(value.data, name))
         if isinstance(value, dict):
-            return {key: mask(item, key) for key, item in value.items()}
+            return {key: mask(part, key) for key, part in value.items()}
         if type(value) in {list, tuple, set, frozenset}:
-            return type(value)(mask(item, name) for item in value)
+            return type(value)(mask(part, name) for part in value)
         is_secret = isinstance(value, str) and find_suspect({str(name): value}) is not None
     except RecursionError:
         return REDACTED

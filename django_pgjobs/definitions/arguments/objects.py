@@ -80,7 +80,8 @@ def to_storable(
     catalog = catalog_of(annotation_of(function, name))
     if not catalog.has_objects or _stays_plain(function, name, value, catalog):
         return value
-    for problem in catalog.problems[:1]:
+    if catalog.problems:
+        problem = catalog.problems[0]
         report_inexact(function, name, f"may not arrive as it was passed: {problem}.")
     try:
         return _to_typed(function, name, value, catalog, is_result=is_result)
@@ -218,18 +219,18 @@ def edited(function: Callable[..., Any], name: str, data: Any, former: Any = Non
     notes = former.notes if isinstance(former, Typed) else {}
     if isinstance(former, Typed) and former.data == data:
         return Typed(data, notes)
-    kept: dict[str, Any] = {_LENIENT: True} if _LENIENT in notes else {}
+    new_notes: dict[str, Any] = {_LENIENT: True} if _LENIENT in notes else {}
     if get_settings().exact_types:
-        kept[_ENTERED] = True
+        new_notes[_ENTERED] = True
     patches = carry_patches(notes[_PATCHES], former.data, data) if _PATCHES in notes else []
     if patches:
-        kept[_PATCHES] = patches
+        new_notes[_PATCHES] = patches
     elif patches is None or notes.keys() & {_SNAPSHOT, _LOST}:
         if FINGERPRINT in notes or get_settings().exact_types:
-            kept[_LOST] = True
+            new_notes[_LOST] = True
         else:
             warn_of_inexact(function, name, "was edited, and lost attributes that aren't data.")
-    return Typed(data, kept)
+    return Typed(data, new_notes)
 
 
 def rebuild(
@@ -302,7 +303,7 @@ def _describe(error: Exception, catalog: Catalog) -> str:
     """Describe an error only in the words of the code: classes, fields and kinds of errors."""
     if isinstance(error, Misfit):
         return str(error)
-    if not (details := _details_of(error)):
+    if not (details := _pydantic_errors(error)):
         return f"constructing it raised {type(error).__name__}."
     problems = []
     for detail in details:
@@ -317,11 +318,14 @@ def without_values(error: Exception) -> str:
 
     It still has dict keys, and whatever a validator says.
     """
-    lines = [f"{'.'.join(map(str, item['loc']))}: {item['msg']}" for item in _details_of(error)]
+    lines = [
+        f"{'.'.join(map(str, detail['loc']))}: {detail['msg']}"
+        for detail in _pydantic_errors(error)
+    ]
     return "; ".join(lines) or str(error)
 
 
-def _details_of(error: Any) -> list[Any]:
+def _pydantic_errors(error: Any) -> list[Any]:
     # Other libraries' errors have an attribute of this name too.
     with suppress(AttributeError, TypeError):
         return list(error.errors(include_url=False, include_context=False, include_input=False))

@@ -26,12 +26,16 @@ _TYPED_GUARD: Final = {"$encrypted": ["needs django-pgjobs 0.9", ""]}
 #: For objects that 0.9 would rebuild differently, or not at all.
 _NOTED_GUARD: Final = {"$encrypted": ["needs django-pgjobs 0.10", ""]}
 
-_MAYBE: Final = re.compile("|".join(map(re.escape, COLLECTION_TAGS)))
+_MAY_HAVE_NEW_TAG: Final = re.compile("|".join(map(re.escape, COLLECTION_TAGS)))
 
 
 def needs_guard(text: str) -> bool:
     """Return whether an encoded payload or value has a type that old workers can't read."""
-    return "$" in text and _MAYBE.search(text) is not None and _has_new_tag(json.loads(text))
+    return (
+        "$" in text
+        and _MAY_HAVE_NEW_TAG.search(text) is not None
+        and _has_new_tag(json.loads(text))
+    )
 
 
 def _has_new_tag(encoded: Any) -> bool:
@@ -48,7 +52,9 @@ def _has_new_tag(encoded: Any) -> bool:
 
 def guard_payload(stored: str, plain: str) -> str:
     """Add the guard to a payload if necessary. ``plain`` is the payload before its encryption."""
-    if TYPED in plain and any(split_tag(one)[0] == TYPED for one in json.loads(plain).values()):
+    if TYPED in plain and any(
+        split_tag(value)[0] == TYPED for value in json.loads(plain).values()
+    ):
         is_new = any(f'"{tag}":' in plain for tag in (NOTED, PAIRS))
         return encode({GUARD_NAME: _NOTED_GUARD if is_new else _TYPED_GUARD} | json.loads(stored))
     return encode({GUARD_NAME: _GUARD} | json.loads(stored)) if needs_guard(plain) else stored

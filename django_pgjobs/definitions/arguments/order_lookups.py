@@ -33,7 +33,7 @@ class _WithinType:
             return comparison, params
         kind = "string" if isinstance(self.rhs, str) else "number"
         argument, argument_params = compiler.compile(self.lhs)
-        # None never matches, but excluding what is above a value still keeps it.
+        # A stored None never matches a filter(), but an exclude() keeps its job.
         sql = (
             f"CASE jsonb_typeof({argument}) WHEN '{kind}' THEN {comparison} "
             f"WHEN 'null' THEN nullif({comparison}, true) END"
@@ -62,8 +62,9 @@ class ArgumentRange(Range):
 
     @reads_arguments
     def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
-        for bound in self.rhs if isinstance(self.rhs, list | tuple) else ():
-            _check_comparable(bound)
+        if isinstance(self.rhs, list | tuple):
+            for bound in self.rhs:
+                _check_comparable(bound)
         return self.as_sql(compiler, connection)
 
 

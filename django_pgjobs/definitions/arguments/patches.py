@@ -86,9 +86,9 @@ class Comparison:
         if type(sent) is dict and not all(map(self._is_same, sent, built)):
             return False
         count = len(self.patches)
-        copies = _parts_of(built)
-        for step, item in _parts_of(sent).items():
-            if not self.compare(item, copies.get(step, ABSENT), [*path, step]):
+        copies = _parts_by_step(built)
+        for step, part in _parts_by_step(sent).items():
+            if not self.compare(part, copies.get(step, ABSENT), [*path, step]):
                 del self.patches[count:]
                 return False
         return True
@@ -98,55 +98,55 @@ class Comparison:
         patch: Patch = {_OWN: {}, _DERIVED: {}, _REPLACED: []}
         inputs = inputs_of(sent)
         copies = state_of(built)
-        for name, item in inputs.items():
+        for name, value in inputs.items():
             step = stored_name(type(sent), name)
-            if not self.compare(item, copies.get(name, ABSENT), [*path, step]):
+            if not self.compare(value, copies.get(name, ABSENT), [*path, step]):
                 with suppress(Misfit, RecursionError):
-                    patch[_OWN][name] = self._snapshots.take(item)
+                    patch[_OWN][name] = self._snapshots.take(value)
                     patch[_REPLACED].append(step)
-        for name, item in state_of(sent).items():
+        for name, value in state_of(sent).items():
             if name not in inputs and not self._only_inputs:
                 # What can't be stored is left to the constructor. The caller checks the result.
                 with suppress(Misfit, RecursionError):
-                    self._note(patch, type(sent), name, item, copies.get(name, ABSENT))
+                    self._add_attribute(patch, type(sent), name, value, copies.get(name, ABSENT))
         if is_model(type(sent)) and self._settings.exact_types:
             patch[_UNSET] = sorted(built.model_fields_set - sent.model_fields_set)
         if entries := {key: entry for key, entry in patch.items() if entry}:
             self.patches.append({_AT: path} | entries)
 
-    def _note(self, patch: Patch, kind: Any, name: str, item: Any, copy: Any) -> None:
+    def _add_attribute(self, patch: Patch, kind: Any, name: str, value: Any, copy: Any) -> None:
         """Add an attribute that isn't in the data."""
-        if id(item) in self._visited:
+        if id(value) in self._visited:
             return
-        is_derived = find_change(item, copy) is None
-        if is_derived and not self._is_pinned(kind, name, item):
+        is_derived = find_change(value, copy) is None
+        if is_derived and not self._is_pinned(kind, name, value):
             return
-        snapshot = self._snapshots.take(item, shared=self._visited)
+        snapshot = self._snapshots.take(value, shared=self._visited)
         # A constructor may read a secret from the settings, which must not be written to a row.
         omits_secrets = is_derived or (self._keeps_equal and self._settings.secrets == "refuse")
         if not (omits_secrets and is_suspect_text(encode_value({name: snapshot}, name))):
             patch[_DERIVED if is_derived else _OWN][name] = snapshot
 
-    def _is_pinned(self, kind: Any, name: str, item: Any) -> bool:
+    def _is_pinned(self, kind: Any, name: str, value: Any) -> bool:
         """Return whether to store an attribute that the constructor has reproduced."""
         is_field = name in field_names(kind)
         if not self._settings.exact_types and (is_model(kind) or not is_field):
             return False
         # Anything else may be shared with the rest of the process, like a client or a registry.
-        return isinstance(item, (*SCALARS, Enum)) or (is_field and is_plain(item))
+        return isinstance(value, (*SCALARS, Enum)) or (is_field and is_plain(value))
 
 
-def _parts_of(value: Any) -> dict[Any, Any]:
+def _parts_by_step(value: Any) -> dict[Any, Any]:
     """Return the parts of an object or of its data, by the steps of a path."""
     if has_fields(kind := type(value)):
-        return {stored_name(kind, name): item for name, item in state_of(value).items()}
+        return {stored_name(kind, name): part for name, part in state_of(value).items()}
     if isinstance(value, dict):
         # Not by position, because jsonb sorts keys.
-        return {_step_of(key): item for key, item in value.items()}
+        return {_path_step(key): part for key, part in value.items()}
     return dict(enumerate(value)) if isinstance(value, list | tuple) else {}
 
 
-def _step_of(key: Any) -> str:
+def _path_step(key: Any) -> str:
     data = to_data(key)
     return data if isinstance(data, str) else repr(data)
 
@@ -162,7 +162,7 @@ class _Paths:
         value = self._root
         for step in path:
             if id(value) not in self._parts:
-                self._parts[id(value)] = _parts_of(value)
+                self._parts[id(value)] = _parts_by_step(value)
             value = self._parts[id(value)].get(step, ABSENT)
         return value
 
@@ -194,9 +194,9 @@ def _restore_derived(
     for name, snapshot in patch.get(_DERIVED, {}).items():
         # The class may have lost the attribute, or its enum the member.
         with suppress(Misfit, ValueError):
-            item = snapshots.restore(snapshot)
-            if name in state and find_change(item, state[name]) is not None:
-                set_attribute(instance, name, item)
+            value = snapshots.restore(snapshot)
+            if name in state and find_change(value, state[name]) is not None:
+                set_attribute(instance, name, value)
 
 
 def adds_attributes(patch: Patch) -> bool:
@@ -219,20 +219,27 @@ def carry_patches(patches: list[Patch], old: Any, new: Any) -> list[Patch] | Non
     carried = []
     for patch in patches:
         path = patch[_AT]
-        first = before.find(path)
-        second = after.find(path)
-        # The items of a list may have changed places.
-        items = [path[: index + 1] for index, step in enumerate(path) if isinstance(step, int)]
-        is_found = isinstance(first, dict) and isinstance(second, dict)
-        if not (is_found and all(_agree(before.find(item), after.find(item)) for item in items)):
+        old_data = before.find(path)
+        new_data = after.find(path)
+        # The items of a list may have changed places, so check each one on the path.
+        list_paths = [
+            path[: index + 1] for index, step in enumerate(path) if isinstance(step, int)
+        ]
+        is_found = isinstance(old_data, dict) and isinstance(new_data, dict)
+        if not (
+            is_found
+            and all(
+                _agree(before.find(list_path), after.find(list_path)) for list_path in list_paths
+            )
+        ):
             if _OWN in patch:
                 return None
-        elif first == second:
+        elif old_data == new_data:
             carried.append(patch)
         elif _OWN in patch:
             for key in patch.get(_REPLACED, ()):
                 # Data alone didn't give this field's value, so it may not give the new one.
-                if first.get(key) != second.get(key, ABSENT):
+                if old_data.get(key) != new_data.get(key, ABSENT):
                     return None
             carried.append({_AT: path, _OWN: patch[_OWN]})
     return carried

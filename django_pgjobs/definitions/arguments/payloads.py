@@ -67,7 +67,7 @@ def encode_payload(
             reject_huge(arguments, max_bytes, setting)
             break
     text = encode(
-        {checked_text(name, (name,)): to_json(item, (name,)) for name, item in arguments.items()}
+        {checked_text(name, (name,)): to_json(value, (name,)) for name, value in arguments.items()}
     )
     size = len(text) if text.isascii() else len(text.encode())
     if size > max_bytes:
@@ -103,7 +103,8 @@ def _measure(value: Any, max_bytes: int) -> int:
     Nested lists that each contain the same list twice use little memory, but their encoded size
     grows exponentially.
     """
-    size, waiting = 0, [(value, 1)]
+    size = 0
+    waiting = [(value, 1)]
     while waiting:
         value, depth = waiting.pop()
         if type(value) not in _SMALL and not isinstance(value, _SIZED) and has_fields(type(value)):
@@ -113,8 +114,8 @@ def _measure(value: Any, max_bytes: int) -> int:
             if size > max_bytes + _FAR_TOO_LARGE:
                 break
             if not isinstance(value, str) and depth <= MAX_DEPTH:
-                items = value.values() if isinstance(value, dict) else value
-                waiting.extend((item, depth + 1) for item in items)
+                children = value.values() if isinstance(value, dict) else value
+                waiting.extend((child, depth + 1) for child in children)
     return size
 
 
@@ -140,8 +141,9 @@ def encode_bounded(value: Any, name: str, max_bytes: int, source: str) -> str:
             raise InvalidPayload(message, argument=error.argument) from None
         if (size := len(text.encode())) <= max_bytes:
             return text
+    at_least = "at least " if is_huge else ""
     raise PayloadTooLarge(
-        f"The {name} takes {'at least ' * is_huge}{size} bytes, more than the {max_bytes} "
+        f"The {name} takes {at_least}{size} bytes, more than the {max_bytes} "
         f"{source}. Store it in your own table and use its primary key.",
         size=size,
         limit=max_bytes,
@@ -181,7 +183,9 @@ def decode_payload(text: str, *, key_order: str | None = None) -> dict[str, Any]
             raise UndecodablePayload("The arguments of this job were erased.")
         return {name: from_json(value) for name, value in arguments.items()}
     except _UNDECODABLE as error:
-        raise UndecodablePayload(f"The payload cannot be decoded: {_kind_of(error)}.") from None
+        raise UndecodablePayload(
+            f"The payload cannot be decoded: {_describe_error(error)}."
+        ) from None
 
 
 def is_erased(payload: Mapping[str, Any]) -> bool:
@@ -199,7 +203,9 @@ def decode_stored(value: Any) -> Any:
     try:
         return from_json(value)
     except _UNDECODABLE as error:
-        raise UndecodablePayload(f"The value cannot be decoded: {_kind_of(error)}.") from None
+        raise UndecodablePayload(
+            f"The value cannot be decoded: {_describe_error(error)}."
+        ) from None
 
 
 def stored_forms(text: str) -> list[Any]:
@@ -221,7 +227,7 @@ def stored_forms(text: str) -> list[Any]:
     return [*forms, value] if is_plain else forms
 
 
-def _kind_of(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     """Describe a decoding error without the argument value that its message may quote."""
     is_harmless = type(error) in {json.JSONDecodeError, KeyError}
     return repr(error) if is_harmless else type(error).__name__

@@ -24,8 +24,8 @@ def encrypt_option(value: Any) -> Any:
 def names_to_encrypt(job: JobDefinition, names: Iterable[str], *, by_default: bool) -> list[str]:
     """Return which of ``names`` to encrypt. ``by_default`` applies if ``encrypt`` is not set.
 
-    Arguments that are used in keys stay unencrypted, because keys have to be compared. Those of a
-    Django task are stored together with its others, so they don't.
+    Arguments that are used in keys stay unencrypted, because keys have to be compared. A Django
+    task stores all its arguments together, so those in its keys are encrypted with the rest.
     """
     choice = by_default if job.encrypt is None else job.encrypt
     if choice is False:
@@ -73,7 +73,9 @@ def redact_problems(job: JobDefinition, signature: inspect.Signature) -> list[st
 
 
 def _name_problems(option: str, names: Iterable[str], signature: inspect.Signature) -> list[str]:
-    takes_any = any(one.kind is one.VAR_KEYWORD for one in signature.parameters.values())
+    takes_any = any(
+        parameter.kind is parameter.VAR_KEYWORD for parameter in signature.parameters.values()
+    )
     unknown = [name for name in names if name not in signature.parameters and not takes_any]
     if unknown:
         return [f"{option} lists {unknown[0]!r}, which is not a parameter of the handler."]
@@ -82,7 +84,7 @@ def _name_problems(option: str, names: Iterable[str], signature: inspect.Signatu
 
 def names_in_keys(job: JobDefinition) -> set[str]:
     """Return the arguments that a job's keys, costs and tenant are derived from."""
-    of_limits = [name for limit in job.limits for name in limit.arguments]
-    of_breaker = job.breaker.by if job.breaker else ()
-    of_tenant = [job.tenant_by] if job.tenant_by else []
-    return {*job.group_by, *(job.unique_by or ()), *of_limits, *of_breaker, *of_tenant}
+    limit_names = [name for limit in job.limits for name in limit.arguments]
+    breaker_names = job.breaker.by if job.breaker else ()
+    tenant_names = [job.tenant_by] if job.tenant_by else []
+    return {*job.group_by, *(job.unique_by or ()), *limit_names, *breaker_names, *tenant_names}

@@ -37,7 +37,7 @@ _SECRET: Final = re.compile(
 
 # A fast prefilter, because this runs on every enqueue. Patterns that start with a literal are
 # searched ten times faster, and the lookbehind runs only where the literal matches.
-_MAYBE: Final = (
+_PREFILTERS: Final = (
     re.compile(
         rf'":"(?:(?<=(?:ord|swd|ase|ret|key|ken|ial|als|ion)":")|{_PREFIXES})', re.IGNORECASE
     ),
@@ -65,7 +65,7 @@ def find_secret(payload: str) -> str | None:
     # Only strings can be secrets.
     if '":"' not in payload and "[" not in payload:
         return None
-    if not any(pattern.search(payload) for pattern in _MAYBE):
+    if not any(pattern.search(payload) for pattern in _PREFILTERS):
         return None
     arguments = json.loads(payload).items()
     return next((name for name, value in arguments if _SECRET.search(encode({name: value}))), None)
@@ -78,7 +78,7 @@ def has_secret_link(text: str) -> bool:
 
 def is_suspect_text(text: str) -> bool:
     """Return whether compact JSON, which may be incomplete, has a secret or a secret link."""
-    may_match = any(pattern.search(text) for pattern in _MAYBE)
+    may_match = any(pattern.search(text) for pattern in _PREFILTERS)
     return (may_match and _SECRET.search(text) is not None) or has_secret_link(text)
 
 

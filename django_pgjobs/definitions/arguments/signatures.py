@@ -105,13 +105,21 @@ def keywords_of(signature: inspect.Signature) -> tuple[str, ...] | None:
     """Return the parameter names if all of them can be passed by keyword."""
     by_name = {inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY}
     parameters = signature.parameters.values()
-    return tuple(signature.parameters) if {p.kind for p in parameters} <= by_name else None
+    return (
+        tuple(signature.parameters)
+        if {parameter.kind for parameter in parameters} <= by_name
+        else None
+    )
 
 
 def positionals_of(signature: inspect.Signature) -> tuple[str, ...] | None:
     """Return the parameter names if all of them can be passed by position."""
     parameters = signature.parameters.values()
-    return tuple(signature.parameters) if all(p.kind in _POSITIONAL for p in parameters) else None
+    return (
+        tuple(signature.parameters)
+        if all(parameter.kind in _POSITIONAL for parameter in parameters)
+        else None
+    )
 
 
 def flatten(bound: inspect.BoundArguments) -> dict[str, Any]:

@@ -48,7 +48,7 @@ _BUILT_IN: Final[dict[str, Any]] = {
 class Snapshots:
     """Takes and restores the snapshots of one argument, of at most ``budget`` values in all.
 
-    Those of a result may have fields that were removed since. See ``former_fields``.
+    The snapshot of a result may have fields that were removed since. See ``former_fields``.
     """
 
     def __init__(self, catalog: Catalog, budget: int = 0, *, is_result: bool = False) -> None:
@@ -67,9 +67,9 @@ class Snapshots:
         if self._budget < 0 or id(value) in shared:
             raise Misfit("it is too large, or refers to itself.")
         if kind in (list, tuple):
-            return kind(self.take(item, shared) for item in value)
+            return kind(self.take(part, shared) for part in value)
         if kind is dict and all(type(key) is str and key != _CLASS for key in value):
-            return {key: self.take(item, shared) for key, item in value.items()}
+            return {key: self.take(part, shared) for key, part in value.items()}
         if kind is dict:
             return {_CLASS: "dict", _CONTENT: self.take(list(map(list, value.items())), shared)}
         if kind in (set, frozenset):
@@ -115,11 +115,11 @@ class Snapshots:
         if type(snapshot) is not dict:
             return snapshot
         if _CLASS not in snapshot:
-            return {key: self.restore(item) for key, item in snapshot.items()}
+            return {key: self.restore(part) for key, part in snapshot.items()}
         kind = self._find_class(snapshot[_CLASS])
         if self._is_result and has_fields(kind):
             snapshot = _without_removed(kind, snapshot)
-        parts = {key: self.restore(item) for key, item in snapshot.items()}
+        parts = {key: self.restore(part) for key, part in snapshot.items()}
         if has_fields(kind):
             return _restore_object(kind, parts)
         if isinstance(kind, EnumType) or parts[_CLASS] in _BUILT_IN:
@@ -131,10 +131,10 @@ class Snapshots:
             return kind
         # It may have moved to another module.
         short = _without_module(name)
-        found = [kind for kind in self._classes.values() if kind.__qualname__ == short]
-        if len(found) != 1:
+        matches = [kind for kind in self._classes.values() if kind.__qualname__ == short]
+        if len(matches) != 1:
             raise Misfit(f"no annotation names the class {short}.")
-        return found[0]
+        return matches[0]
 
 
 def _without_module(name: str) -> str:
@@ -148,8 +148,8 @@ def _without_removed(kind: Any, snapshot: dict[str, Any]) -> dict[str, Any]:
     if not content.keys() > set(names):
         return snapshot
     removed = content.keys() - names
-    given = [name for name in snapshot.get(_GIVEN, ()) if name not in removed]
-    return snapshot | {_CONTENT: {name: content[name] for name in names}, _GIVEN: given}
+    fields_set = [name for name in snapshot.get(_GIVEN, ()) if name not in removed]
+    return snapshot | {_CONTENT: {name: content[name] for name in names}, _GIVEN: fields_set}
 
 
 def _restore_object(kind: Any, parts: dict[str, Any]) -> Any:
@@ -167,15 +167,15 @@ def _restore_object(kind: Any, parts: dict[str, Any]) -> Any:
     if getattr(kind, "__private_attributes__", None):
         object.__setattr__(instance, "__pydantic_private__", {})
     for name in names:
-        item = content[name] if name in content else _default_of(kind, name)
-        if item is not MISSING:
-            set_attribute(instance, name, item)
-    for name, item in parts.get(_OTHERS, {}).items():
-        set_attribute(instance, name, item)
+        value = content[name] if name in content else _field_default(kind, name)
+        if value is not MISSING:
+            set_attribute(instance, name, value)
+    for name, value in parts.get(_OTHERS, {}).items():
+        set_attribute(instance, name, value)
     return instance
 
 
-def _default_of(kind: Any, name: str) -> Any:
+def _field_default(kind: Any, name: str) -> Any:
     """Return the value of a field that was added after the snapshot was taken."""
     if not is_model(kind):
         field = next(field for field in fields(kind) if field.name == name)

@@ -21,7 +21,9 @@ def positional_names(function: Callable[..., Any]) -> list[str]:
         parameters = inspect.signature(function).parameters.values()
     except (NameError, TypeError, ValueError):
         return []
-    return [one.name for one in parameters if one.kind < one.VAR_POSITIONAL]
+    return [
+        parameter.name for parameter in parameters if parameter.kind < parameter.VAR_POSITIONAL
+    ]
 
 
 def name_arguments(

@@ -51,10 +51,12 @@ class _ByName(Func):
 def find_tasks(names: Iterable[str], job_names: Iterable[str]) -> dict[str, tuple[str, ...]]:
     """Map the Django tasks among a query's jobs to their positional parameters.
 
-    There are none if the filter's ``names`` spell out their stored form.
+    There are none if the filter's ``names`` are only ``args`` and ``kwargs``, the stored form.
     """
+    if set(names) <= set(WRAPPER):
+        return {}
     tasks = {}
-    for job_name in () if set(names) <= set(WRAPPER) else sorted(job_names):
+    for job_name in sorted(job_names):
         # A task has the same parameters on every backend, so don't register it for another.
         job = registry.load(job_name.partition("@")[0]) or registry.load(job_name)
         if isinstance(job, DjangoTaskDefinition):

@@ -71,7 +71,7 @@ def read_argument(function: Callable[..., Any], name: str, text: str, current: A
     """Read the text of one argument, or raise ParseError. ``function`` may be a schema."""
     if isinstance(current, Typed):
         return Typed(read_argument(function, name, text, current.data))
-    options = _options_of_argument(function, name, current)
+    options = _argument_types(function, name, current)
     if not options or text.startswith(f'{{"{TYPED}"'):
         return _guess(text)
     if type(current) in options and len(options) > 1:
@@ -79,7 +79,9 @@ def read_argument(function: Callable[..., Any], name: str, text: str, current: A
     if str in options and type(current) is not str:
         # In a union with str, 7 is a number, but 007 would lose its zeros.
         with suppress(ParseError):
-            value = _read(text, [one for one in options if one not in {str, types.NoneType}])
+            value = _read(
+                text, [option for option in options if option not in {str, types.NoneType}]
+            )
             if text_of(value) == text:
                 return value
     return _read(text, options)
@@ -91,7 +93,7 @@ def read_alternatives(function: Callable[..., Any], name: str, text: str) -> lis
     Unlike ``read_argument``, this doesn't guess. Where a string is allowed, text in double quotes
     is one, and "007" is nothing else, because no number is written that way.
     """
-    options = _options_of_argument(function, name) or [*_READERS, list, dict, types.NoneType]
+    options = _argument_types(function, name) or [*_READERS, list, dict, types.NoneType]
     if str not in options:
         return [_read(text, options)]
     with suppress(ParseError):
@@ -114,13 +116,11 @@ def read_alternatives(function: Callable[..., Any], name: str, text: str) -> lis
     return values
 
 
-def _options_of_argument(
-    function: Callable[..., Any], name: str, current: Any = None
-) -> list[Any]:
-    if options := _options_of(annotation_of(function, name)):
+def _argument_types(function: Callable[..., Any], name: str, current: Any = None) -> list[Any]:
+    if options := _readable_types(annotation_of(function, name)):
         return options
     parameter = read_signature(function).parameters.get(name)
-    return _options_of(type(parameter.default if parameter and current is None else current))
+    return _readable_types(type(parameter.default if parameter and current is None else current))
 
 
 def read_arguments(function: Callable[..., Any], values: Mapping[str, Any]) -> dict[str, Any]:
@@ -134,13 +134,16 @@ def read_arguments(function: Callable[..., Any], values: Mapping[str, Any]) -> d
     return arguments
 
 
-def _options_of(annotation: Any) -> list[Any]:
+def _readable_types(annotation: Any) -> list[Any]:
     """Return the members of a union, or the one type. Empty unless we can read all of them."""
     annotation = unwrapped(annotation)
-    origin, members = get_origin(annotation), get_args(annotation)
+    origin = get_origin(annotation)
+    members = get_args(annotation)
     if origin in {Union, types.UnionType}:
-        nested = [[one] if one is types.NoneType else _options_of(one) for one in members]
-        return [one for options in nested for one in options] if all(nested) else []
+        nested = [
+            [member] if member is types.NoneType else _readable_types(member) for member in members
+        ]
+        return [option for options in nested for option in options] if all(nested) else []
     kind = origin or annotation
     is_known = kind in (*_READERS, *_LISTS, dict, Mapping, Literal) or isinstance(kind, EnumType)
     return [annotation] if is_known else []
@@ -148,7 +151,7 @@ def _options_of(annotation: Any) -> list[Any]:
 
 def read_value(value: Any, annotation: Any) -> Any:
     """Convert a value from JSON to a plain annotated type, or raise ParseError."""
-    options = _options_of(annotation)
+    options = _readable_types(annotation)
     # A parameter with a default of None often lacks "| None".
     return _read(value, options) if options and not isinstance(value, Typed | None) else value
 
@@ -171,7 +174,8 @@ def _read(value: Any, options: list[Any]) -> Any:
 
 
 def _read_as(value: Any, annotation: Any) -> Any:
-    kind, members = get_origin(annotation) or annotation, get_args(annotation)
+    kind = get_origin(annotation) or annotation
+    members = get_args(annotation)
     if isinstance(value, EnteredFloat) and kind in (Decimal, int):
         return _READERS[kind](Decimal(value.text))
     if kind in _READERS:
@@ -183,11 +187,11 @@ def _read_as(value: Any, annotation: Any) -> Any:
         items = _split(value, member) if isinstance(value, str) else value
         if not isinstance(items, list | tuple | set | frozenset):
             raise _mismatch(value, "list")
-        return type(items)(read_value(item, member) for item in items)
+        return type(items)(read_value(element, member) for element in items)
     items = _decode(value) if isinstance(value, str) else value
     if not isinstance(items, dict):
         raise _mismatch(value, "dict")
-    return {key: read_value(item, member) for key, item in items.items()}
+    return {key: read_value(element, member) for key, element in items.items()}
 
 
 def _split(text: str, member: Any) -> Any:
@@ -199,7 +203,7 @@ def _split(text: str, member: Any) -> Any:
 
 
 def _choose(value: Any, choices: tuple[Any, ...]) -> Any:
-    values = [one.value if isinstance(one, Enum) else one for one in choices]
+    values = [choice.value if isinstance(choice, Enum) else choice for choice in choices]
     text = str(float(value) if isinstance(value, EnteredFloat) else value).strip()
     for fold in (str, str.casefold):
         for choice, plain in zip(choices, values, strict=True):
