@@ -37,7 +37,7 @@ class ScheduleTimes:
 
     def slots(self, after: datetime) -> Iterator[Slot]:
         """Yield every scheduled time after ``after``."""
-        slots = self.timetable.slots(self._from(after))
+        slots = self.timetable.slots(self._not_before_start(after))
         return takewhile(lambda slot: self.end_at is None or slot.at <= self.end_at, slots)
 
     def latest(
@@ -45,9 +45,9 @@ class ScheduleTimes:
     ) -> tuple[list[datetime], bool]:
         """Return the last ``limit`` scheduled times in (after, until], and whether that is all."""
         until = min(until, self.end_at or until)
-        return self.timetable.latest(after=self._from(after), until=until, limit=limit)
+        return self.timetable.latest(after=self._not_before_start(after), until=until, limit=limit)
 
-    def _from(self, after: datetime) -> datetime:
+    def _not_before_start(self, after: datetime) -> datetime:
         return after if self.start_at is None else max(after, self.start_at - _MICROSECOND)
 
 

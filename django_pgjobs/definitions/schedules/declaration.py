@@ -88,9 +88,10 @@ class ScheduleOptions:
         if not declares_overlap:
             object.__setattr__(self, "overlap", _Undeclared(Overlap.ALLOW.value))
         object.__setattr__(self, "tenant", tenant)
-        for problem in convert_durations(self, "every", "jitter", "expires"):
-            raise InvalidSchedule(problem)
-        # A cron expression may name the zone, and that of an interval contains the start.
+        if problems := convert_durations(self, "every", "jitter", "expires"):
+            raise InvalidSchedule(problems[0])
+        # Read the dates between the zone, which a cron expression may name, and the expression of
+        # an interval, which contains the start.
         zone = self.timezone if self.cron is None else read_timing(self.cron, self.timezone)[1]
         for name in ("start_at", "end_at"):
             object.__setattr__(self, name, read_date(name, getattr(self, name), zone))
@@ -98,8 +99,8 @@ class ScheduleOptions:
         object.__setattr__(self, "timezone", timezone)
         if self.cron is not None:
             object.__setattr__(self, "cron", expression)
-        for problem in _problems(self):
-            raise InvalidSchedule(problem)
+        if problems := _problems(self):
+            raise InvalidSchedule(problems[0])
 
     @property
     def declares_overlap(self) -> bool:
@@ -108,13 +109,14 @@ class ScheduleOptions:
 
 
 def one_at_a_time(*, declares_overlap: bool) -> bool | None:
-    """Return the value of that column for a schedule that is saved now."""
+    """Return the value of the column ``one_at_a_time`` for a schedule that is saved now."""
     return True if get_settings().strict_schedules and not declares_overlap else None
 
 
 def expression_of(options: ScheduleOptions) -> str:
     """Return the text that is stored for ``cron`` or ``every``, or raise InvalidSchedule."""
-    every, start_at = options.every, options.start_at
+    every = options.every
+    start_at = options.start_at
     if every is None and options.cron is not None:
         return options.cron
     if every is None or options.cron is not None:
@@ -252,10 +254,13 @@ def _problems(options: ScheduleOptions) -> list[str]:
 
 
 def _date_problems(options: ScheduleOptions) -> list[str]:
-    start, end = options.start_at, options.end_at
+    start = options.start_at
+    end = options.end_at
     if start is None or end is None:
         return []
     if bool(start.tzinfo) != bool(end.tzinfo):
         zone = zone_of(options.timezone or django_settings.TIME_ZONE)
-        start, end = (one if one.tzinfo else one.replace(tzinfo=zone) for one in (start, end))
+        start, end = (
+            bound if bound.tzinfo else bound.replace(tzinfo=zone) for bound in (start, end)
+        )
     return [f"end_at ({end}) is before start_at ({start})."] if end < start else []

@@ -46,9 +46,9 @@ class Translation:
 
 def translate(fields: Sequence[str]) -> list[Translation]:
     """Return the different things that a line means in the systems that accept it."""
-    found: dict[str, Translation] = {}
-    for system, second, five, year in _readings(fields):
-        ours = ["*" if one == "?" else one for one in five]
+    translations: dict[str, Translation] = {}
+    for system, second, common_fields, year in _readings(fields):
+        ours = ["*" if field == "?" else field for field in common_fields]
         try:
             if system == "Spring":
                 ours[4] = ",".join(map(_from_sunday_as_7, ours[4].split(",")))
@@ -57,13 +57,15 @@ def translate(fields: Sequence[str]) -> list[Translation]:
             expression = normalize_fields(ours if second in {"0", "00"} else [*ours, second])
         except CronError:
             continue
-        found[expression] = Translation(
-            f"{found[expression].system}/{system}" if expression in found else system,
+        translations[expression] = Translation(
+            f"{translations[expression].system}/{system}"
+            if expression in translations
+            else system,
             expression,
             years="" if year in {"*", "?"} else year,
             needs_both_days="*" not in {ours[2], ours[4]},
         )
-    return list(found.values())
+    return list(translations.values())
 
 
 def _readings(fields: Sequence[str]) -> list[tuple[str, str, Sequence[str], str]]:
@@ -82,22 +84,24 @@ def _readings(fields: Sequence[str]) -> list[tuple[str, str, Sequence[str], str]
     return [(system, fields[0], fields[1:], "*") for system in systems]
 
 
-def _from_sunday_as_7(item: str) -> str:
+def _from_sunday_as_7(part: str) -> str:
     """List the days of a step in Spring's week, or of a range from Sunday to Sunday."""
-    found = _SPAN.fullmatch(item.lower())
-    if found is None or not (found["last"] or found["step"]):
-        return item
+    span = _SPAN.fullmatch(part.lower())
+    if span is None or not (span["last"] or span["step"]):
+        return part
 
     def number(text: str) -> int:
         return WEEKDAY.number_of(text) or (0 if text.isdigit() else _WEEK)
 
-    first, last = 1 if found["first"] == "*" else number(found["first"]), _WEEK
-    if found["last"]:
-        first, last = first % _WEEK, number(found["last"])
-    days = [str(day % _WEEK) for day in range(first, last + 1, int(found["step"] or 1))]
+    first = 1 if span["first"] == "*" else number(span["first"])
+    last = _WEEK
+    if span["last"]:
+        first %= _WEEK
+        last = number(span["last"])
+    days = [str(day % _WEEK) for day in range(first, last + 1, int(span["step"] or 1))]
     if len(set(days)) == _WEEK:
         return "*"
-    return ",".join(dict.fromkeys(days)) if days and found["step"] else item
+    return ",".join(dict.fromkeys(days)) if days and span["step"] else part
 
 
 def _from_sunday_as_1(weekdays: str) -> str:
@@ -105,5 +109,5 @@ def _from_sunday_as_1(weekdays: str) -> str:
         return "6"
     # 0 becomes -1 and 8 becomes 9, which are invalid here as they are there.
     return _WEEKDAY_NUMBER.sub(
-        lambda one: "9" if one[0] == "8" else str(int(one[0]) - 1), weekdays
+        lambda match: "9" if match[0] == "8" else str(int(match[0]) - 1), weekdays
     )

@@ -51,9 +51,11 @@ def read_expression(expression: str) -> tuple[str, str | None]:
         )
     if len(expression) > _MAX_LENGTH:
         raise invalid(expression[:20] + "…", f"it has more than {_MAX_LENGTH} characters.")
-    text, zone = " ".join(expression.split()).partition(" # ")[0].strip(_QUOTES), None
-    if found := _ZONE.fullmatch(text):
-        zone, text = found[1].strip(_QUOTES), found[2].strip(_QUOTES)
+    text = " ".join(expression.split()).partition(" # ")[0].strip(_QUOTES)
+    zone = None
+    if match := _ZONE.fullmatch(text):
+        zone = match[1].strip(_QUOTES)
+        text = match[2].strip(_QUOTES)
     try:
         normalized = _normalize(text, prefix_of(zone))
     except CronError as error:
@@ -87,12 +89,16 @@ def _normalize(text: str, prefix: str) -> str:
         raise CronError(f"it has the character {odd!a}, which is not ASCII.")
     if _RANDOM.search(text):
         raise CronError("random (R) and hashed (H) fields are not allowed. Use jitter instead.")
-    if found := _AWS.fullmatch(text):
-        lines = [one for one in translate(found[1].split()) if one.system == "AWS"]
+    if match := _AWS.fullmatch(text):
+        lines = [
+            translation
+            for translation in translate(match[1].split())
+            if translation.system == "AWS"
+        ]
         problem = _describe(lines, prefix) or "remove cron(…) and the year. Sunday is 0 here."
         raise CronError(f"{problem} AWS uses UTC, unless the schedule names a time zone.")
     if len(text.split()) < _USUAL_FIELDS or text.startswith("@"):
-        raise CronError(_problem_of_short(text.split()))
+        raise CronError(_explain_short_line(text.split()))
     return _normalize_line(text.split(), prefix)
 
 
@@ -115,7 +121,7 @@ def _normalize_line(fields: Sequence[str], prefix: str) -> str:
     raise CronError(_explain_ending(fields, prefix) or problem)
 
 
-def _problem_of_short(fields: Sequence[str]) -> str:
+def _explain_short_line(fields: Sequence[str]) -> str:
     word = fields[0].lower() if fields else ""
     if word == "@reboot":
         return "there is no @reboot. Enqueue the job from your deploy script instead."
@@ -135,7 +141,8 @@ def _describe(translations: Sequence[Translation], prefix: str) -> str:
     if not translations:
         return ""
     lines = " or ".join(
-        f"{prefix + one.expression!r} (if it is from {one.system})" for one in translations
+        f"{prefix + translation.expression!r} (if it is from {translation.system})"
+        for translation in translations
     )
     differences = []
     if years := translations[0].years:
@@ -158,7 +165,8 @@ def _explain_ending(fields: Sequence[str], prefix: str) -> str:
         return str(error)
     name = re.sub("^(CRON_)?TZ=", "", rest.strip("()[]"))
     try:
-        prefix, problem = prefix_of(parse_time_zone(name).key), "the time zone comes first"
+        prefix = prefix_of(parse_time_zone(name).key)
+        problem = "the time zone comes first"
     except ParseError as error:
         if _ZONE_LIKE.fullmatch(name):
             return f"it ends with {rest!r}, but a time zone comes first, after CRON_TZ=. {error}"

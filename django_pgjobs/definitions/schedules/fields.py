@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-_ITEM: Final = re.compile(r"(?:\*|(?P<first>\w+)(?:-(?P<last>\w+))?)(?:/(?P<step>\d+))?")
+_PART: Final = re.compile(r"(?:\*|(?P<first>\w+)(?:-(?P<last>\w+))?)(?:/(?P<step>\d+))?")
 _NEAREST_WEEKDAY: Final = re.compile(r"(\d+)w|w(\d+)")
 _LAST_OF_MONTH: Final = re.compile(r"l(\w+)|(\w+)l")
 _SHORT_NAME: Final = 3
@@ -82,72 +82,75 @@ FIELDS: Final = (MINUTE, HOUR, DAY, MONTH, WEEKDAY, SECOND)
 
 def normalize_fields(texts: Sequence[str]) -> str:
     """Return the expression that has these five or six fields, or raise CronError."""
-    return " ".join(_field(field, text) for field, text in zip(FIELDS, texts, strict=False))
+    return " ".join(
+        _normalize_field(field, text) for field, text in zip(FIELDS, texts, strict=False)
+    )
 
 
-def _field(field: Field, text: str) -> str:
+def _normalize_field(field: Field, text: str) -> str:
     if text == "?" and field in {DAY, WEEKDAY}:
         return text
     if field is DAY and text.lower() == "lw":
         # In a shorter month, 31W is the weekday that is nearest to the last day.
         return "31W"
-    if field is DAY and (found := _NEAREST_WEEKDAY.fullmatch(text.lower())):
-        field.number_of(found[1] or found[2])
+    if field is DAY and (match := _NEAREST_WEEKDAY.fullmatch(text.lower())):
+        field.number_of(match[1] or match[2])
         return text
-    items = text.split(",")
-    if "" in items:
+    parts = text.split(",")
+    if "" in parts:
         raise field.error(text)
-    read = _weekdays if field is WEEKDAY else _values
-    return ",".join(_spelled_as(item, read(field, item.lower())) for item in items)
+    normalize = _normalize_weekdays if field is WEEKDAY else _normalize_values
+    return ",".join(_spelled_as(part, normalize(field, part.lower())) for part in parts)
 
 
 def _spelled_as(typed: str, normalized: str) -> str:
     return typed if typed.lower() == normalized.lower() else normalized
 
 
-def _weekdays(field: Field, item: str) -> str:
-    if found := _LAST_OF_MONTH.fullmatch(item):
+def _normalize_weekdays(field: Field, part: str) -> str:
+    if match := _LAST_OF_MONTH.fullmatch(part):
         try:
-            return f"L{field.number_of(found[1] or found[2])}"
+            return f"L{field.number_of(match[1] or match[2])}"
         except CronError:
-            raise field.error(item) from None
-    days, is_nth, week = item.partition("#")
+            raise field.error(part) from None
+    days, is_nth, week = part.partition("#")
     if not is_nth:
-        return _values(field, item)
+        return _normalize_values(field, part)
     if not (week.isdigit() and int(week) in _WEEKS) or not re.fullmatch(r"\w+(-\w+)?", days):
-        raise field.error(item)
-    return f"{_values(field, days)}#{week}"
+        raise field.error(part)
+    return f"{_normalize_values(field, days)}#{week}"
 
 
-def _values(field: Field, item: str) -> str:
+def _normalize_values(field: Field, part: str) -> str:
     """Normalize a value, a range or a step."""
-    if field is DAY and item == "l":
-        return item
-    found = _ITEM.fullmatch(item)
-    if found is None or (step := int(found["step"] or 1)) == 0 or found["first"] == "l":
-        raise field.error(item)
-    if found["first"] is None:
-        return item
-    first, size = field.number_of(found["first"]), len(field.cycle)
-    is_open = found["last"] is None and found["step"]
-    if is_open or (field is DAY and found["last"] == "l"):
+    if field is DAY and part == "l":
+        return part
+    match = _PART.fullmatch(part)
+    if match is None or (step := int(match["step"] or 1)) == 0 or match["first"] == "l":
+        raise field.error(part)
+    if match["first"] is None:
+        return part
+    first = field.number_of(match["first"])
+    size = len(field.cycle)
+    is_open = match["last"] is None and match["step"]
+    if is_open or (field is DAY and match["last"] == "l"):
         last = field.cycle[-1]
     else:
-        last = field.number_of(found["last"] or found["first"])
+        last = field.number_of(match["last"] or match["first"])
     if field is WEEKDAY and last != first:
         # As the start of a range, 7 is the Sunday that begins the week.
         first %= size
     # croniter reads a range of one value, such as 9-9, as the whole field.
     if first == last:
-        return _short(found["first"])
-    # Its versions disagree about steps in a range that wraps around, such as 22-4/3.
+        return _abbreviate_names(match["first"])
+    # croniter's versions disagree about steps in a range that wraps around, such as 22-4/3.
     if first > last and step > 1:
         start = field.cycle.start
         return ",".join(
-            str((one - start) % size + start) for one in range(first, last + size + 1, step)
+            str((value - start) % size + start) for value in range(first, last + size + 1, step)
         )
-    return _short(item)
+    return _abbreviate_names(part)
 
 
-def _short(text: str) -> str:
+def _abbreviate_names(text: str) -> str:
     return re.sub(r"([a-z]{3})[a-z]+", r"\1", text)

@@ -45,10 +45,12 @@ class Interval:
             raise CronError(f"the start must be in the years 1970 to 2999, not {self.start_at}.")
 
     def __str__(self) -> str:
-        text, rest = "@every ", self.every // _SECOND
+        text = "@every "
+        rest = self.every // _SECOND
         for unit, seconds in _UNITS.items():
             count, rest = divmod(rest, seconds)
-            text += f"{count}{unit}" if count else ""
+            if count:
+                text += f"{count}{unit}"
         if self.start_at is None:
             return text
         return f"{text} from {self.start_at.isoformat(timespec='seconds')}"
@@ -60,17 +62,17 @@ def read_interval(text: str) -> Interval | None:
     Raises:
         CronError: the interval or its start is invalid.
     """
-    found = _EVERY.fullmatch(text)
-    if found is None:
+    match = _EVERY.fullmatch(text)
+    if match is None:
         return None
-    duration = found["every"] or found["rate"]
+    duration = match["every"] or match["rate"]
     if not re.search(r"\d.*[a-z]", duration, re.IGNORECASE):
         raise CronError("an interval needs a number and a unit, such as '@every 5 minutes'.")
     try:
         every = parse_duration(duration)
     except ParseError as error:
         raise CronError(str(error)) from None
-    return Interval(every, read_start(found["start"]) if found["start"] else None)
+    return Interval(every, read_start(match["start"]) if match["start"] else None)
 
 
 def read_start(text: str) -> datetime:

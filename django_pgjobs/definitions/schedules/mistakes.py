@@ -26,20 +26,20 @@ def find_mistakes(expression: str) -> list[str]:
     if read_interval(normalized):
         return []
     fields = fields_of(normalized)
-    return list(_of_dialects(normalized.split(), prefix_of(zone))) or [
-        *_of_steps(fields),
-        *_of_minutes(fields),
-        *_of_days(fields),
+    return list(_dialect_warnings(normalized.split(), prefix_of(zone))) or [
+        *_step_warnings(fields),
+        *_minute_warnings(fields),
+        *_day_warnings(fields),
     ]
 
 
 def even_step(field: Field, text: str) -> int | None:
     """Return the n of ``*/n`` if the field's values are always that far apart."""
-    found = re.fullmatch(r"\*/(\d+)", text)
-    return int(found[1]) if found and len(field.cycle) % int(found[1]) == 0 else None
+    match = re.fullmatch(r"\*/(\d+)", text)
+    return int(match[1]) if match and len(field.cycle) % int(match[1]) == 0 else None
 
 
-def _of_dialects(fields: Sequence[str], prefix: str) -> Iterator[str]:
+def _dialect_warnings(fields: Sequence[str], prefix: str) -> Iterator[str]:
     if len(fields) < len(FIELDS) or set(fields) == {"*"}:
         return
     first, _hour, day, _month, weekday, last = fields
@@ -47,14 +47,14 @@ def _of_dialects(fields: Sequence[str], prefix: str) -> Iterator[str]:
     has_weekdays = (first, weekday) == ("0", "*") and (day, last) != ("*", "0")
     # A step of more than three is likely to be meant as seconds.
     has_weekdays = has_weekdays and not re.search(r"/(?![123]\b)", last)
-    others = translate(fields) if last == "*" or has_weekdays else []
-    if last != "*" and not others:
+    translations = translate(fields) if last == "*" or has_weekdays else []
+    if last != "*" and not translations:
         return
     text = _("The sixth field is seconds, so this runs at second %(second)s of minute %(minute)s.")
     sentences = [text % {"second": last.replace("*", "0-59"), "minute": first}]
-    for other in others:
-        values = {"system": other.system, "expression": prefix + other.expression}
-        if other.needs_both_days:
+    for translation in translations:
+        values = {"system": translation.system, "expression": prefix + translation.expression}
+        if translation.needs_both_days:
             text = _("If the line is from %(system)s, it has no equivalent here.")
             sentences += [text % values, _either_day()]
         else:
@@ -63,12 +63,12 @@ def _of_dialects(fields: Sequence[str], prefix: str) -> Iterator[str]:
     yield " ".join(sentences)
 
 
-def _of_steps(fields: Sequence[str]) -> Iterator[str]:
+def _step_warnings(fields: Sequence[str]) -> Iterator[str]:
     for field, text in zip(FIELDS, fields, strict=False):
-        found = re.fullmatch(r"(?:\*|\d+|(\d+)-(\d+))/(\d+)", text)
-        if found is None or (found[1] and int(found[2]) - int(found[1]) + 1 < len(field.cycle)):
+        match = re.fullmatch(r"(?:\*|\d+|(\d+)-(\d+))/(\d+)", text)
+        if match is None or (match[1] and int(match[2]) - int(match[1]) + 1 < len(field.cycle)):
             continue
-        if _is_uneven(field, step := int(found[3])):
+        if _is_uneven(field, step := int(match[3])):
             warning = _(
                 "The runs of '%(text)s' are not always %(step)d apart, because a step starts "
                 "again at the end of its field."
@@ -86,7 +86,7 @@ def _is_uneven(field: Field, step: int) -> bool:
     return step > _WEEK if field is WEEKDAY else len(field.cycle) % step != 0
 
 
-def _of_minutes(fields: Sequence[str]) -> Iterator[str]:
+def _minute_warnings(fields: Sequence[str]) -> Iterator[str]:
     minute, hour = fields[:2]
     if minute == "*" and len(fields) < len(FIELDS) and re.fullmatch(r"\d+|\*/\d+", hour):
         yield _(
@@ -94,8 +94,9 @@ def _of_minutes(fields: Sequence[str]) -> Iterator[str]:
         ) % {"expression": " ".join(["0", *fields[1:]])}
 
 
-def _of_days(fields: Sequence[str]) -> Iterator[str]:
-    day, weekday = fields[2], fields[4]
+def _day_warnings(fields: Sequence[str]) -> Iterator[str]:
+    day = fields[2]
+    weekday = fields[4]
     if "*" in {day, weekday} or "w" in day or re.search("#|l", weekday):
         return
     span = re.fullmatch(r"(\d+)-(\d+)", day)

@@ -146,14 +146,14 @@ def firing_of(
     if missed is not None:
         slots = [missed_slot.isoformat() for missed_slot in missed.slots]
         meta[MISSED] = {"count": len(slots), "is_all": missed.is_all, "slots": slots}
-    own = [schedule for schedule in declared if schedule.name == schedule_name]
-    if own and definition and (order := _declared_order(own, definition, payload)):
+    same_name = [schedule for schedule in declared if schedule.name == schedule_name]
+    if same_name and definition and (order := _declared_order(same_name, definition, payload)):
         meta[KEY_ORDER] = order
     options: dict[str, Any] = {"priority": 0, **asdict(defaults)}
-    for name in fields_of(DECLARED) if definition else ():
-        if (value := getattr(definition, name)) is not None:
-            options[name] = value
     if definition:
+        for name in fields_of(DECLARED):
+            if (value := getattr(definition, name)) is not None:
+                options[name] = value
         payload = decrypt_for_keys(
             payload, definition.key_arguments, job_name=definition.name, tenant_id=tenant_id
         )
@@ -162,7 +162,7 @@ def firing_of(
         slot_at=slot,
         jitter=jitter,
         group_key=definition.group_of(payload) if definition else None,
-        idempotency_key=_key_of(definition, payload),
+        idempotency_key=_idempotency_key(definition, payload),
         meta=encode(meta),
         **options,
     )
@@ -184,7 +184,7 @@ def _declared_order(
     return None
 
 
-def _key_of(definition: JobDefinition | None, payload: str) -> str | None:
+def _idempotency_key(definition: JobDefinition | None, payload: str) -> str | None:
     # A scheduled run must not be postponed, so the job of a debounced definition gets no key.
     if definition is None or definition.debounce is not None:
         return None

@@ -23,8 +23,9 @@ logger = logging.getLogger("django_pgjobs")
 def definition_to_declare(task: Task) -> JobDefinition:
     """Return the definition for a task's schedule in the code, whatever the task's backend.
 
-    An error would stop a site whose tests use another backend. Without the schedule, a mistake in
-    ``TASKS`` would lose runs unseen. So it is declared, and its jobs wait as unknown ones.
+    Raising an error would stop a site whose tests use another backend. Skipping the schedule would
+    silently lose runs after a mistake in ``TASKS``. So it is declared, and its jobs wait as jobs
+    that no worker knows.
     """
     if runs_as_job(task):
         definition: JobDefinition = definition_of(task, InvalidSchedule)
@@ -41,7 +42,7 @@ def definition_to_declare(task: Task) -> JobDefinition:
 
 
 def _stored_form(args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None) -> None:
-    """Have the signature of a task's handler, for a definition that is never registered."""
+    """A stub with the signature of a task's handler, for a definition that is never registered."""
 
 
 def schedule_options_of(

@@ -80,18 +80,19 @@ class Timetable(ABC):
         Raises:
             InvalidSchedule: the expression is not due within 50 years.
         """
-        found = list(islice(self._until(after, until), limit + 1))
-        if len(found) <= limit:
-            return found, True
+        times = list(islice(self._times_between(after, until), limit + 1))
+        if len(times) <= limit:
+            return times, True
         # Search a window at the end, as long as the first results spanned. Double it as needed.
-        step, found = found[-1] - found[0], []
-        while len(found) < limit:
+        step = times[-1] - times[0]
+        times = []
+        while len(times) < limit:
             start = max(after, until - step)
-            found = list(deque(self._until(start, until), maxlen=limit))
+            times = list(deque(self._times_between(start, until), maxlen=limit))
             step *= 2
-        return found, False
+        return times, False
 
-    def _until(self, after: datetime, until: datetime) -> Iterator[datetime]:
+    def _times_between(self, after: datetime, until: datetime) -> Iterator[datetime]:
         return takewhile(lambda at: at <= until, (slot.at for slot in self.slots(after)))
 
 
@@ -119,9 +120,13 @@ class CronTimetable(Timetable):
     _cron: Any
 
     def next(self, after: datetime) -> Slot:
-        return self._next_of_all(after) if self.is_hourly else self._next_of_named(after)
+        return (
+            self._next_for_every_hour(after)
+            if self.is_hourly
+            else self._next_for_specific_hours(after)
+        )
 
-    def _next_of_named(self, after: datetime) -> Slot:
+    def _next_for_specific_hours(self, after: datetime) -> Slot:
         wall, fold, change = self._read_clock(after)
         if change and fold:
             # All repeated times were already due at their first occurrence.
@@ -133,7 +138,7 @@ class CronTimetable(Timetable):
             if at > after:
                 return Slot(at, wall, change)
 
-    def _next_of_all(self, after: datetime) -> Slot:
+    def _next_for_every_hour(self, after: datetime) -> Slot:
         wall, fold, change = self._read_clock(after)
         following = self._next_wall(wall)
         if change and not fold and following >= change.end:
@@ -160,7 +165,7 @@ class CronTimetable(Timetable):
         return _search(self._cron, self.expression, wall.replace(microsecond=0))
 
 
-# Thousands of tenants' schedules ask the same in the same second, and croniter is slow.
+# Thousands of tenants' schedules make the same search in the same second, and croniter is slow.
 @lru_cache(maxsize=1024)
 def _search(cron: Any, expression: str, wall: datetime) -> datetime:
     from croniter import CroniterError  # noqa: PLC0415
@@ -181,7 +186,7 @@ def read_timetable(expression: str, timezone: str | tzinfo) -> Timetable:
         InvalidSchedule: the expression or time zone is invalid, or the expression is never due.
     """
     normalized, zone = read_timing(expression, zone_of(timezone))
-    return _read(normalized, zone_of(zone))
+    return _build_timetable(normalized, zone_of(zone))
 
 
 def read_timing(expression: str, timezone: str | tzinfo | None) -> tuple[str, str | None]:
@@ -197,17 +202,17 @@ def read_timing(expression: str, timezone: str | tzinfo | None) -> tuple[str, st
         raise invalid(expression, f"{problem} Remove one of them.")
     zone = zones[0] if zones else None
     # Settings are not read while jobs are imported. Django validates TIME_ZONE itself.
-    _read(normalized, zone_of(zone or "UTC"))
+    _build_timetable(normalized, zone_of(zone or "UTC"))
     return normalized, zone
 
 
 @lru_cache(maxsize=1024)
-def _read(expression: str, zone: ZoneInfo) -> Timetable:
+def _build_timetable(expression: str, zone: ZoneInfo) -> Timetable:
     if (interval := read_interval(expression)) is not None:
         first = interval.start_at or _EPOCH
         first = first.astimezone(UTC) if first.tzinfo else instant_of(first, zone)
         return IntervalTimetable(expression, zone, interval.every, first)
-    # It is slow to import, and many projects have no cron schedule.
+    # croniter is slow to import, and many projects have no cron schedule.
     from croniter import CroniterError, CroniterUnsupportedSyntaxError, croniter  # noqa: PLC0415
 
     try:
@@ -276,20 +281,22 @@ def instant_of(wall: datetime, zone: ZoneInfo, *, fold: int = 0) -> datetime:
 
 def change_at(wall: datetime, zone: ZoneInfo) -> ClockChange | None:
     """Return the change that skips or repeats the naive local time ``wall``, if any."""
-    one = wall.replace(tzinfo=zone, fold=0, microsecond=0)
-    first, second = _offset(one), _offset(one.replace(fold=1))
-    if first == second:
+    local = wall.replace(tzinfo=zone, fold=0, microsecond=0)
+    # For skipped and repeated times alike, fold 0 has the offset before the change.
+    before = _offset(local)
+    after = _offset(local.replace(fold=1))
+    if before == after:
         return None
-    naive = one.replace(tzinfo=None)
-    # In both cases fold 0 means the offset before the change, and fold 1 the one after it.
-    earlier, later = sorted((naive - first, naive - second))
+    naive = local.replace(tzinfo=None)
+    # Find the second of the change by binary search.
+    earlier, later = sorted((naive - before, naive - after))
     while later - earlier > _SECOND:
         middle = earlier + (later - earlier) // _SECOND // 2 * _SECOND
-        if _offset(middle.replace(tzinfo=UTC).astimezone(zone)) == first:
+        if _offset(middle.replace(tzinfo=UTC).astimezone(zone)) == before:
             earlier = middle
         else:
             later = middle
-    return ClockChange(later.replace(tzinfo=UTC), first, second)
+    return ClockChange(later.replace(tzinfo=UTC), before, after)
 
 
 def _offset(local: datetime) -> timedelta:
