@@ -51,6 +51,8 @@ class LimitExhausted(Snooze):
 def exhaustion_in(error: BaseException) -> LimitExhausted | None:
     """Return the exhaustion that ``error`` is, or the longest in a group that has nothing else."""
     if isinstance(error, BaseExceptionGroup):
-        found = [exhaustion_in(one) for one in error.exceptions]
-        return max(filter(None, found), key=lambda one: one.delay) if all(found) else None
+        members = [exhaustion_in(member) for member in error.exceptions]
+        if not all(members):
+            return None
+        return max(filter(None, members), key=lambda exhaustion: exhaustion.delay)
     return error if isinstance(error, LimitExhausted) else None

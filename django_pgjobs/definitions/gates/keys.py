@@ -35,7 +35,7 @@ LONGEST: Final = 200
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, sort_keys=True, separators=(",", ":"))
 
 _ID: Final = re.compile("0|[1-9][0-9]{0,18}")
-_OF_TENANT: Final = re.compile("tenant (-?[0-9]{1,19})(?:,|$)")
+_TENANT_PREFIX: Final = re.compile("tenant (-?[0-9]{1,19})(?:,|$)")
 
 
 def names_of(value: Any) -> Any:
@@ -76,7 +76,7 @@ def _canonical_value(encoded: Any) -> Any:
 
 
 def _canonical_object(encoded: Any) -> Any:
-    """Equal objects have the same key, whatever other state their notes hold."""
+    """Normalize an object by its data and fingerprint, so that equal objects get the same key."""
     match split_tag(encoded):
         case tag, [data, dict(notes)] if tag == NOTED:
             key = canonical(data)
@@ -95,13 +95,13 @@ def _with_canonical_members(encoded: Any) -> Any:
     if tag == PAIRS:
         return {PAIRS: sorted(map(_with_canonical_members, content), key=_ENCODER.encode)}
     if tag == TUPLE:
-        content = [_canonical_member(item) for item in content]
+        content = [_canonical_member(member) for member in content]
     elif tag == INT_KEYS:
-        content = {key: _canonical_member(item) for key, item in content.items()}
+        content = {key: _canonical_member(member) for key, member in content.items()}
     elif isinstance(content, list):
-        content = [_with_canonical_members(item) for item in content]
+        content = [_with_canonical_members(member) for member in content]
     elif isinstance(content, dict):
-        content = {key: _with_canonical_members(item) for key, item in content.items()}
+        content = {key: _with_canonical_members(member) for key, member in content.items()}
     return {tag: content} if tag else content
 
 
@@ -135,7 +135,7 @@ def shared_key(
 
 def split_key(key: str) -> tuple[int | None, str]:
     """Return the tenant in a ``shared_key``, if it has one, and the part for its arguments."""
-    match = _OF_TENANT.match(key)
+    match = _TENANT_PREFIX.match(key)
     return (int(match[1]), key[match.end() :]) if match else (None, key)
 
 
@@ -148,10 +148,10 @@ def shortened(key: str) -> str:
 def encoded_arguments(payload: str, defaults: Mapping[str, Any]) -> dict[str, Any]:
     """Return a payload's encoded arguments plus defaults. Only the defaults if it is malformed."""
     try:
-        given = json.loads(payload)
+        arguments = json.loads(payload)
     except (ValueError, RecursionError):
-        given = None
-    return {**defaults, **given} if isinstance(given, dict) else dict(defaults)
+        arguments = None
+    return {**defaults, **arguments} if isinstance(arguments, dict) else dict(defaults)
 
 
 def encoded_defaults(signature: inspect.Signature, names: Iterable[str]) -> dict[str, Any]:
@@ -161,7 +161,9 @@ def encoded_defaults(signature: inspect.Signature, names: Iterable[str]) -> dict
         InvalidPayload: the handler has no such parameter, or its default cannot be stored.
     """
     parameters = signature.parameters
-    takes_any = any(one.kind is inspect.Parameter.VAR_KEYWORD for one in parameters.values())
+    takes_any = any(
+        parameter.kind is inspect.Parameter.VAR_KEYWORD for parameter in parameters.values()
+    )
     defaults = {}
     for name in names:
         if name not in parameters and not takes_any:
@@ -170,8 +172,8 @@ def encoded_defaults(signature: inspect.Signature, names: Iterable[str]) -> dict
                 "breaker refers to it."
             )
         default = parameters[name].default if name in parameters else None
-        is_given = default is not inspect.Parameter.empty
-        defaults[name] = encoded_argument(default if is_given else None, name)
+        has_default = default is not inspect.Parameter.empty
+        defaults[name] = encoded_argument(default if has_default else None, name)
     return defaults
 
 

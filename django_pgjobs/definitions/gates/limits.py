@@ -68,7 +68,7 @@ class Limit:
     def __post_init__(self) -> None:
         make_plain(self)
         object.__setattr__(self, "by", names_of(self.by))
-        for problem in _problems(self):
+        if problem := next(_problems(self), None):
             raise InvalidHandler(f"Invalid limit {self.name!r}: {problem}")
         value = self.at_a_time if self.concurrency == self._original else self.concurrency
         for name in ("concurrency", "at_a_time", "_original"):
@@ -76,8 +76,8 @@ class Limit:
 
     def _restore(self, state: list[Any]) -> None:
         # A pickle may lack the last two fields, which both repeat concurrency.
-        for one, value in zip(fields(self), [*state, state[1], state[1]], strict=False):
-            object.__setattr__(self, one.name, value)
+        for attribute, value in zip(fields(self), [*state, state[1], state[1]], strict=False):
+            object.__setattr__(self, attribute.name, value)
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -87,9 +87,10 @@ class Limit:
     @property
     def declared(self) -> DeclaredLimit:
         """The values that are stored in the limits table."""
-        periods = [(getattr(self, name), period) for name, period in _PERIODS.items()]
-        per_period, period = next((one for one in periods if one[0] is not None), (None, None))
-        return DeclaredLimit(self.name, self.concurrency, per_period, period)
+        for option, period in _PERIODS.items():
+            if (per_period := getattr(self, option)) is not None:
+                return DeclaredLimit(self.name, self.concurrency, per_period, period)
+        return DeclaredLimit(self.name, self.concurrency, None, None)
 
     def gate_of(self, tenant_id: int, arguments: Mapping[str, Any]) -> str:
         """Return the name of the gate for a job with this tenant and these encoded arguments."""

@@ -44,13 +44,13 @@ def unique_problems(options: JobDefinition) -> list[str]:
     durations = {
         name: getattr(options, name) for name in ("unique_for", "debounce", "debounce_at_most")
     }
-    given = {name: value for name, value in durations.items() if value is not None}
+    declared = {name: value for name, value in durations.items() if value is not None}
     problems = [
         f"{name} must be a positive duration of at most 36525 days, not {short_repr(value)}."
-        for name, value in given.items()
+        for name, value in declared.items()
         if not (isinstance(value, timedelta) and timedelta(0) < value <= LONGEST_DURATION)
     ]
-    if names is None and ("unique_for" in given or "debounce" in given):
+    if names is None and ("unique_for" in declared or "debounce" in declared):
         problems.append("set unique_by to the arguments to compare: the handler takes **kwargs.")
     if options.unique_for is not None and options.debounce is not None:
         problems.append("unique_for cannot be combined with debounce.")
