@@ -48,7 +48,7 @@ def tenant_of_arguments(job: JobDefinition, arguments: Mapping[str, Any]) -> int
         InvalidPayload: the argument is missing, or can't be a tenant.
     """
     name = job.tenant_by
-    if name is None or (value := _value_of(job, name, arguments)) is None:
+    if name is None or (value := _argument_or_default(job, name, arguments)) is None:
         return 0
     if isinstance(value, str):
         tenant = _read_text(plain(value), annotation_of(job.receiver, name))
@@ -85,7 +85,7 @@ def tenant_after_edit(
     return tenant_of_arguments(job, after)
 
 
-def _value_of(job: JobDefinition, name: str, arguments: Mapping[str, Any]) -> Any:
+def _argument_or_default(job: JobDefinition, name: str, arguments: Mapping[str, Any]) -> Any:
     if name in arguments:
         value = arguments[name]
         return value.data if isinstance(value, Typed) else value

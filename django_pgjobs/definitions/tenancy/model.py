@@ -63,7 +63,10 @@ def find_keys(model: Any, ids: Collection[int], *, now: float) -> dict[int, Any]
 
 @lru_cache(1)
 def _missing_ids(model: Any, minute: float) -> set[int]:
-    """Return the ids that had no row in this minute. A deleted tenant costs one search in each."""
+    """Return the set in which the caller collects the ids that had no row in this minute.
+
+    The cache starts a new set each minute, so a deleted tenant costs one query a minute.
+    """
     return set()
 
 

@@ -1,7 +1,7 @@
 """Store a tenant's key with its schedules.
 
-The column is no field of the model, whose queries would then fail before ``migrate``, as in a
-project's data migration that creates a schedule.
+The column is not a field of the model. Otherwise the model's queries would fail until ``migrate``
+has added it, as in a project's data migration that creates a schedule.
 """
 
 from __future__ import annotations
