@@ -23,11 +23,16 @@ from .gates.keys import encoded_arguments, named_key
 
 def list_declarations(definitions: Iterable[JobDefinition]) -> list[Declaration]:
     """Return the row to store for each current and former job name."""
-    return [_declaration_of(one, name) for one in definitions for name in one.names]
+    return [
+        _build_declaration(definition, name)
+        for definition in definitions
+        for name in definition.names
+    ]
 
 
-def _declaration_of(definition: JobDefinition, name: str) -> Declaration:
-    settings, attempts = get_settings(), _attempts_of(definition)
+def _build_declaration(definition: JobDefinition, name: str) -> Declaration:
+    settings = get_settings()
+    attempts = _max_attempts(definition)
     if not settings.sql_declared_options:
         return Declaration(job_name=name, max_attempts=1 if attempts == 1 else None)
     # With a key, the waiting job of a debounced definition would swallow the newer arguments.
@@ -45,11 +50,11 @@ def _declaration_of(definition: JobDefinition, name: str) -> Declaration:
         unique_for=f"{period.total_seconds():f} s" if (period := definition.unique_for) else None,
         unique_by=unique_by,
         group_by=definition.group_by or None,
-        key_defaults=json.dumps({one: defaults[one] for one in names}),
+        key_defaults=json.dumps({argument: defaults[argument] for argument in names}),
     )
 
 
-def _attempts_of(definition: JobDefinition) -> int:
+def _max_attempts(definition: JobDefinition) -> int:
     return definition.max_attempts or get_settings().default_max_attempts
 
 
@@ -81,6 +86,6 @@ def settle_attempts(job: ClaimedJob, definition: JobDefinition | None) -> None:
     Its row changes when the start is recorded, before the handler is called.
     """
     is_provisional = read_entry(job.meta, PROVISIONAL_ATTEMPTS) is not None
-    if is_provisional and definition is not None and _attempts_of(definition) == 1:
+    if is_provisional and definition is not None and _max_attempts(definition) == 1:
         job.attempt = 1
         job.max_attempts = 1

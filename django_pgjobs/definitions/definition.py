@@ -147,7 +147,7 @@ class JobDefinition:
         object.__setattr__(self, "former_names", _plain_names(self.former_names))
         check_function(self.name, self.function)
         object.__setattr__(self, "receiver", self.schema or self.function)
-        signature, context_parameter = _signature_of(self)
+        signature, context_parameter = _enqueue_signature(self)
         check_signature(self.name, signature)
         is_unlimited = self.timeout is None and self.progress_timeout is None
         object.__setattr__(self, "_takes_default_timeout", is_unlimited)
@@ -229,9 +229,9 @@ class JobDefinition:
     def parameters(self) -> tuple[str, ...] | None:
         """The names of the handler's parameters, or None if it takes ``**kwargs``."""
         parameters = self.signature.parameters.values()
-        if any(one.kind is inspect.Parameter.VAR_KEYWORD for one in parameters):
+        if any(parameter.kind is inspect.Parameter.VAR_KEYWORD for parameter in parameters):
             return None
-        return tuple(one.name for one in parameters)
+        return tuple(parameter.name for parameter in parameters)
 
     @property
     def call_function(self) -> Callable[..., Any]:
@@ -291,7 +291,8 @@ class JobDefinition:
     def _key_defaults(self) -> dict[str, Any]:
         names = [*self.group_by, *(self.unique_by or ())]
         names += [name for limit in self.limits for name in limit.arguments]
-        names += self.breaker.by if self.breaker else ()
+        if self.breaker:
+            names += self.breaker.by
         try:
             return encoded_defaults(self.call_signature, names)
         except InvalidPayload as error:
@@ -320,11 +321,11 @@ class JobDefinition:
 
     def storable(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Replace models, dataclasses and enum members with data, or raise InvalidPayload."""
-        return {k: to_storable(self.receiver, k, v) for k, v in arguments.items()}
+        return {name: to_storable(self.receiver, name, value) for name, value in arguments.items()}
 
     def rebuilt(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Reverse ``storable``, or raise InvalidPayload if the data no longer fits."""
-        return {k: rebuild(self.receiver, k, v) for k, v in arguments.items()}
+        return {name: rebuild(self.receiver, name, value) for name, value in arguments.items()}
 
     def bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         """Return the arguments by name, validated against the signature and the schema.
@@ -350,15 +351,17 @@ class JobDefinition:
     def bind_again(self, arguments: dict[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:
         """Like ``bind``, for a copy of ``stored`` arguments that may have been edited.
 
-        The schema has already converted those. An unchanged one is kept if each pass of the schema
-        changes it again, like a conversion from dollars to cents.
+        The schema has already converted the stored arguments. So an unedited argument keeps its
+        stored value if each pass of the schema would change it again, as a conversion from dollars
+        to cents does.
         """
-        same = {name for name, value in arguments.items() if stored.get(name, ...) == value}
-        valid = self.bind((), arguments := self.rebuilt(arguments))
+        unchanged = {name for name, value in arguments.items() if stored.get(name, ...) == value}
+        arguments = self.rebuilt(arguments)
+        valid = self.bind((), arguments)
         kept = {
             name: value
             for name, value in arguments.items()
-            if name in same and valid.get(name, value) != value
+            if name in unchanged and valid.get(name, value) != value
         }
         if kept:
             with suppress(InvalidPayload):
@@ -396,14 +399,16 @@ class JobDefinition:
         An unknown name is reported first, because Python would report a missing argument instead.
         """
         signature = signature or self.signature
-        known = signature.parameters
-        unknown = [name for name in names if name not in known]
-        takes_any = any(one.kind is one.VAR_KEYWORD for one in known.values())
+        parameters = signature.parameters
+        unknown = [name for name in names if name not in parameters]
+        takes_any = any(
+            parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()
+        )
         problem = f"{error}."
         if unknown and not takes_any:
             problem = f"unexpected argument {unknown[0]!r}."
-            if known:
-                problem += f" {suggest(unknown[0], known)}"
+            if parameters:
+                problem += f" {suggest(unknown[0], parameters)}"
         return InvalidPayload(f"Invalid arguments for {self.name}{signature}: {problem}")
 
     def _rebound(self, arguments: dict[str, Any]) -> dict[str, Any]:
@@ -421,7 +426,7 @@ def _plain_names(value: Any) -> Any:
     return tuple(map(plain, names)) if isinstance(names, tuple) else names
 
 
-def _signature_of(definition: JobDefinition) -> tuple[inspect.Signature, str | None]:
+def _enqueue_signature(definition: JobDefinition) -> tuple[inspect.Signature, str | None]:
     """Return the signature used to enqueue, and the name of the context parameter, if any."""
     if definition.chunk is not None:
         return signature_of_jobs(definition.name, definition.function, definition.schema), None
@@ -450,5 +455,5 @@ def _apply_schema(name: str, schema: type[Any], arguments: dict[str, Any]) -> di
 
 
 def _reject(definition: JobDefinition, problems: list[str]) -> None:
-    for problem in problems:
-        raise InvalidHandler(f"Invalid job {definition.name!r}: {problem}")
+    if problems:
+        raise InvalidHandler(f"Invalid job {definition.name!r}: {problems[0]}")

@@ -64,16 +64,16 @@ def _wrap_ready(app: AppConfig, job_modules: Iterable[str], *, is_last: bool) ->
             ready()
         if is_last:
             _postponed.clear()
-            # Even after an early import, whose error an app may have caught.
+            # Import them even after an early import, whose error an app may have caught.
             import_job_modules(job_modules)
 
     app.ready = ready_and_import  # type: ignore[method-assign]
 
 
 def _enter_cycles(app: AppConfig, job_modules: Iterable[str]) -> None:
-    """Import those of an app's job modules that its ``ready()`` would import too late."""
+    """Import an app's job modules first, if its ``ready()`` would hit a circular import."""
     names = [f"{app.name}.jobs"] if module_has_submodule(app.module, "jobs") else []
-    for name in names + [one for one in job_modules if one.startswith(f"{app.name}.")]:
+    for name in names + [module for module in job_modules if module.startswith(f"{app.name}.")]:
         if name not in sys.modules and must_precede_ready(app, name):
             import_module(name)
 
@@ -169,7 +169,10 @@ def _mentions(name: str, pattern: re.Pattern[bytes]) -> bool:
     if spec is None or spec.origin is None:
         return True
     folders = spec.submodule_search_locations or ()
-    files = [Path(spec.origin), *(file for one in folders for file in Path(one).rglob("*.py"))]
+    files = [
+        Path(spec.origin),
+        *(file for folder in folders for file in Path(folder).rglob("*.py")),
+    ]
     try:
         return any(pattern.search(file.read_bytes()) for file in files)
     except OSError:
@@ -221,7 +224,8 @@ class _DryRun:
         self._unfinished.pop(module, None)
 
     def _import(self, module: str) -> Iterator[list[str]]:
-        prefix, parent = f"{self._app.name}.", module.rpartition(".")[0]
+        prefix = f"{self._app.name}."
+        parent = module.rpartition(".")[0]
         if not module.startswith(prefix):
             return
         yield from self._import(parent)

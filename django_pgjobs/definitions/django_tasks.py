@@ -55,7 +55,11 @@ class DjangoTaskDefinition(JobDefinition):
     @property
     def task_parameters(self) -> Sequence[str]:
         """The names of the task's positional parameters."""
-        return [one.name for one in self.call_signature.parameters.values() if _is_positional(one)]
+        return [
+            parameter.name
+            for parameter in self.call_signature.parameters.values()
+            if _is_positional(parameter)
+        ]
 
     def receiver_of(self, name: str) -> Callable[..., Any]:
         """Return the task's function, unless the name is ``args`` or ``kwargs``."""
@@ -68,7 +72,8 @@ class DjangoTaskDefinition(JobDefinition):
     def by_name(self, stored: Mapping[str, Any]) -> dict[str, Any]:
         """Unwrap decoded or encoded arguments. A part that is encrypted or in a file stays."""
         rest = dict(stored)
-        args, kwargs = positional_values(stored), stored.get(KWARGS) or {}
+        args = positional_values(stored)
+        kwargs = stored.get(KWARGS) or {}
         if args is not None:
             rest.pop(ARGS, None)
         if isinstance(kwargs, dict) and split_tag(kwargs)[0] is None:
@@ -82,7 +87,7 @@ class DjangoTaskDefinition(JobDefinition):
         if self._is_decorated:
             return False
         parameters = self.call_signature.parameters
-        kinds = {one.kind for one in parameters.values()}
+        kinds = {parameter.kind for parameter in parameters.values()}
         is_open = kinds & {inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD}
         if is_open or parameters.keys() & WRAPPER:
             return False
@@ -103,7 +108,11 @@ class DjangoTaskDefinition(JobDefinition):
             return super().bind(args, kwargs)
         named = {name: self._as_json(name, value) for name, value in kwargs.items()}
         parameters = self.call_signature.parameters.values()
-        only_positional = (one.name for one in parameters if one.kind is one.POSITIONAL_ONLY)
+        only_positional = (
+            parameter.name
+            for parameter in parameters
+            if parameter.kind is parameter.POSITIONAL_ONLY
+        )
         values = [named.pop(name) for name in takewhile(kwargs.__contains__, only_positional)]
         try:
             self.call_signature.bind(*values, **named)

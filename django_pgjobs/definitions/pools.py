@@ -28,7 +28,8 @@ COMMANDS: Final = "commands"
 #: The pools whose handlers run outside the worker's own process.
 CHILD_POOLS: Final = frozenset({PROCESSES, COMMANDS})
 
-#: One for a short job, and two for long jobs that took theirs before they were known to be long.
+#: One thread for a short job, and two for long jobs that took a spare thread before they were
+#: known to be long.
 _SPARE_THREADS: Final = 3
 
 
@@ -49,10 +50,11 @@ def count_spare_threads(
     *,
     is_default: bool,
 ) -> int:
-    """Return the threads beyond a worker's concurrency. One that was chosen is a maximum.
+    """Return how many threads a worker gets beyond its concurrency.
 
-    There is only one if any of Django's connection ``pools`` may be too small for more, and none
-    if it would leave a thread that runs ``jobs`` without a connection.
+    Only the default concurrency gets any, because one that the user has set is a maximum. If the
+    smallest of Django's connection ``pools`` may be too small for all spare threads, the worker
+    gets one. It gets none if even that would leave a thread of ``jobs`` without a connection.
     """
     if not (settings.fair_names and is_default):
         return 0

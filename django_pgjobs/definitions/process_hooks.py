@@ -11,7 +11,8 @@ from ..exceptions import InvalidHandler
 
 F = TypeVar("F", bound=Callable[[], object])
 
-#: Each hook, with the process in which it has succeeded. A fork inherits this, and runs it again.
+#: Each hook, with the id of the process in which it has succeeded. A forked process inherits this
+#: dict, but has another id, so it runs the hooks again.
 hooks: Final[dict[Callable[[], object], int | None]] = {}
 
 

@@ -87,7 +87,7 @@ class Registry:
     def failed_imports(self) -> list[FailedImport]:
         """The modules whose jobs and schedules are unknown, because their import failed."""
         self.discover()
-        return [one for one in self._failures or () if one.module not in sys.modules]
+        return [failure for failure in self._failures or () if failure.module not in sys.modules]
 
     def import_module(self, name: str) -> ModuleType:
         """Import a module. If that fails, unregister what the failed modules have declared.
@@ -123,30 +123,31 @@ class Registry:
         self._check_breaker(definition)
         self._check_limits(definition)
         for name in definition.names:
-            known = self._definitions.get(name)
-            if known is not None and not _is_same_again(known, definition):
-                _check_paths(DuplicateJobName, known.function.__module__)
-                is_current = name == known.name == definition.name
+            existing = self._definitions.get(name)
+            if existing is not None and not _is_redeclaration(existing, definition):
+                _reject_double_import(DuplicateJobName, existing.function.__module__)
+                is_current = name == existing.name == definition.name
                 raise DuplicateJobName(
-                    f"Two functions are declared as job {name!r}: {_location(known)} and "
+                    f"Two functions are declared as job {name!r}: {_location(existing)} and "
                     f"{_location(definition)}. "
                     + (_RENAME if is_current else "Remove the name from former_names.")
                 )
         self._definitions.update(dict.fromkeys(definition.names, definition))
-        self._origins.update(dict.fromkeys(definition.names, _origin()))
+        self._origins.update(dict.fromkeys(definition.names, _current_origin()))
         self.version += 1
 
     def add_schedule(self, schedule: Schedule) -> None:
         """Register ``schedule``. Raise InvalidSchedule if a different one has the same key."""
-        known = self._schedules.get(schedule.key)
-        if known is not None and known != schedule:
-            _check_paths(InvalidSchedule, *self._declarers.get(schedule.key, ()))
+        existing = self._schedules.get(schedule.key)
+        if existing is not None and existing != schedule:
+            _reject_double_import(InvalidSchedule, *self._declarers.get(schedule.key, ()))
             raise InvalidSchedule(
-                f"Two schedules are named {schedule.name!r}: one for {known.job_name} and one for "
-                f"{schedule.job_name}. Rename one of them with schedule(…, name=…)."
+                f"Two schedules are named {schedule.name!r}: one for {existing.job_name} and one "
+                f"for {schedule.job_name}. Rename one of them with schedule(…, name=…)."
             )
-        self._origins[schedule.key] = origin = _origin()
-        earlier = self._declarers.get(schedule.key, ()) if known else ()
+        origin = _current_origin()
+        self._origins[schedule.key] = origin
+        earlier = self._declarers.get(schedule.key, ()) if existing else ()
         self._declarers[schedule.key] = {*earlier, origin[0]}
         self._schedules[schedule.key] = schedule
 
@@ -158,10 +159,11 @@ class Registry:
 
     def peek_schedules(self) -> list[Schedule]:
         """Like ``schedules``, but never import anything."""
+        # Leave out the schedules that only a second import of a module has declared.
         copies = self.peek_copies().keys()
         return [
-            one
-            for key, one in self._schedules.copy().items()
+            schedule
+            for key, schedule in self._schedules.copy().items()
             if not copies >= self._declarers.get(key, {""})
         ]
 
@@ -179,16 +181,20 @@ class Registry:
         if breaker is None:
             return
         for other in self._declared():
-            known = other.breaker if other.name != definition.name else None
-            if known is not None and known.name == breaker.name and known != breaker:
+            other_breaker = other.breaker if other.name != definition.name else None
+            if (
+                other_breaker is not None
+                and other_breaker.name == breaker.name
+                and other_breaker != breaker
+            ):
                 raise InvalidHandler(
                     f"{definition.name!r} and {other.name!r} declare the breaker {breaker.name!r} "
                     "with different values. Create one Breaker and pass it to both."
                 )
-            if known is not None and names_clash(known, breaker):
+            if other_breaker is not None and names_clash(other_breaker, breaker):
                 raise InvalidHandler(
                     f"{definition.name!r} and {other.name!r} declare the breakers "
-                    f"{breaker.name!r} and {known.name!r}. Names of the form NAME/KEY are "
+                    f"{breaker.name!r} and {other_breaker.name!r}. Names of the form NAME/KEY are "
                     "reserved for the keys of a breaker with by or per_tenant. Rename one of them."
                 )
 
@@ -200,14 +206,14 @@ class Registry:
     def _check_limits(self, definition: JobDefinition) -> None:
         if not definition.limits:
             return
-        known = {
+        other_limits = {
             limit.name: (limit.declared, other.name)
             for other in self._declared()
             for limit in other.limits
             if other.name != definition.name
         }
         for limit in definition.limits:
-            declared, other = known.get(limit.name, (limit.declared, ""))
+            declared, other = other_limits.get(limit.name, (limit.declared, ""))
             if declared != limit.declared:
                 raise InvalidHandler(
                     f"{definition.name!r} and {other!r} declare the limit {limit.name!r} with "
@@ -267,7 +273,7 @@ class Registry:
 
     def limits(self) -> list[DeclaredLimit]:
         """Return the limits that jobs declare, each once."""
-        return list({one.name: one.declared for job in self for one in job.limits}.values())
+        return list({limit.name: limit.declared for job in self for limit in job.limits}.values())
 
     def hooks(self, *, queue: str, max_attempts: int) -> list[DeclaredHook]:
         """Return each job's ``on_failure`` hook, with the given defaults for unset options."""
@@ -293,7 +299,9 @@ class Registry:
         guess = f" Did you mean {close!r}?" if close else ""
         names = ", ".join(sorted(self._definitions)) or "none"
         known = f" Known: {names}." if len(self._definitions) <= _LISTED_AT_MOST else ""
-        failed = "".join(f" {one.module} could not be imported." for one in self.failed_imports)
+        failed = "".join(
+            f" {failure.module} could not be imported." for failure in self.failed_imports
+        )
         return (
             f"No job named {name!r} is registered.{guess}{failed}\nCheck that its app is in "
             "INSTALLED_APPS for this process, and that it is declared in jobs.py, tasks.py or one "
@@ -305,13 +313,17 @@ class Registry:
         # Compare without modules, which would make all the jobs of one module look alike.
         function = name.rpartition(".")[2]
         names = list(self._definitions)  # Another thread may be adding some.
-        close = nearest(function, {known.rpartition(".")[2] for known in names})
-        alike = [known for known in names if known.rpartition(".")[2] == close]
+        close = nearest(function, {registered.rpartition(".")[2] for registered in names})
+        alike = [registered for registered in names if registered.rpartition(".")[2] == close]
         return nearest(name, alike) or next(iter(alike), None)
 
     def _declared(self) -> list[JobDefinition]:
         # Iterate over a copy, because another thread may import a module that declares jobs.
-        return [one for name, one in self._definitions.copy().items() if name == one.name]
+        return [
+            definition
+            for name, definition in self._definitions.copy().items()
+            if name == definition.name
+        ]
 
     def __iter__(self) -> Iterator[JobDefinition]:
         self.discover()
@@ -325,7 +337,7 @@ class Registry:
         return isinstance(name, str) and self.find(name) is not None
 
 
-def _origin() -> tuple[str, int]:
+def _current_origin() -> tuple[str, int]:
     """Return the innermost module whose top-level code is running, and the current thread."""
     frame = inspect.currentframe()
     while frame is not None:
@@ -336,9 +348,10 @@ def _origin() -> tuple[str, int]:
     return "__main__", get_ident()
 
 
-def _check_paths(error: type[Exception], *modules: str) -> None:
+def _reject_double_import(error: type[Exception], *modules: str) -> None:
     """Raise ``error`` if a name is taken because one of ``modules`` is being imported again."""
-    for copy, usual in _find_copies([*modules, _origin()[0]]).items():
+    if copies := _find_copies([*modules, _current_origin()[0]]):
+        copy, usual = next(iter(copies.items()))
         raise error(f"One file is imported as {usual} and as {copy}. Import it only as {usual}.")
 
 
@@ -368,13 +381,13 @@ def _rank_path(name: str) -> tuple[bool, int]:
     return not (is_installed or name in listed), len(name)
 
 
-def _is_same_again(known: JobDefinition, definition: JobDefinition) -> bool:
-    if _location(known) != _location(definition):
+def _is_redeclaration(existing: JobDefinition, definition: JobDefinition) -> bool:
+    if _location(existing) != _location(definition):
         return False
     # A second import creates a new code object. Two functions that share one were defined in a
     # loop or a factory, and have different closures.
-    is_repeated = known.function.__code__ is definition.function.__code__
-    return known.function is definition.function or not is_repeated
+    is_repeated = existing.function.__code__ is definition.function.__code__
+    return existing.function is definition.function or not is_repeated
 
 
 def _location(definition: JobDefinition) -> str:

@@ -104,8 +104,8 @@ class Backoff:
         def __init__(self, *, base: Duration, cap: Duration) -> None: ...
 
     def __post_init__(self) -> None:
-        for problem in convert_durations(self, "base", "cap"):
-            raise InvalidHandler(f"Invalid Backoff: {problem}")
+        if problems := convert_durations(self, "base", "cap"):
+            raise InvalidHandler(f"Invalid Backoff: {problems[0]}")
         for value in (self.base, self.cap):
             if not _is_delay(value):
                 raise InvalidHandler(
@@ -169,8 +169,10 @@ def may_succeed(
         )
     if _sqlstate(error) in _RETRIED_SQLSTATES or is_unavailable(error):
         return True
-    of_pydantic = (kind for kind in type(error).__mro__ if _path(kind) in _DISCARDED_OF_PYDANTIC)
-    return _nearest(type(error), RETRIED, (*DISCARDED, *of_pydantic)) is not False
+    pydantic_errors = (
+        kind for kind in type(error).__mro__ if _dotted_path(kind) in _DISCARDED_OF_PYDANTIC
+    )
+    return _nearest(type(error), RETRIED, (*DISCARDED, *pydantic_errors)) is not False
 
 
 def chosen_delay(
@@ -201,15 +203,15 @@ def exceptions_of(value: Any) -> Exceptions:
 def retry_problems(retry_on: Exceptions, discard_on: Exceptions, backoff: object) -> list[str]:
     """Validate a job's retry options."""
     problems = [
-        f"{option} must contain only Exception subclasses, not {short_repr(item)}."
-        for option, items in (("retry_on", retry_on), ("discard_on", discard_on))
-        for item in items
-        if not (isinstance(item, type) and issubclass(item, Exception))
+        f"{option} must contain only Exception subclasses, not {short_repr(kind)}."
+        for option, kinds in (("retry_on", retry_on), ("discard_on", discard_on))
+        for kind in kinds
+        if not (isinstance(kind, type) and issubclass(kind, Exception))
     ]
     problems += [
-        f"{item.__qualname__} cannot be in both retry_on and discard_on."
-        for item in retry_on
-        if item in discard_on
+        f"{kind.__qualname__} cannot be in both retry_on and discard_on."
+        for kind in retry_on
+        if kind in discard_on
     ]
     is_policy = backoff is None or isinstance(backoff, Backoff) or callable(backoff)
     if not is_policy and not _is_delay(backoff):
@@ -230,15 +232,15 @@ def _nearest(kind: type[BaseException], retried: Exceptions, discarded: Exceptio
     return None
 
 
-def _path(kind: type) -> str:
+def _dotted_path(kind: type) -> str:
     return f"{kind.__module__}.{kind.__qualname__}"
 
 
 def _sqlstate(error: BaseException) -> str | None:
     # Django wraps psycopg's error, which becomes the cause.
-    for one in (error, error.__cause__):
-        if isinstance(one, psycopg.Error):
-            return one.sqlstate
+    for cause in (error, error.__cause__):
+        if isinstance(cause, psycopg.Error):
+            return cause.sqlstate
     return None
 
 

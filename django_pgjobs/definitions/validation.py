@@ -108,7 +108,7 @@ def _hook_problems(definition: JobDefinition) -> list[str]:
     hook = definition.on_failure
     if hook is None:
         return []
-    # Not by name: the module of JobDefinition imports this one.
+    # This can't import JobDefinition, whose module imports this one.
     if not isinstance(hook, type(definition)):
         return [f"on_failure must be a function decorated with @job, not {short_repr(hook)}."]
     if hook.group_by or hook.unique_by is not None:
@@ -135,9 +135,9 @@ def hook_argument_problems(definition: JobDefinition) -> list[str]:
 
 def _required(signature: inspect.Signature) -> set[str]:
     return {
-        one.name
-        for one in signature.parameters.values()
-        if one.default is one.empty and one.kind is not one.VAR_KEYWORD
+        parameter.name
+        for parameter in signature.parameters.values()
+        if parameter.default is parameter.empty and parameter.kind is not parameter.VAR_KEYWORD
     }
 
 
@@ -238,7 +238,7 @@ def signature_of_jobs(
     keyword arguments are accepted.
     """
     parameters = list(read_signature(function).parameters.values())
-    if [one.kind for one in parameters] != [inspect.Parameter.POSITIONAL_OR_KEYWORD]:
+    if [parameter.kind for parameter in parameters] != [inspect.Parameter.POSITIONAL_OR_KEYWORD]:
         raise InvalidHandler(
             f"Invalid job {name!r}: with chunk, the handler must take one argument, the list of "
             f"jobs: def {function.__name__}(jobs). Read each job's arguments from job.arguments."
