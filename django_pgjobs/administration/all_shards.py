@@ -37,7 +37,8 @@ def on_shards_that_know(operation: Operation) -> Operation:
 
     @wraps(operation)
     def fan_out(*args: Any, **kwargs: Any) -> Any:
-        results, errors = [], []
+        results = []
+        errors = []
 
         def attempt() -> None:
             try:
@@ -63,10 +64,10 @@ def on_shards_of_jobs(operation: Operation) -> Operation:
         if len(shards_in_reach()) == 1 or not (ids and all(map(is_id, ids))):
             return operation(actor, ids, *args, **kwargs)
         parts = split_by_shard(ids)
-        done = ask_each(
+        results = ask_each(
             lambda: operation(actor, parts[get_settings().database], *args, **kwargs), parts
         )
-        return reduce(_add, done.values())
+        return reduce(_add, results.values())
 
     return cast(Operation, fan_out)
 
@@ -86,10 +87,10 @@ def read_all_shards(read: Callable[[], T]) -> dict[str, T]:
 
 def shard_of_row(model: type[Model], key: Any) -> str:
     """Return the shard that has the row with this primary key, or else the current shard."""
-    found = None
+    row = None
     if len(shards_in_reach()) > 1 and is_id(key):
-        found = ask_for(key, lambda: model._default_manager.filter(pk=key).only("pk").first())
-    return get_settings().database if found is None else str(found._state.db)
+        row = ask_for(key, lambda: model._default_manager.filter(pk=key).only("pk").first())
+    return get_settings().database if row is None else str(row._state.db)
 
 
 def is_id(value: object) -> bool:
@@ -101,6 +102,10 @@ def _add(first: Any, second: Any) -> Any:
     """Add two results: counts, lists, dataclasses of those, or "did it change" flags."""
     if is_dataclass(first):
         names = [field.name for field in fields(first)]
-        kind: Any = type(first)
-        return kind(**{name: _add(getattr(first, name), getattr(second, name)) for name in names})
-    return first or second if isinstance(first, bool | None) else first + second
+        result_class: Any = type(first)
+        return result_class(
+            **{name: _add(getattr(first, name), getattr(second, name)) for name in names}
+        )
+    if isinstance(first, bool | None):
+        return first or second
+    return first + second

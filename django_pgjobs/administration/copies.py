@@ -47,10 +47,10 @@ class Adoption:
 
 
 def require_copy(aliases: Sequence[str]) -> None:
-    """Check that nothing shows one of these shards to be a live site's database.
+    """Check that none of these shards appears to be a live site's database.
 
     Raises:
-        OperationError: one has this site's mark or a running worker, or may hide rows.
+        OperationError: a shard has this site's mark or a running worker, or may hide rows.
     """
     environment = get_settings().environment
     for alias in aliases:
@@ -108,7 +108,7 @@ def _read_heartbeats(alias: str) -> dict[str, datetime]:
 
 
 def _adopt_shard(actor: SystemActor, adoption: Adoption) -> None:
-    # The sources of new jobs come first, in case maintenance is running.
+    # Stop schedules and bulk actions first: if maintenance is running, they add new jobs.
     paused = _pause_schedules()
     unfinished = BulkAct.objects.filter(ended_at=None)
     stopped = unfinished.update(ended_at=Now(), stopped={"by": name_of(actor)})
@@ -125,7 +125,7 @@ def _adopt_shard(actor: SystemActor, adoption: Adoption) -> None:
 
 def _pause_schedules() -> list[int]:
     """Pause the schedules that this codebase doesn't declare, and return their ids."""
-    # A declared schedule is this site's own, but the times that it has missed are not.
+    # Declared schedules stay active, but must not catch up on the original's missed times.
     CronSchedule.objects.update(active_since=Now(), next_run_at=None, queued_slot_at=None)
     copied = CronSchedule.objects.filter(enabled=True).exclude(owner=get_settings().schedule_owner)
     ids = list(copied.values_list("pk", flat=True))

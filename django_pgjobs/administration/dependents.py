@@ -29,26 +29,30 @@ _IF_COMPLETED: Final = gettext_lazy(
 
 
 def describe_dependents(action: str, wanted: JobFilter, visible: QuerySet[Any]) -> list[str]:
-    """Return sentences about the current shard. A job that isn't ``visible`` shows only its id."""
+    """Return sentences that say what an action does to dependent jobs on the current shard.
+
+    A job that isn't in ``visible`` is shown only by its id.
+    """
     if action not in {"cancel", "purge"} or isinstance(wanted, UnsuccessfulFilter):
         return []
     selected: list[int] = []
-    examined, caveats = 0, []
+    examined = 0
+    caveats = []
     with read_only(get_connection()):
-        for found in search(get_connection(), wanted):
-            examined += found.examined
-            selected += found.ids
-            if may_continue(found) and (examined >= _EXAMINED or len(selected) >= _SELECTED):
+        for batch in search(get_connection(), wanted):
+            examined += batch.examined
+            selected += batch.ids
+            if may_continue(batch) and (examined >= _EXAMINED or len(selected) >= _SELECTED):
                 caveats.append(_("Not all of the jobs were checked for dependents."))
                 break
         rows = visible.filter(pk__in=selected).values_list("pk", "status", "claims")
         unaffected = FINAL | {JobStatus.RUNNING} if action == "purge" else FINAL
-        ids = {pk: claims for pk, status, claims in rows if status not in unaffected}
+        claims_by_id = {pk: claims for pk, status, claims in rows if status not in unaffected}
         # Only a handler enqueues a next run.
-        have_run = [pk for pk, claims in ids.items() if claims and action == "cancel"]
-        later = find_next_runs(get_connection(), have_run).keys() - ids.keys()
-        affected = list_affected(get_connection(), [*ids, *later], limit=_COUNTED)
-        affected += [(pk, True) for pk in later]
+        have_run = [pk for pk, claims in claims_by_id.items() if claims and action == "cancel"]
+        next_run_ids = find_next_runs(get_connection(), have_run).keys() - claims_by_id.keys()
+        affected = list_affected(get_connection(), [*claims_by_id, *next_run_ids], limit=_COUNTED)
+        affected += [(pk, True) for pk in next_run_ids]
         may_complete = action == "cancel" and any(row[1] == JobStatus.RUNNING for row in rows)
         if may_complete and not all(is_cancelled for _pk, is_cancelled in affected):
             caveats.append(str(_IF_COMPLETED))
@@ -64,9 +68,9 @@ def _describe(affected: list[tuple[int, bool]], visible: QuerySet[Any]) -> Itera
             _("Waiting jobs that will continue as after a failure (%(count)s): %(jobs)s"),
         ),
     ):
-        if first := sorted(ids)[:_NAMED]:
-            names = dict(visible.filter(pk__in=first).values_list("pk", "job_name"))
-            jobs = ", ".join(f"#{pk} {names.get(pk, '')}".rstrip() for pk in first)
+        if named_ids := sorted(ids)[:_NAMED]:
+            names = dict(visible.filter(pk__in=named_ids).values_list("pk", "job_name"))
+            jobs = ", ".join(f"#{pk} {names.get(pk, '')}".rstrip() for pk in named_ids)
             plus = "+" if len(affected) >= _COUNTED else ""
             count = number_format(len(ids), force_grouping=True) + plus
             yield text % {"count": count, "jobs": jobs + (", …" if len(ids) > _NAMED else ".")}

@@ -25,15 +25,15 @@ def describe_input(
     *,
     is_private: bool = False,
 ) -> str:
-    """Show how the input was read. Of a private or encrypted argument, only the type is shown."""
+    """Describe how the input was parsed. For a private or encrypted argument, show only a type."""
     hidden = names_to_encrypt(job, arguments, by_default=get_settings().encrypt)
-    shown = ", ".join(
+    listed = ", ".join(
         f"{name}="
-        + (f"<{type(one).__name__}>" if is_private or name in hidden else short_repr(one))
-        for name, one in arguments.items()
+        + (f"<{type(value).__name__}>" if is_private or name in hidden else short_repr(value))
+        for name, value in arguments.items()
     )
     text = _("Arguments: %(arguments)s. Earliest start: %(start)s.")
-    return text % {"arguments": shown or _("none"), "start": _format(at) if at else _("now")}
+    return text % {"arguments": listed or _("none"), "start": _format(at) if at else _("now")}
 
 
 def warn_of_start(at: datetime | None) -> Iterator[str]:

@@ -57,13 +57,13 @@ class ChosenJobs:
 
 
 class _Filter:
-    """Tells an explicit None from an omitted value, which ``__post_init__`` can't."""
+    """Reports an explicit None, which ``__post_init__`` can't tell from an omitted value."""
 
     __slots__ = ()
 
     def __new__(cls, *_args: Any, **values: Any) -> Self:
         # A call with every field is a copy, as by replace(), a pickle or a job's typed argument.
-        is_copy = all(one.name in values for one in fields(UnfinishedFilter))
+        is_copy = all(filter_field.name in values for filter_field in fields(UnfinishedFilter))
         for name in ("tenant", "batch"):
             if not is_copy and values.get(name, ...) is None:
                 report_none(name, stacklevel=2)
@@ -167,7 +167,8 @@ class UnsuccessfulFilter(_Filter):
     def __reduce_ex__(self, protocol: SupportsIndex) -> str | tuple[Any, ...]:
         is_narrowed = self.error_classes or self.fault
         if is_narrowed and type(self) is UnsuccessfulFilter:
-            # By position, a release without these fields would drop them and select more jobs.
+            # If pickled by position, a release without these fields would drop them and select
+            # more jobs.
             return partial(UnsuccessfulFilter, **inputs_of(self)), ()
         return object.__reduce_ex__(self, protocol)
 
@@ -207,7 +208,8 @@ def require_selection(wanted: JobFilter) -> None:
         return
     # A filter for finished jobs always has a status.
     ignored = {"all", "status"} if isinstance(wanted, UnsuccessfulFilter) else {"all"}
-    if all(getattr(wanted, one.name) is None for one in fields(wanted) if one.name not in ignored):
+    names = (filter_field.name for filter_field in fields(wanted))
+    if all(getattr(wanted, name) is None for name in names if name not in ignored):
         raise OperationError(
             f"The filter would select all {wanted.status or 'unfinished'} jobs, so nothing was "
             "changed. Specify a value such as job or tenant, or all=True (all=1 in a request)."
@@ -263,17 +265,17 @@ def parameters_of(
         status=wanted.status and JobStatus(wanted.status).value,
         job_name=wanted.job,
         queue=wanted.queue,
-        tenants=_tenants(plain_tenant(wanted.tenant), tenants),
+        tenants=_allowed_tenants(plain_tenant(wanted.tenant), tenants),
         batch_id=wanted.batch,
         since=wanted.since,
         until=wanted.until,
     )
 
 
-def _tenants(wanted: int | None, allowed: frozenset[int] | None) -> list[int] | None:
-    if wanted is None:
+def _allowed_tenants(tenant: int | None, allowed: frozenset[int] | None) -> list[int] | None:
+    if tenant is None:
         return None if allowed is None else list(allowed)
-    return [wanted] if allowed is None or wanted in allowed else []
+    return [tenant] if allowed is None or tenant in allowed else []
 
 
 def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | None]) -> None:
@@ -287,8 +289,8 @@ def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | No
         if number is not None and (type(number) is not int or number not in _BIGINT):
             raise OperationError(f"{name} must be a 64-bit integer, not {number!r}.")
     if wanted.status not in statuses:
-        known = ", ".join(sorted(status for status in statuses if status))
-        raise OperationError(f"status must be one of {known}, not {wanted.status!r}.")
+        choices = ", ".join(sorted(status for status in statuses if status))
+        raise OperationError(f"status must be one of {choices}, not {wanted.status!r}.")
     for name in ("since", "until"):
         instant = from_project_time(getattr(wanted, name))
         object.__setattr__(wanted, name, instant)
@@ -298,13 +300,13 @@ def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | No
             raise OperationError(f"{name} must be an aware datetime, not {instant!r}.")
 
 
-def _tenant_id(given: Tenant | None) -> Any:
-    if isinstance(given, Model) and given.pk is None:
+def _tenant_id(value: Tenant | None) -> Any:
+    if isinstance(value, Model) and value.pk is None:
         raise OperationError(
-            f"tenant is a deleted or unsaved {type(given).__name__}. Create the filter "
+            f"tenant is a deleted or unsaved {type(value).__name__}. Create the filter "
             "before you delete it. Don't pass its pk, which is None."
         )
-    tenant = plain_tenant(given)
+    tenant = plain_tenant(value)
     if isinstance(tenant, str):
         raise OperationError(*tenant_problems(tenant))
     return tenant

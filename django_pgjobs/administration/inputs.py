@@ -60,7 +60,7 @@ def check_filter(matching: F, kind: type[Filter] | None = None) -> F:
     """Return ``matching`` if it is a filter of this kind, or of either kind by default."""
     kinds = (kind,) if kind else (UnfinishedFilter, UnsuccessfulFilter)
     if not isinstance(matching, kinds):
-        expected = " or ".join(one.__name__ for one in kinds)
+        expected = " or ".join(filter_class.__name__ for filter_class in kinds)
         raise OperationError(f"Expected an {expected}, not {matching!r}.")
     return matching
 
@@ -72,7 +72,7 @@ def read_bulk_options(
     queue: str | None,
     job: JobOrName | None,
 ) -> dict[str, str]:
-    """Check that a bulk action fits its filter and options, and return those as it stores them."""
+    """Check that a bulk action fits its filter and options, and return the options to store."""
     if not isinstance(action, str) or action not in KINDS:
         raise OperationError(f"The action must be one of {', '.join(KINDS)}, not {action!r}.")
     check_filter(matching, KINDS[action].filter)

@@ -55,14 +55,16 @@ def plan_renames(
     taken: set[tuple[int, str]],
     is_trial: bool,
 ) -> tuple[list[RenamedJob], dict[JobId, str]]:
-    """Return the new rows of the locked jobs that can be renamed, and the others' reasons.
+    """Return the new rows of the locked jobs that can be renamed, and why the others can't.
 
-    ``taken`` has the tenants and keys of earlier batches, and gets those of this one.
+    ``taken`` has the tenant and unique key of each job in earlier batches. This adds those of
+    these jobs.
     """
     places = JobPlace.objects.filter(job_id__in=[job.pk for job in jobs])
     shared = places.filter(Q(gate__startswith=KEY) | Q(gate__startswith=DEBOUNCE))
     sharing = set(shared.values_list("job_id", flat=True))
-    rows, refused = [], {}
+    rows = []
+    refused = {}
     for job in jobs:
         try:
             if (job.held_by or "").startswith(KEY):
@@ -70,10 +72,12 @@ def plan_renames(
             rows.append(_renamed(job, target, shares_key=job.pk in sharing, is_trial=is_trial))
         except _Refused as refusal:
             refused[JobId(job.pk)] = str(refusal)
-    held = find_taken_keys(get_connection(), rows, name=target.name, aliases=all_aliases())
+    is_superseded_by_id = find_taken_keys(
+        get_connection(), rows, name=target.name, aliases=all_aliases()
+    )
     for row in rows:
-        if row.id in held:
-            refused[row.id] = SUPERSEDED if held[row.id] else DUPLICATE
+        if row.id in is_superseded_by_id:
+            refused[row.id] = SUPERSEDED if is_superseded_by_id[row.id] else DUPLICATE
         elif row.idempotency_key is not None:
             if (row.tenant_id, row.idempotency_key) in taken:
                 refused[row.id] = DUPLICATE
@@ -90,9 +94,9 @@ def _renamed(
     if shares_key or target.key_policy or (has_parents and target.unique_by is not None):
         raise _Refused(SHARED_KEY)
     source = registry.load(job.job_name)
-    arguments, secret = _read(job, source, target)
-    encrypts = names_to_encrypt(target, secret, by_default=get_settings().encrypt)
-    if (secret & arguments.keys()) - set(encrypts):
+    arguments, secret_names = _read_arguments(job, source, target)
+    encrypts = names_to_encrypt(target, secret_names, by_default=get_settings().encrypt)
+    if (secret_names & arguments.keys()) - set(encrypts):
         raise _Refused(UNENCRYPTED)
     key = job.idempotency_key
     try:
@@ -118,7 +122,7 @@ def _renamed(
     return RenamedJob(JobId(job.pk), job.tenant_id, row.payload, stored, row.idempotency_key)
 
 
-def _read(
+def _read_arguments(
     job: ActiveJob, source: JobDefinition | None, target: JobDefinition
 ) -> tuple[dict[str, Any], set[str]]:
     """Return a job's arguments in their latest version, and the names of the encrypted ones."""
@@ -127,7 +131,7 @@ def _read(
     try:
         # If the old name is gone, the function was renamed, and the versions are the target's.
         stored = upcast_arguments(job) if source else stored_arguments(job)
-        secret = encrypted_names(read_files(job.payload))
+        secret_names = encrypted_names(read_files(job.payload))
     except AttemptError:
         raise _Refused(UNREADABLE) from None
     try:
@@ -135,5 +139,7 @@ def _read(
     except Exception:
         # The project's upcast function may raise anything.
         raise _Refused(MISFIT) from None
-    # An upcast may have moved a secret to an argument with another name.
-    return arguments, secret | (arguments.keys() if secret - arguments.keys() else set())
+    if secret_names - arguments.keys():
+        # An upcast may have moved a secret to an argument with another name.
+        return arguments, secret_names | arguments.keys()
+    return arguments, secret_names

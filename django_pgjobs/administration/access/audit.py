@@ -59,7 +59,7 @@ def record(
         tenants: the affected tenants; None for all. Limited users see only their tenants' entries.
         details: any other data to store, as JSON.
     """
-    kept = {} if ids is None else {"ids": list(ids[:_MAX_IDS])}
+    id_details = {} if ids is None else {"ids": list(ids[:_MAX_IDS])}
     entry: AuditEntry = AuditEntry.objects.create(
         actor=name_of(actor),
         origin=_origin.get() or socket.gethostname(),
@@ -68,7 +68,7 @@ def record(
         jobs=count if ids is None else len(ids),
         tenants=None if tenants is None else sorted(tenants),
         reason=reason,
-        details=kept | dict(details or {}),
+        details=id_details | dict(details or {}),
         part_of=actor.entry_id if isinstance(actor, SystemActor) else None,
     )
     return entry
@@ -77,5 +77,6 @@ def record(
 def record_jobs(actor: Actor, act: str, jobs: Sequence[_Job], reason: str, **details: Any) -> None:
     """Like ``record``, for the jobs that a statement has changed. Without any, write nothing."""
     if jobs:
-        ids, tenants = [job.id for job in jobs], {job.tenant_id for job in jobs}
+        ids = [job.id for job in jobs]
+        tenants = {job.tenant_id for job in jobs}
         record(actor, act, ids=ids, tenants=tenants, reason=reason, details=details)

@@ -1,4 +1,7 @@
-"""What ``pgjobs_roles`` sets up, and which of it a database lacks, as after an upgrade."""
+"""The grants and policies that ``pgjobs_roles`` sets up, and those that a database lacks.
+
+A database may lack some after an upgrade.
+"""
 
 from __future__ import annotations
 
@@ -58,14 +61,18 @@ def explain_stale_grants(
     return [
         (problem % {"role": role, "process": process, "names": ", ".join(names)}, remedy)
         for role, process in list_process_roles(connection, is_worker=is_worker)
-        if (names := list_missing_privileges(connection, role, _privileges_of(process), functions))
+        if (
+            names := list_missing_privileges(
+                connection, role, _required_privileges(process), functions
+            )
+        )
     ]
 
 
 def list_missing_worker_grants(connection: Executor) -> list[str]:
     """Return the objects on which the session's role lacks a privilege that workers need."""
     return list_missing_privileges(
-        connection, None, _privileges_of("worker"), callable_functions()
+        connection, None, _required_privileges("worker"), callable_functions()
     )
 
 
@@ -80,7 +87,7 @@ def explain_missing_policies(connection: Executor) -> list[tuple[str, str]]:
     return [(problem, remedy)] if names else []
 
 
-def _privileges_of(process: str) -> list[Privilege]:
+def _required_privileges(process: str) -> list[Privilege]:
     grants = re.findall(r"GRANT (.+) ON (?:SEQUENCE )?(.+) TO ", "\n".join(read_grants(process)))
     return [
         Privilege(relation, name, column)

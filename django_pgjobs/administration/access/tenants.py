@@ -49,8 +49,10 @@ def tenants_of(actor: Actor) -> frozenset[int] | None:
     if actor is None or path is None:
         return None
     if not hasattr(actor, _CACHE):
-        found = find_function("OPERATOR_TENANTS", path)(actor)
-        setattr(actor, _CACHE, None if found is None else frozenset(map(plain_tenant, found)))
+        tenant_ids = find_function("OPERATOR_TENANTS", path)(actor)
+        setattr(
+            actor, _CACHE, None if tenant_ids is None else frozenset(map(plain_tenant, tenant_ids))
+        )
     tenants: frozenset[int] | None = getattr(actor, _CACHE)
     return tenants
 

@@ -1,4 +1,4 @@
-"""The actions on many jobs, as the admin, the commands and bulk actions run and preview them."""
+"""The kinds of action on many jobs, and how the admin, commands and bulk actions perform them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ class Kind:
     Attributes:
         run: takes an actor, job ids, ``reason`` and the options, and returns a result.
         changed: returns the ids of the selected jobs that a result lists as changed.
-        foresee: takes batches of ids and the options, and returns skips, or skips and notes.
+        foresee: takes batches of ids and the options. Returns the jobs that ``run`` would skip, or
+            a pair of those and the notes on other jobs.
         filter: the class of filter that selects its jobs; None for either.
         options: the names of its options.
         is_watched: whether the jobs run again, so that their outcomes decide if it continues.
@@ -34,21 +35,21 @@ class Kind:
 
     def forecast(self, batches: forecasts.Batches, **options: Any) -> tuple[forecasts.Skips, ...]:
         """Return the jobs that ``run`` would skip, and notes on the others."""
-        found = self.foresee(batches, **options)
-        return found if isinstance(found, tuple) else (found, iter(()))
+        forecast = self.foresee(batches, **options)
+        return forecast if isinstance(forecast, tuple) else (forecast, iter(()))
 
 
 KINDS: Final[Mapping[str, Kind]] = {
     "cancel": Kind(
         permission=cancellations.CANCEL_JOB,
         run=cancellations.cancel,
-        changed=lambda done: done.cancelled + done.requested,
+        changed=lambda result: result.cancelled + result.requested,
         foresee=forecasts.plan_cancel,
     ),
     "redrive": Kind(
         permission=redrives.REDRIVE_JOB,
         run=redrives.redrive,
-        changed=lambda done: done.redriven,
+        changed=lambda result: result.redriven,
         foresee=forecasts.plan_redrive,
         filter=UnsuccessfulFilter,
         is_watched=True,
@@ -56,21 +57,21 @@ KINDS: Final[Mapping[str, Kind]] = {
     "reschedule": Kind(
         permission=rescheduling.RESCHEDULE_JOB,
         run=rescheduling.reschedule,
-        changed=lambda done: done.rescheduled,
+        changed=lambda result: result.rescheduled,
         foresee=forecasts.foresee_reschedule,
         options=("at",),
     ),
     "move": Kind(
         permission=moves.MOVE_JOB,
         run=moves.move,
-        changed=lambda done: done.moved,
+        changed=lambda result: result.moved,
         foresee=forecasts.foresee_move,
         options=("queue", "job"),
     ),
     "purge": Kind(
         permission=purges.PURGE_JOB,
         run=purges.purge,
-        changed=lambda done: done.purged,
+        changed=lambda result: result.purged,
         foresee=forecasts.foresee_purge,
         filter=None,
     ),

@@ -69,25 +69,25 @@ class Batch:
     stopped: dict[str, int] = field(default_factory=dict)
 
 
-def next_batch(pace: Pace, ends: OutcomeCounts, *, done: int, elapsed: timedelta) -> Batch:
+def next_batch(pace: Pace, counts: OutcomeCounts, *, done: int, elapsed: timedelta) -> Batch:
     """Decide how many jobs to process next.
 
     Args:
-        ends: the outcomes of the most recently redriven jobs.
+        counts: the outcomes of the most recently redriven jobs.
         done: the number of jobs processed so far.
         elapsed: the time since the last batch.
     """
     is_trial = 0 < done <= pace.trial
-    if is_trial and ends.dead:
-        return Batch(0, stopped={"dead": ends.dead, "of": done})
-    outcomes = ends.completed + ends.failed
+    if is_trial and counts.dead:
+        return Batch(0, stopped={"dead": counts.dead, "of": done})
+    outcomes = counts.completed + counts.failed
     if (
         pace.tolerance is not None
         and outcomes >= _MIN_OUTCOMES
-        and ends.failed >= pace.tolerance * outcomes
+        and counts.failed >= pace.tolerance * outcomes
     ):
-        return Batch(0, stopped={"failed": ends.failed, "of": outcomes})
-    if is_trial and ends.unfinished:
+        return Batch(0, stopped={"failed": counts.failed, "of": outcomes})
+    if is_trial and counts.unfinished:
         return Batch(0)
     if pace.trial and not done:
         return Batch(pace.trial)

@@ -84,7 +84,7 @@ class Preview:
 
 
 def default_action(wanted: JobFilter) -> str:
-    """Return the action that a preview is about if it names none."""
+    """Return the action to preview if the caller names none."""
     return "redrive" if isinstance(wanted, UnsuccessfulFilter) else "cancel"
 
 
@@ -98,70 +98,74 @@ def preview_shard(
     actor: Actor, wanted: JobFilter, action: str, options: dict[str, Any]
 ) -> Preview:
     """Like ``preview``, for the current shard."""
-    seen = count_jobs(actor, wanted)
-    if not seen.count:
-        return seen
-    is_plain = action in {"purge", "move"} or (action == "cancel" and not names_with_hooks())
-    if is_plain and not (options or isinstance(wanted, ChosenJobs)):
+    summary = count_jobs(actor, wanted)
+    if not summary.count:
+        return summary
+    depends_on_status = action in {"purge", "move"} or (
+        action == "cancel" and not names_with_hooks()
+    )
+    if depends_on_status and not (options or isinstance(wanted, ChosenJobs)):
         # Only the status matters, and the count has it. That saves a walk through the table.
-        skips_running = seen.exceptions and action != "cancel"
-        return (
-            replace(seen, skipped=Counter({RUNNING: seen.exceptions})) if skips_running else seen
-        )
-    deadline, checked = monotonic() + _SECONDS, 0
+        if summary.exceptions and action != "cancel":
+            return replace(summary, skipped=Counter({RUNNING: summary.exceptions}))
+        return summary
+    deadline = monotonic() + _SECONDS
+    checked = 0
 
     def batches() -> Iterator[list[JobId]]:
         nonlocal checked
         for found in search(get_connection(), wanted, tenants=tenants_of(actor)):
+            # An empty batch is yielded too, so that the deadline is checked.
             for ids in list(batched(found.ids, BATCH)) or [[]]:
                 yield ids
                 checked += len(ids)
-                if checked >= seen.count or monotonic() > deadline:
+                if checked >= summary.count or monotonic() > deadline:
                     return
-        checked = seen.count
+        checked = summary.count
 
     forecast = KINDS[action].forecast(filter(None, batches()), **options)
     skipped, notes = (Counter(why for _, why in jobs) for jobs in forecast)
-    seen = replace(seen, skipped=skipped, notes=notes, is_checked=checked >= seen.count)
-    return replace(seen, exceptions=skipped.total()) if action == "redrive" else seen
+    summary = replace(summary, skipped=skipped, notes=notes, is_checked=checked >= summary.count)
+    return replace(summary, exceptions=skipped.total()) if action == "redrive" else summary
 
 
 def count_jobs(actor: Actor, wanted: JobFilter) -> Preview:
     """Count the matching jobs on the current shard, without checking which would be skipped."""
     if not isinstance(wanted, UnfinishedFilter):
-        return _walk(actor, wanted)
+        return _count_in_batches(actor, wanted)
     values = parameters_of(wanted, tenants_of(actor))
     count = partial(
         count_unfinished_jobs, get_connection(), limit=COUNT_AT_MOST, samples=_SAMPLES, **values
     )
-    found = read_in_time(get_connection(), count, timeout=_AT_ONCE, may_scan=True)
-    if found is None:
-        return _walk(actor, wanted)
+    counts = read_in_time(get_connection(), count, timeout=_AT_ONCE, may_scan=True)
+    if counts is None:
+        return _count_in_batches(actor, wanted)
     return Preview(
-        count=found.jobs,
-        is_complete=found.jobs < COUNT_AT_MOST,
-        tenants=found.tenants,
-        exceptions=found.running,
-        samples=sorted(found.samples),
+        count=counts.jobs,
+        is_complete=counts.jobs < COUNT_AT_MOST,
+        tenants=counts.tenants,
+        exceptions=counts.running,
+        samples=sorted(counts.samples),
     )
 
 
-def _walk(actor: Actor, wanted: JobFilter) -> Preview:
+def _count_in_batches(actor: Actor, wanted: JobFilter) -> Preview:
     """Count batch by batch, like the action itself, so that stopping early still gives a count."""
-    count, exceptions = 0, 0
+    count = 0
+    exceptions = 0
     tenants: set[int] = set()
     samples: list[JobId] = []
     is_complete = True
     started = monotonic()
-    for found in search(get_connection(), wanted, tenants=tenants_of(actor)):
+    for batch in search(get_connection(), wanted, tenants=tenants_of(actor)):
         # Don't time out before the first match: the preview would say that no job matches.
         if count >= COUNT_AT_MOST or (count and monotonic() - started > _SECONDS):
             is_complete = False
             break
-        count += len(found.ids)
-        exceptions += found.running
-        tenants.update(found.tenants)
-        samples = [*samples, *found.ids[-_SAMPLES:]][-_SAMPLES:]
+        count += len(batch.ids)
+        exceptions += batch.running
+        tenants.update(batch.tenants)
+        samples = [*samples, *batch.ids[-_SAMPLES:]][-_SAMPLES:]
     return Preview(
         count=count,
         is_complete=is_complete,

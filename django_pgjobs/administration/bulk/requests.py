@@ -38,12 +38,12 @@ _FILTERS: Final = {
     "unfinished": UnfinishedFilter,
     "unsuccessful": UnsuccessfulFilter,
 }
-_TIMES: Final = ("since", "until")
+_TIME_FIELDS: Final = ("since", "until")
 
 #: The number of job ids listed in the subject of the audit entry.
-_IDS: Final = 10
+_MAX_SUBJECT_IDS: Final = 10
 
-#: The fields of a filter that processes of 0.10 can't read.
+#: The fields of a filter that processes of version 0.10 can't read.
 _NEWER_FIELDS: Final = frozenset({"error_classes", "fault"})
 
 #: How many batches are searched to list the jobs of such a filter.
@@ -84,7 +84,7 @@ def ask(
         raise OperationError(
             "Bulk actions run on one shard. Call this inside on_shard() or ask_each()."
         )
-    tenants = _tenants(actor, wanted)
+    tenants = _matchable_tenants(actor, wanted)
     stored_filter = to_json(wanted)
     stored_options = dict(options or {})
     if act == "redrive" and (chosen := _list_for_older_releases(wanted, tenants)):
@@ -120,10 +120,10 @@ def _list_for_older_releases(
 ) -> ChosenJobs | None:
     """Return the jobs of a filter that 0.10 can't read, unless there are too many to search.
 
-    Its overview fails on such a redrive. Leaving out the newer fields would make its maintenance
-    process redrive jobs that nobody selected.
+    The admin overview of 0.10 fails on a redrive that stores such a filter. Leaving out the newer
+    fields would make that version's maintenance process redrive jobs that nobody selected.
     """
-    if _NEWER_FIELDS.isdisjoint(_values(wanted)):
+    if _NEWER_FIELDS.isdisjoint(_filter_values(wanted)):
         return None
     batches = list(islice(search(get_connection(), wanted, tenants=tenants), _LISTED_BATCHES))
     if may_continue(batches[-1]):
@@ -132,7 +132,7 @@ def _list_for_older_releases(
 
 
 def filter_of(action: BulkAct) -> JobFilter:
-    """Return the filter that was requested, even if ``wanted`` lists its jobs."""
+    """Return the requested filter, even if the ``wanted`` column has a list of its jobs."""
     return from_json(action.options.get("filter", action.wanted))
 
 
@@ -157,20 +157,23 @@ def stop(actor: Actor, act_id: int, *, reason: str = "") -> bool:
 
 @on_all_shards
 def _stop_parts(actor: Actor, is_part: Q, reason: str) -> bool:
-    unfinished, is_stopped = BulkAct.objects.filter(ended_at=None), False
+    unfinished = BulkAct.objects.filter(ended_at=None)
+    is_stopped = False
     for entry in AuditEntry.objects.filter(is_part, pk__in=list_bulk_actions(get_connection())):
         with transaction.atomic(using=get_connection().alias):
             if unfinished.filter(pk=entry.pk).update(
                 ended_at=Now(), stopped={"by": name_of(actor)}
             ):
-                action, is_stopped = f"stop to {entry.act}", True
+                action = f"stop to {entry.act}"
+                is_stopped = True
                 record(actor, action, entry.subject, tenants=entry.tenants, reason=reason)
     return is_stopped
 
 
-def _tenants(actor: Actor, wanted: JobFilter) -> frozenset[int] | None:
+def _matchable_tenants(actor: Actor, wanted: JobFilter) -> frozenset[int] | None:
     """Return the tenants whose jobs a filter can match; None for all."""
-    allowed, tenant = tenants_of(actor), getattr(wanted, "tenant", None)
+    allowed = tenants_of(actor)
+    tenant = getattr(wanted, "tenant", None)
     if tenant is None:
         return allowed
     return frozenset({tenant}) if allowed is None else allowed & {tenant}
@@ -185,21 +188,23 @@ def is_visible(actor: Actor, act: BulkAct) -> bool:
 def describe(wanted: JobFilter) -> str:
     """Describe a filter for the audit log."""
     if isinstance(wanted, ChosenJobs):
-        return ", ".join(map(str, wanted.ids[:_IDS])) + (" …" if len(wanted.ids) > _IDS else "")
-    values = _values(wanted, timespec="seconds")
+        return ", ".join(map(str, wanted.ids[:_MAX_SUBJECT_IDS])) + (
+            " …" if len(wanted.ids) > _MAX_SUBJECT_IDS else ""
+        )
+    values = _filter_values(wanted, timespec="seconds")
     return " ".join(f"{name}:{value}" for name, value in values.items()) or "all"
 
 
 def to_json(wanted: JobFilter) -> dict[str, Any]:
     """Serialize a filter for storage."""
     (name,) = (name for name, kind in _FILTERS.items() if type(wanted) is kind)
-    return {"filter": name, **_values(wanted)}
+    return {"filter": name, **_filter_values(wanted)}
 
 
 def from_json(stored: Mapping[str, Any]) -> JobFilter:
     """Deserialize a stored filter."""
     values = {name: value for name, value in stored.items() if name != "filter"}
-    for name in _TIMES:
+    for name in _TIME_FIELDS:
         if name in values:
             values[name] = datetime.fromisoformat(values[name])
     if "ids" in values:
@@ -208,11 +213,11 @@ def from_json(stored: Mapping[str, Any]) -> JobFilter:
     return wanted
 
 
-def _values(wanted: Any, *, timespec: str = "auto") -> dict[str, Any]:
-    given = {name: value for name, value in asdict(wanted).items() if value is not None}
-    # It is not a condition, and the maintenance process of an older release would reject it.
-    given.pop("all", None)
+def _filter_values(wanted: Any, *, timespec: str = "auto") -> dict[str, Any]:
+    values = {name: value for name, value in asdict(wanted).items() if value is not None}
+    # ``all`` is not a condition, and the maintenance process of an older release would reject it.
+    values.pop("all", None)
     return {
         name: value.isoformat(timespec=timespec) if isinstance(value, datetime) else value
-        for name, value in given.items()
+        for name, value in values.items()
     }

@@ -34,9 +34,9 @@ def work_on(act_id: int) -> int:
         act = unfinished.select_for_update(skip_locked=True).first()
         if act is None:
             return 0
-        ends = count_ends(act)
+        outcomes = count_ends(act)
         pace = Pace(rate=act.rate, trial=act.trial, tolerance=act.tolerance)
-        batch = next_batch(pace, ends, done=act.done, elapsed=act.now - act.stepped_at)
+        batch = next_batch(pace, outcomes, done=act.done, elapsed=act.now - act.stepped_at)
         if batch.stopped:
             acts.filter(pk=act_id).update(ended_at=Now(), stopped=batch.stopped)
         return _process(act, batch, now=act.now) if batch.size else 0
@@ -51,7 +51,7 @@ def count_ends(act: BulkAct) -> OutcomeCounts:
 
 def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
     """Process one batch and save the progress."""
-    found = _find(act)
+    found = _find_next_jobs(act)
     ids = found.ids[: batch.size]
     actor = SystemActor(
         name=act.asked_by,
@@ -60,14 +60,14 @@ def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
     )
     kind = KINDS[act.act]
     options = {name: act.options.get(name) or None for name in kind.options}
-    done = kind.changed(kind.run(actor, ids, reason=act.reason, **options)) if ids else []
-    is_cut = len(ids) < len(found.ids)
-    has_more = is_cut or may_continue(found)
+    changed_ids = kind.changed(kind.run(actor, ids, reason=act.reason, **options)) if ids else []
+    is_truncated = len(ids) < len(found.ids)
+    has_more = is_truncated or may_continue(found)
     BulkAct.objects.using(get_connection().alias).filter(pk=act.pk).update(
-        after_id=ids[-1] if is_cut else found.last_id or act.until_id,
-        done=act.done + len(done),
-        skipped=act.skipped + len(ids) - len(done),
-        watched=[*act.watched, *done][-BATCH:] if kind.is_watched else [],
+        after_id=ids[-1] if is_truncated else found.last_id or act.until_id,
+        done=act.done + len(changed_ids),
+        skipped=act.skipped + len(ids) - len(changed_ids),
+        watched=[*act.watched, *changed_ids][-BATCH:] if kind.is_watched else [],
         # If nothing matched in this batch, the next one is due immediately.
         stepped_at=now - batch.credit if ids else act.stepped_at,
         ended_at=None if has_more else now,
@@ -75,7 +75,7 @@ def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
     return max(len(ids), found.examined)
 
 
-def _find(act: BulkAct) -> FoundJobs:
+def _find_next_jobs(act: BulkAct) -> FoundJobs:
     """Return the next jobs that matched when the action was requested."""
     wanted = filter_of(act)
     tenants = None if act.tenants is None else frozenset(act.tenants)

@@ -108,13 +108,16 @@ def list_unsynced(registry: Registry, *, with_taken: bool = False) -> list[str]:
 
 
 class _Synchronization:
-    """Create it outside the transaction, which a module that the registry imports could break."""
+    """One comparison of the declared schedules with a shard's rows, which may also update them.
+
+    Create it outside the transaction: the registry may import a module that would break that.
+    """
 
     def __init__(self, registry: Registry, alias: str, *, writes: bool) -> None:
         self._writes = writes
         self._registry = registry
         self._declared = {schedule.key: schedule for schedule in registry.schedules}
-        self._held = list_held_tenants(connections[alias]) if get_settings().shards else {}
+        self._held_tenants = list_held_tenants(connections[alias]) if get_settings().shards else {}
         self._rows = CronSchedule.objects.using(alias)
         self._alias = alias
         self._owner = get_settings().schedule_owner
@@ -122,10 +125,14 @@ class _Synchronization:
         self.undeclared: list[CronSchedule] = []
 
     def run(self) -> Changes:
-        """Find the differences. Unless it ``writes`` them, this only reads, and locks no row."""
+        """Find the differences. Without ``writes``, this only reads, and locks no row."""
         rows = self._read_rows()
-        here = {key: one for key, one in self._declared.items() if self._belongs_here(one)}
-        for key, schedule in sorted(here.items()):
+        on_this_shard = {
+            key: declared
+            for key, declared in self._declared.items()
+            if self._belongs_here(declared)
+        }
+        for key, schedule in sorted(on_this_shard.items()):
             columns = _columns(schedule) | self._inherited_columns(schedule, rows)
             tenant = schedule.options.tenant
             if key not in rows and (former := self._find_former(schedule, rows, tenant)):
@@ -138,7 +145,7 @@ class _Synchronization:
                 self._update(rows[key], columns)
             self._keep_tenant_key(schedule)
         for key, row in rows.items():
-            if key not in here and row.owner == self._owner and row.removed_at is None:
+            if key not in on_this_shard and row.owner == self._owner and row.removed_at is None:
                 if key not in self._declared and self._may_be_declared(row):
                     self._changes.kept.append(row.name)
                 else:
@@ -156,12 +163,14 @@ class _Synchronization:
     def _find_former(
         self, schedule: Schedule, rows: dict[tuple[str, int], CronSchedule], tenant: int
     ) -> tuple[str, int] | None:
-        """Return the key that a schedule had before its job, which it is named after, was renamed.
+        """Return the schedule's former key, if it is named after a job that has been renamed.
 
         A new row would lose the pause and the last scheduled time.
         """
         job = self._registry.find(schedule.job_name)
-        for name in job.former_names if job and job.name == schedule.name else ():
+        if not job or job.name != schedule.name:
+            return None
+        for name in job.former_names:
             key = name, tenant
             if key in rows and key not in self._declared and rows[key].owner == self._owner:
                 return key
@@ -170,14 +179,17 @@ class _Synchronization:
     def _inherited_columns(
         self, schedule: Schedule, rows: dict[tuple[str, int], CronSchedule]
     ) -> dict[str, Any]:
-        """Return what a schedule keeps of the row from before ``tenant_by`` gave it a tenant."""
+        """Return the columns to copy from the row that the schedule had without a tenant.
+
+        Adding ``tenant_by`` to a job gives its schedule a tenant, and so a new row.
+        """
         job = self._registry.find(schedule.job_name)
         if job is None or job.tenant_by is None:
             return {}
         former = self._find_former(schedule, rows, schedule.options.tenant)
-        own = rows.get(schedule.key, rows[former] if former else None)
+        tenant_row = rows.get(schedule.key, rows[former] if former else None)
         # After a rollback, the tenant's row exists, but has been removed.
-        if own and own.removed_at is None:
+        if tenant_row and tenant_row.removed_at is None:
             return {}
         for key in ((schedule.name, 0), self._find_former(schedule, rows, 0)):
             row = rows.get(key) if key and key not in self._declared else None
@@ -194,13 +206,14 @@ class _Synchronization:
         is_visible = (
             row.job_name in self._registry or row.job_name.rpartition(".")[0] in sys.modules
         )
-        return any(one.may_declare or not is_visible for one in failures)
+        return any(failure.may_declare or not is_visible for failure in failures)
 
     def _belongs_here(self, schedule: Schedule) -> bool:
-        tenant, queue = schedule.options.tenant, schedule.options.queue
+        tenant = schedule.options.tenant
+        queue = schedule.options.queue
         # The tenant move will bring the row along. A new row would lose the pause and last run.
-        if tenant in self._held and (found := find_schedule(*schedule.key)):
-            return self._alias in found
+        if tenant in self._held_tenants and (rows_by_shard := find_schedule(*schedule.key)):
+            return self._alias in rows_by_shard
         return shard_of_schedule(tenant, queue, schedule.job_name) == self._alias
 
     def _create(self, key: tuple[str, int], columns: dict[str, Any]) -> None:
@@ -223,7 +236,10 @@ class _Synchronization:
             values |= {"active_since": Now(), "queued_slot_at": None, "problem": ""}
         if self._writes:
             self._rows.filter(pk=row.pk).update(**values)
-        (self._changes.restored if is_restored else self._changes.changed).append(row.name)
+        if is_restored:
+            self._changes.restored.append(row.name)
+        else:
+            self._changes.changed.append(row.name)
 
     def _keep_tenant_key(self, schedule: Schedule) -> None:
         if self._writes:
@@ -237,7 +253,8 @@ class _Synchronization:
 
 
 def _columns(schedule: Schedule) -> dict[str, Any]:
-    size, limit = len(schedule.payload.encode()), get_settings().max_payload_bytes
+    size = len(schedule.payload.encode())
+    limit = get_settings().max_payload_bytes
     if size > limit:
         raise InvalidSchedule(
             f"The arguments of schedule {schedule.name!r} are {size} bytes, but "

@@ -53,13 +53,14 @@ class Work:
         Raises:
             InvalidSchedule: this work's expression or time zone is invalid.
         """
-        options, default = similar.options, get_settings().default_queue
+        options = similar.options
+        default = get_settings().default_queue
         if (self.queue or self.definition.queue or default) != (options.queue or default):
             return False
         zone = options.timezone or settings.TIME_ZONE
         times = times_of(expression_of(options), zone, options.start_at, options.end_at)
-        own = read_timetable(self.expression, self.timezone)
-        return self._is_within(times) and _has_same_times(own, times.timetable)
+        timetable = read_timetable(self.expression, self.timezone)
+        return self._is_within(times) and _has_same_times(timetable, times.timetable)
 
     def _is_within(self, times: ScheduleTimes) -> bool:
         now = datetime.now(UTC)
@@ -69,7 +70,11 @@ class Work:
 
     def _has_arguments(self, other: Mapping[str, Any]) -> bool:
         parameters = self.definition.call_signature.parameters.values()
-        defaults = {one.name: one.default for one in parameters if one.default is not one.empty}
+        defaults = {
+            parameter.name: parameter.default
+            for parameter in parameters
+            if parameter.default is not parameter.empty
+        }
         by_name = self.definition.by_name
         return defaults | by_name(self.arguments) == defaults | by_name(other)
 

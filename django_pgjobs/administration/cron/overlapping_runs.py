@@ -1,4 +1,4 @@
-"""Warn an operator before several runs of one schedule are released at once."""
+"""Warn an operator before an action starts several runs of one schedule at once."""
 
 from __future__ import annotations
 
@@ -20,16 +20,19 @@ _SELECTED: Final = 1_000
 
 
 def describe_overlap(action: str, wanted: JobFilter, visible: QuerySet[Any]) -> list[str]:
-    """Return a warning if the first jobs on the current shard have runs that could overlap."""
+    """Return a warning if the selected jobs include runs of a schedule that could overlap.
+
+    Only the first matches on the current shard are checked.
+    """
     if action not in {"redrive", "reschedule"}:
         return []
     selected: list[int] = []
     examined = 0
     with read_only(get_connection()):
-        for found in search(get_connection(), wanted):
-            examined += found.examined
-            selected += found.ids
-            if may_continue(found) and (examined >= _EXAMINED or len(selected) >= _SELECTED):
+        for batch in search(get_connection(), wanted):
+            examined += batch.examined
+            selected += batch.ids
+            if may_continue(batch) and (examined >= _EXAMINED or len(selected) >= _SELECTED):
                 break
         jobs = visible.filter(pk__in=selected, meta__has_key=SCHEDULE)
         rows = jobs.exclude(meta__has_key=EXCLUSIVE).values_list("job_name", "tenant_id", "meta")

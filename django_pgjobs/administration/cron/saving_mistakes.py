@@ -43,8 +43,9 @@ def check_current_tenant(name: str) -> None:
 
 
 def warn_of_passed_start(schedule: Schedule) -> None:
-    """Warn if an interval's first run has just passed. An older start only sets the rhythm."""
-    options, now = schedule.options, datetime.now(UTC)
+    """Warn if an interval's first run has just passed. An older start only aligns later runs."""
+    options = schedule.options
+    now = datetime.now(UTC)
     if options.start_at is None:
         return
     timetable = read_timetable(expression_of(options), options.timezone or settings.TIME_ZONE)

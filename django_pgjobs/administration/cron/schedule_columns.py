@@ -48,7 +48,10 @@ def encrypted_columns(columns: Mapping[str, Any], tenant_id: int) -> dict[str, A
 
 
 def migrated_columns(columns: Mapping[str, Any]) -> dict[str, Any]:
-    """Return ``columns`` without the opt-in if the schema lacks it, as in a data migration."""
+    """Return ``columns`` with ``one_at_a_time`` unset if the table doesn't have that column yet.
+
+    That is the case in a data migration that runs before ours.
+    """
     if columns["one_at_a_time"] and not has_one_at_a_time(connections[get_settings().database]):
         return {**columns, "one_at_a_time": None}
     return dict(columns)
@@ -81,13 +84,16 @@ def changed_columns(row: CronSchedule, columns: Mapping[str, Any]) -> set[str]:
 
 
 def columns_to_update(written: Mapping[str, Any], changed: set[str]) -> dict[str, Any]:
-    """Return the values of an edit, after which maintenance checks the schedule at once.
+    """Return the column values for an edit, which make maintenance check the schedule at once.
 
-    The table's trigger would take another spelling of the same times for a change, and restart it.
+    Unchanged times are left out: the table's trigger would treat another spelling of them as a
+    change, and restart the schedule.
     """
-    # An older schema lacks the others.
-    kept = {"cron_expression", "start_at", "end_at", "one_at_a_time"} - changed
-    return {name: written[name] for name in written if name not in kept} | {"next_run_at": None}
+    # An older schema has only the first of these columns.
+    unchanged = {"cron_expression", "start_at", "end_at", "one_at_a_time"} - changed
+    return {name: written[name] for name in written if name not in unchanged} | {
+        "next_run_at": None
+    }
 
 
 def shard_of_schedule(tenant: int, queue: str | None, job_name: str) -> str:
@@ -102,12 +108,14 @@ def find_schedule(name: str, tenant: int) -> dict[str, CronSchedule]:
     Raises:
         ShardUnavailable: a shard that may have the schedule is down.
     """
-    found = read_all_shards(lambda: _in_use(name, tenant).first())
-    return {alias: row for alias, row in found.items() if row is not None}
+    rows = read_all_shards(lambda: _in_use(name, tenant).first())
+    return {alias: row for alias, row in rows.items() if row is not None}
 
 
 def route_schedule(name: str, tenant: int, queue: str | None, job_name: str) -> str:
-    """Return the shard to write a schedule to. An existing one stays put: a copy would fire too.
+    """Return the shard to write a schedule to.
+
+    An existing schedule stays on its shard, because a copy on another one would fire too.
 
     Raises:
         OperationError: the new queue or job would put the schedule on a different shard.

@@ -37,7 +37,7 @@ def warnings_of(schedule: CronSchedule) -> list[str]:
         return []
     # The jobs of another codebase are not registered here.
     is_ours = schedule.owner in {"", get_settings().schedule_owner}
-    missing = _of_job(schedule.job_name) if is_ours else []
+    missing = _job_warnings(schedule.job_name) if is_ours else []
     return missing + find_mistakes(schedule.cron_expression)
 
 
@@ -55,18 +55,18 @@ def find_warnings(alias: str) -> Iterator[tuple[str, str]]:
         # migrate runs the checks before it creates the table.
         return
     rows = [row for row in rows if not row.has_ended]
-    by_job = _grouped(rows, attrgetter("job_name"))
+    by_job = _group_by(rows, attrgetter("job_name"))
     for name, group in sorted(by_job.items()):
-        yield from _about(group, _of_job(name))
-    for expression, group in sorted(_grouped(rows, attrgetter("cron_expression")).items()):
-        yield from _about(group, find_mistakes(expression))
-    for group in _grouped(rows, _shape_of).values():
-        yield from _about(group, _of_arguments(group[0]))
+        yield from _with_subject(group, _job_warnings(name))
+    for expression, group in sorted(_group_by(rows, attrgetter("cron_expression")).items()):
+        yield from _with_subject(group, find_mistakes(expression))
+    for group in _group_by(rows, _argument_shape).values():
+        yield from _with_subject(group, _argument_warnings(group[0]))
     for name, group in by_job.items():
         yield from _find_duplicates(name, group, paused)
 
 
-def _grouped(
+def _group_by(
     rows: list[CronSchedule], key: Callable[[CronSchedule], Any]
 ) -> dict[Any, list[CronSchedule]]:
     groups = defaultdict(list)
@@ -75,18 +75,18 @@ def _grouped(
     return groups
 
 
-def _about(rows: list[CronSchedule], warnings: list[str]) -> list[tuple[str, str]]:
+def _with_subject(rows: list[CronSchedule], warnings: list[str]) -> list[tuple[str, str]]:
     more = f" and {len(rows) - 1} more" if len(rows) > 1 else ""
     return [(f"Schedule {rows[0].name!r}{more}", warning) for warning in warnings]
 
 
-def _shape_of(row: CronSchedule) -> Hashable:
+def _argument_shape(row: CronSchedule) -> Hashable:
     """Return what decides whether a schedule's arguments fit the parameters of its job."""
     names = frozenset(row.payload) if isinstance(row.payload, dict) else None
     return row.job_name, row.payload_version, names
 
 
-def _of_arguments(row: CronSchedule) -> list[str]:
+def _argument_warnings(row: CronSchedule) -> list[str]:
     definition = registry.load(row.job_name)
     if definition is None:
         return []
@@ -113,13 +113,17 @@ def _find_duplicates(
     definition = registry.load(job_name)
     if definition is None:
         return
-    declared = [one for one in list_declared(definition.name) if one.key not in paused]
-    tenants = {one.options.tenant for one in declared}
+    declared = [
+        schedule for schedule in list_declared(definition.name) if schedule.key not in paused
+    ]
+    tenants = {schedule.options.tenant for schedule in declared}
     text = _(
         "Schedule %(name)s is declared in code with the same job, arguments and times, so the "
         "job runs twice. Delete the stored schedule."
     )
-    for row in (row for row in rows if row.tenant_id in tenants):
+    for row in rows:
+        if row.tenant_id not in tenants:
+            continue
         # Other warnings and the health check report a schedule that can't be read.
         with suppress(*_NO_KEY, InvalidSchedule, UndecodablePayload):
             work = Work(
@@ -135,10 +139,10 @@ def _find_duplicates(
             for other in work.find_similar(declared):
                 # A stored schedule keeps a declared one with its name from being created.
                 if other.name != row.name and work.is_covered_by(other):
-                    yield from _about([row], [text % {"name": repr(other.name)}])
+                    yield from _with_subject([row], [text % {"name": repr(other.name)}])
 
 
-def _of_job(name: str) -> list[str]:
+def _job_warnings(name: str) -> list[str]:
     if registry.load(name) is not None:
         return []
     text = _(

@@ -33,6 +33,6 @@ def list_upcoming(
 def local_dates(schedule: CronSchedule) -> list[datetime | None]:
     """Return a schedule's start and end in its time zone, or in UTC if that is invalid."""
     try:
-        return [one and one.astimezone(zone_of(schedule.timezone)) for one in schedule.dates]
+        return [date and date.astimezone(zone_of(schedule.timezone)) for date in schedule.dates]
     except InvalidSchedule:
-        return [one and one.astimezone(UTC) for one in schedule.dates]
+        return [date and date.astimezone(UTC) for date in schedule.dates]

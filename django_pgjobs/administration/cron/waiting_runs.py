@@ -25,7 +25,7 @@ def list_waiting_runs(schedules: Collection[CronSchedule]) -> dict[int, list[int
             tenant_id__in={schedule.tenant_id for schedule in schedules},
         )
     )
-    found: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
+    job_ids: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
     for name, tenant, job_id in jobs.values_list("schedule", "tenant_id", "pk"):
-        found[name, tenant].append(job_id)
-    return {row.pk: sorted(found[row.name, row.tenant_id]) for row in schedules}
+        job_ids[name, tenant].append(job_id)
+    return {row.pk: sorted(job_ids[row.name, row.tenant_id]) for row in schedules}

@@ -58,7 +58,8 @@ def begin_cancellation(actor: Actor, batch_id: int, *, reason: str) -> list[JobI
     Raises as ``cancel_batch`` does.
     """
     require(actor, CANCEL_JOB)
-    reason, tenants = as_reason(reason), tenants_of(actor)
+    reason = as_reason(reason)
+    tenants = tenants_of(actor)
     with on_shard_of(batch_id), transaction.atomic(using=get_connection().alias):
         _refuse_atomic_member(batch_id)
         if not mark_batch_cancelled(get_connection(), batch_id, tenants=tenants):

@@ -46,7 +46,8 @@ CANCEL_JOB: Final = "django_pgjobs.cancel_job"
 #: Seconds that a cancellation waits for a redrive.
 _REDRIVE_TIMEOUT: Final = 10.0
 
-#: When to look once more for late children: a shard can't tell when another one's attempt ends.
+#: When to search once more for late children. A shard can't tell when an attempt on another
+#: shard ends.
 _LAST_SWEEP: Final = timedelta(days=1)
 
 
@@ -82,25 +83,27 @@ def cancel(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellatio
 def cancel_because(actor: Actor, ids: Iterable[int], cause: Cause, *, reason: str) -> Cancellation:
     """Like ``cancel``, with the end reason to store."""
     require(actor, CANCEL_JOB)
-    wanted = wanted_ids(ids)
+    job_ids = wanted_ids(ids)
     reason = as_reason(reason)
     text = attribution("Cancelled", actor, reason)
-    answers = outlast_locks(
-        within_reach(actor, wanted),
+    jobs_by_id = outlast_locks(
+        within_reach(actor, job_ids),
         lambda missing: _cancel(actor, dict.fromkeys(missing, cause), text, reason),
         _find_timeouts,
     )
-    return _report(wanted, answers)
+    return _report(job_ids, jobs_by_id)
 
 
-def _report(wanted: Iterable[JobId], answers: dict[JobId, CancelledJob]) -> Cancellation:
-    cancelled = [i for i in answers if answers[i].status != JobStatus.RUNNING]
-    if ended := [i for i in cancelled if not answers[i].had_ended]:
+def _report(job_ids: Iterable[JobId], jobs_by_id: dict[JobId, CancelledJob]) -> Cancellation:
+    cancelled = [job_id for job_id in jobs_by_id if jobs_by_id[job_id].status != JobStatus.RUNNING]
+    if ended := [job_id for job_id in cancelled if not jobs_by_id[job_id].had_ended]:
         send_cancelled(ended)
     return Cancellation(
         cancelled=cancelled,
-        requested=[i for i in answers if answers[i].status == JobStatus.RUNNING],
-        skipped=[job_id for job_id in wanted if job_id not in answers],
+        requested=[
+            job_id for job_id in jobs_by_id if jobs_by_id[job_id].status == JobStatus.RUNNING
+        ],
+        skipped=[job_id for job_id in job_ids if job_id not in jobs_by_id],
     )
 
 
@@ -127,17 +130,17 @@ def _cancel(
         _spare_own_replacements(ids)
         declare_task_hooks(get_connection(), ids)
         next_runs = find_next_runs(get_connection(), ids)
-        found = cancel_jobs(get_connection(), ids, reason=text, causes=causes)
-        if others := sorted(set(ids) - {job.id for job in found}):
-            superseded, _ = cancel_superseded(get_connection(), others)
-            found += superseded + keep_cancelled(get_connection(), others, reason=text)
-        record_jobs(actor, "cancel jobs", found, reason)
-        cancel_next_runs(actor, next_runs, found, text, reason)
+        jobs = cancel_jobs(get_connection(), ids, reason=text, causes=causes)
+        if other_ids := sorted(set(ids) - {job.id for job in jobs}):
+            superseded, _ = cancel_superseded(get_connection(), other_ids)
+            jobs += superseded + keep_cancelled(get_connection(), other_ids, reason=text)
+        record_jobs(actor, "cancel jobs", jobs, reason)
+        cancel_next_runs(actor, next_runs, jobs, text, reason)
     if (caller := running_job()) is not None:
         rerun_state(caller).cancelled_ids.update(
-            job.id for job in found if job.status == JobStatus.RUNNING
+            job.id for job in jobs if job.status == JobStatus.RUNNING
         )
-    return found
+    return jobs
 
 
 def _spare_own_replacements(ids: list[JobId]) -> None:
@@ -149,12 +152,24 @@ def _spare_own_replacements(ids: list[JobId]) -> None:
 
 
 def cancel_next_runs(
-    actor: Actor, next_runs: dict[JobId, JobId], found: list[CancelledJob], text: str, reason: str
+    actor: Actor,
+    next_runs: dict[JobId, JobId],
+    cancelled: list[CancelledJob],
+    text: str,
+    reason: str,
 ) -> None:
-    """Pass the cancellation of the ``found`` jobs on to those of ``next_runs`` that are theirs."""
-    ids = {job.id for job in found}
-    if later := {i: Cause(id=by) for i, by in next_runs.items() if by in ids and i not in ids}:
-        _report(later, {job.id: job for job in _cancel(actor, later, text, reason)})
+    """Cancel the next runs of the ``cancelled`` jobs.
+
+    ``next_runs`` maps the id of each next run to the id of the job that it follows.
+    """
+    ids = {job.id for job in cancelled}
+    causes = {
+        next_id: Cause(id=previous_id)
+        for next_id, previous_id in next_runs.items()
+        if previous_id in ids and next_id not in ids
+    }
+    if causes:
+        _report(causes, {job.id: job for job in _cancel(actor, causes, text, reason)})
 
 
 def cancel_matching(actor: Actor, wanted: UnfinishedFilter, *, reason: str = "") -> Cancellation:
@@ -183,34 +198,38 @@ def iter_cancellations(
 
 def cancel_with_children(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellation:
     """Cancel jobs and their children, including later ones. Raises as ``cancel`` does."""
-    done = cancel(actor, ids, reason=reason)
-    named = [*done.cancelled, *done.requested, *done.skipped]
-    token, tenants = token_urlsafe(6), tenants_of(actor)
+    cancellation = cancel(actor, ids, reason=reason)
+    named_ids = [*cancellation.cancelled, *cancellation.requested, *cancellation.skipped]
+    token = token_urlsafe(6)
+    tenants = tenants_of(actor)
     with on_shard(None):
-        found = ask_each(lambda: find_known_ids(get_connection(), within_reach(actor, named)))
-        workflows = sorted(set(chain(*found.values())))
+        known_ids = ask_each(
+            lambda: find_known_ids(get_connection(), within_reach(actor, named_ids))
+        )
+        workflows = sorted(set(chain(*known_ids.values())))
 
         def cancel_children() -> Cancellation:
             connection = get_connection()
             # The request comes first, so that no child can start unseen after the search.
             request_cancellation(connection, workflows, token=token, tenants=tenants)
             schedule_sweeps(connection, delay=_LAST_SWEEP)
-            others = sorted(set(list_children(connection, workflows)) - set(named))
-            result = _cancel_children(actor, within_reach(actor, others), reason)
-            schedule_sweeps(connection, done.requested + result.requested)
+            child_ids = sorted(set(list_children(connection, workflows)) - set(named_ids))
+            result = _cancel_children(actor, within_reach(actor, child_ids), reason)
+            schedule_sweeps(connection, cancellation.requested + result.requested)
             return result
 
-        return Cancellation.sum([done, *ask_each(cancel_children).values()])
+        return Cancellation.sum([cancellation, *ask_each(cancel_children).values()])
 
 
 def _cancel_children(actor: Actor, ids: list[JobId], reason: str) -> Cancellation:
     """Cancel children, except those that another enqueue relies on."""
-    connection, reason = get_connection(), as_reason(reason)
+    connection = get_connection()
+    reason = as_reason(reason)
     text = attribution("Cancelled", actor, reason)
 
     def cancel_unlocked(missing: list[JobId]) -> list[CancelledJob]:
         with transaction.atomic(using=connection.alias):
             return _cancel(actor, lock_children(connection, missing), text, reason)
 
-    wanted = list(check_children(connection, ids))
-    return _report(wanted, retry_locked(wanted, cancel_unlocked))
+    child_ids = list(check_children(connection, ids))
+    return _report(child_ids, retry_locked(child_ids, cancel_unlocked))

@@ -64,8 +64,8 @@ def clone(
     if arguments is None and is_erased(job.payload):
         raise OperationError(f"The arguments of job {job_id} were erased. Pass new ones.")
     try:
-        given = upcast_arguments(job) if arguments is None else arguments
-        stored = given if arguments is None else _converted_arguments(job)
+        new_arguments = upcast_arguments(job) if arguments is None else arguments
+        stored = new_arguments if arguments is None else _converted_arguments(job)
         tenant = _tenant_of_copy(job, arguments)
         if not is_own(actor, tenant):
             raise OperationError(f"You don't have access to tenant {tenant}.")
@@ -74,20 +74,20 @@ def clone(
         with on_shard(shard), transaction.atomic(using=shard):
             # Use the job's language, not the operator's.
             with translation.override((job.meta or {}).get(LANGUAGE)):
-                made = enqueue_copy(job.job_name, given, stored, **options)
-            if made.created:
+                handle = enqueue_copy(job.job_name, new_arguments, stored, **options)
+            if handle.created:
                 record(
                     actor,
                     "clone job",
                     job.job_name,
-                    ids=[made.id],
+                    ids=[handle.id],
                     tenants=[tenant],
                     reason=reason,
                     details={"of": job.id},
                 )
     except (EncryptionKeyMissing, EnqueueError, StorageUnavailable, UndecodablePayload) as error:
         raise OperationError(str(error)) from error
-    return made
+    return handle
 
 
 def _tenant_of_copy(job: ActiveJob | CompletedJob, arguments: Mapping[str, Any] | None) -> int:

@@ -52,7 +52,7 @@ def enqueue_job(
     if is_task(name):
         options = options_of(name) | options
     try:
-        tenant = _tenant_of(definition, tenant, arguments)
+        tenant = _resolve_tenant(definition, tenant, arguments)
         if not is_own(actor, tenant):
             raise OperationError(f"You don't have access to tenant {tenant}.")
         if definition.tenant_by is not None:
@@ -64,31 +64,33 @@ def enqueue_job(
         with on_shard(shard), transaction.atomic(using=shard):
             # The job must not run in the operator's language.
             with translation.override(None):
-                made = enqueue(definition.name, arguments, tenant=tenant, **options)
-            # Also for a duplicate, whose arguments a debounced job has now replaced.
+                handle = enqueue(definition.name, arguments, tenant=tenant, **options)
+            # Record a duplicate too: it replaces the arguments of a debounced job.
             record(
                 actor,
                 "enqueue job",
                 definition.name,
-                ids=[made.id],
+                ids=[handle.id],
                 tenants=[tenant],
                 reason=reason,
-                details={"created": made.created},
+                details={"created": handle.created},
             )
     except EnqueueError as error:
         raise OperationError(str(error)) from error
-    return made
+    return handle
 
 
-def _tenant_of(
-    definition: JobDefinition, given: int | EllipsisType | None, arguments: Mapping[str, Any]
+def _resolve_tenant(
+    definition: JobDefinition,
+    tenant_option: int | EllipsisType | None,
+    arguments: Mapping[str, Any],
 ) -> int:
-    if given is not None and given is not ...:
-        tenant: int = keyed_tenant(given)
+    if tenant_option is not None and tenant_option is not ...:
+        tenant: int = keyed_tenant(tenant_option)
         return tenant
     if definition.tenant_by is not None:
         return tenant_of_arguments(definition, _bind(definition, arguments))
-    return default_tenant() if given is None else 0
+    return default_tenant() if tenant_option is None else 0
 
 
 def _bind(definition: JobDefinition, arguments: Mapping[str, Any]) -> dict[str, Any]:

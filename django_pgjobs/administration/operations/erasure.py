@@ -160,10 +160,12 @@ def erase(
             storage for large arguments failed, or the reason is invalid.
     """
     persons = (person, *others)
-    done = _erase(actor, persons, reason=reason, all_files=all_files)
-    for one in persons:
-        done.skipped_values += tuple(find_blanks(one.tag, one.arguments, one.text))
-    return done
+    erasure = _erase(actor, persons, reason=reason, all_files=all_files)
+    for erased_person in persons:
+        erasure.skipped_values += tuple(
+            find_blanks(erased_person.tag, erased_person.arguments, erased_person.text)
+        )
+    return erasure
 
 
 @on_all_shards
@@ -174,47 +176,48 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     connection = get_connection()
     tenants = tenants_of(actor)
     search = Search(persons, tenants)
-    done = Erasure()
+    erasure = Erasure()
     search.tenant_keys.erase_from_schedules()
-    # Cancel before the slow search of the history, so that none of them starts in the meantime.
+    # Cancel before the slow search of the history, so that no matching job starts in the meantime.
     _cancel_with_hooks(actor, search.find_unfinished())
     ids, schedules = search.find_all()
-    ids, done.running = _cancel_with_hooks(actor, ids)
+    ids, erasure.running = _cancel_with_hooks(actor, ids)
     for part in batched(ids, BATCH):
         # A job may have been redriven meanwhile.
-        done.running += _unfinished(part)
+        erasure.running += _unfinished(part)
         with transaction.atomic(using=connection.alias), keeping_outlines(part, search.texts):
             search.tasks.erase_results(find_task_ids(part))
-            _erase_finished(actor, part, reason, done)
-        note_progress("Jobs erased", done.jobs, len(ids))
+            _erase_finished(actor, part, reason, erasure)
+        note_progress("Jobs erased", erasure.jobs, len(ids))
     search.tenant_keys.erase_from_jobs()
-    done.tenant_keys = search.tenant_keys.count_jobs(without=ids)
+    erasure.tenant_keys = search.tenant_keys.count_jobs(without=ids)
     with transaction.atomic(using=connection.alias):
-        _delete_schedules(schedules, done)
+        _delete_schedules(schedules, erasure)
         # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
         texts = [*search.texts.patterns.values()] if tenants is None else []
-        done.entries = sum(erase_text(connection, text) for text in texts)
+        erasure.entries = sum(erase_text(connection, text) for text in texts)
         if texts and may_override_keys(connection):
             for text in texts:
                 erase_overrides(connection, text)
-        for copy in search.find_encrypted_copies() if texts else ():
+        copies = search.find_encrypted_copies() if texts else ()
+        for copy in copies:
             copy.update(result=ERASED_RESULT)
         results = search.find_other_results()
         for start in range(0, len(results), BATCH):
             search.tasks.erase_results(results[start : start + BATCH])
-        done.jobs += len(results)
-        if done.schedules or texts or results:
-            details = {"schedules": done.schedules, "entries": done.entries}
+        erasure.jobs += len(results)
+        if erasure.schedules or texts or results:
+            details = {"schedules": erasure.schedules, "entries": erasure.entries}
             record(actor, "erase traces", tenants=tenants, reason=reason, details=details)
     for part in batched(sorted({*ids, *search.with_kept_files}), BATCH):
-        done.kept_files += _delete_files(part, all_files=all_files)
-    done.unreadable = sorted(search.unreadable)
-    done.lost_files = sorted(search.lost_files)
-    done.undecoded = sorted(search.undecoded)
-    done.uncertain = search.find_doubtful([*ids, *done.running])
-    done.uncertain_records = search.find_doubtful_records([*ids, *done.running])
-    done.unreached = find_unreached()
-    return done
+        erasure.kept_files += _delete_files(part, all_files=all_files)
+    erasure.unreadable = sorted(search.unreadable)
+    erasure.lost_files = sorted(search.lost_files)
+    erasure.undecoded = sorted(search.undecoded)
+    erasure.uncertain = search.find_doubtful([*ids, *erasure.running])
+    erasure.uncertain_records = search.find_doubtful_records([*ids, *erasure.running])
+    erasure.unreached = find_unreached()
+    return erasure
 
 
 @on_all_shards
@@ -243,7 +246,7 @@ def find_matches(persons: list[Person]) -> list[set[Subject]]:
     search = Search(tuple(persons), None)
     search.find_all()
     search.find_other_results()
-    return [search.find_text(one.text) for one in persons]
+    return [search.find_text(person.text) for person in persons]
 
 
 def find_selected(persons: list[Person]) -> set[Subject]:
@@ -255,43 +258,44 @@ def find_selected(persons: list[Person]) -> set[Subject]:
 
 def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId], list[JobId]]:
     """Cancel jobs and their ``on_failure`` jobs. Return those to erase now, and those running."""
-    found: set[JobId] = set()
+    erasable: set[JobId] = set()
     running: set[JobId] = set()
     parents: dict[JobId, JobId] = {}
-    while new := set(ids) - found:
-        found |= new
-        for part in batched(sorted(new), BATCH):
+    while new_ids := set(ids) - erasable:
+        erasable |= new_ids
+        for part in batched(sorted(new_ids), BATCH):
             if unfinished := _unfinished(part):
                 cancel_because(actor, unfinished, Cause(EndReason.ERASED), reason=REASON)
                 running.update(_unfinished(unfinished))
         # In this order, a job that finishes in between is reported, so its hook is never missed.
-        ids = hooks = find_erasable_hooks(new, scrub=True)
+        ids = hooks = find_erasable_hooks(new_ids, scrub=True)
         parents |= hooks
     # A hook has no tags, so the next erasure can find a running one only through its parent.
-    kept = running
-    while kept:
-        found -= kept
-        kept = {parents[job_id] for job_id in kept if job_id in parents}
-    return sorted(found), sorted(running)
+    postponed = running
+    while postponed:
+        erasable -= postponed
+        postponed = {parents[job_id] for job_id in postponed if job_id in parents}
+    return sorted(erasable), sorted(running)
 
 
 def _unfinished(ids: list[JobId]) -> list[Any]:
     return sorted(ActiveJob.objects.filter(pk__in=ids).values_list("pk", flat=True))
 
 
-def _erase_finished(actor: Actor, ids: list[JobId], reason: str, done: Erasure) -> None:
+def _erase_finished(actor: Actor, ids: list[JobId], reason: str, erasure: Erasure) -> None:
     connection = get_connection()
     tenants = dict(CompletedJob.objects.filter(pk__in=ids).values_list("pk", "tenant_id"))
     if finished := [job_id for job_id in ids if job_id in tenants]:
         _hold_successors(finished)
-        done.jobs += erase_jobs(connection, finished)
-        done.attempts += erase_attempts(connection, finished)
+        erasure.jobs += erase_jobs(connection, finished)
+        erasure.attempts += erase_attempts(connection, finished)
         record(actor, "erase jobs", ids=finished, tenants={*tenants.values()}, reason=reason)
 
 
 def _hold_successors(ids: list[JobId]) -> None:
     """Keep the successors of these jobs from copying their results before the erasure commits."""
-    # This delays every fallback, and the caller's transaction may be long, so look first.
+    # The lock delays every fallback job, and the caller's transaction may be long. So take it only
+    # if one of these jobs has an unfinished fallback.
     fallbacks = JobDependency.objects.filter(parent_id__in=ids, wants="failure", status=None)
     if ActiveJob.objects.filter(pk__in=fallbacks.values("job_id")).exists():
         hold_cancellations(get_connection())
@@ -317,8 +321,8 @@ def _delete_files(ids: list[JobId], *, all_files: bool) -> list[str]:
     return sorted(kept)
 
 
-def _delete_schedules(ids: list[int], done: Erasure) -> None:
+def _delete_schedules(ids: list[int], erasure: Erasure) -> None:
     rows = CronSchedule.objects.filter(pk__in=ids)
     declared = {row.pk: row.name for row in rows if row.owner and row.removed_at is None}
-    done.declared = list(declared.values())
-    done.schedules, _ = rows.exclude(pk__in=declared).delete()
+    erasure.declared = list(declared.values())
+    erasure.schedules, _ = rows.exclude(pk__in=declared).delete()

@@ -36,7 +36,7 @@ from .reasons import as_reason, attribution
 from .redrives import REDRIVE_JOB, KeyLocked, keys_unlocked
 from .selection import wanted_ids
 
-#: How often to try to lock the job's row, and the seconds in between.
+#: How many times to try to lock the job's row, and the seconds between tries.
 _TRIES: Final = 20
 _RETRY_AFTER: Final = 0.1
 
@@ -101,14 +101,18 @@ def find_running(actor: Actor, job_id: int) -> ActiveJob | None:
 def _stop(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
     """Cancel the job and end its attempt, if it still has one. Return False if it is locked."""
     with transaction.atomic(using=get_connection().alias):
-        found = cancel_jobs(get_connection(), [job_id], reason=text)
-        if not found:
+        cancelled = cancel_jobs(get_connection(), [job_id], reason=text)
+        if not cancelled:
             return False
-        cancel_next_runs(actor, find_next_runs(get_connection(), [job_id]), found, text, reason)
+        cancel_next_runs(
+            actor, find_next_runs(get_connection(), [job_id]), cancelled, text, reason
+        )
         if job := find_running(None, job_id):
             _end_attempt(job, text)
             cancel_superseded(get_connection(), [job_id])
-        record(actor, "force stop job", ids=[job_id], tenants=[found[0].tenant_id], reason=reason)
+        record(
+            actor, "force stop job", ids=[job_id], tenants=[cancelled[0].tenant_id], reason=reason
+        )
         send_cancelled([job_id])
     return True
 
@@ -120,24 +124,25 @@ def _restart(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
         # If its attempt has ended meanwhile, it is already waiting to run again.
         if job and job.status == JobStatus.RUNNING:
             _end_attempt(job, text, runs_hook=False)
-            found = redrive_jobs(get_connection(), [job_id])
-            if not any(one.is_redriven for one in found):
+            redriven = redrive_jobs(get_connection(), [job_id])
+            if not any(row.is_redriven for row in redriven):
                 raise OperationError(
                     f"Job #{job_id} was not stopped, because it cannot run again: another job has "
                     "taken its key, or it has already committed its work."
                 )
-            resume_batches(found)
+            resume_batches(redriven)
             for action in ("force stop job", "redrive jobs"):
                 record(actor, action, ids=[job_id], tenants=[job.tenant_id], reason=reason)
             wake_queues(get_connection(), {job.queue_name: 1})
-            # After the commit, this could hit the sessions of the next attempt.
+            # Do this before the commit. Afterward, it could end the sessions of the next attempt.
             _end_sessions(get_connection(), job)
         return job is not None and job.held_by != SUPERSEDED
     return False
 
 
 def _end_attempt(job: Any, text: str, *, runs_hook: bool = True) -> None:
-    inspection, settings = inspection_of(job), get_settings()
+    inspection = inspection_of(job)
+    settings = get_settings()
     ending = UnsuccessfulEnding(
         id=job.pk,
         fence_token=job.fence_token,
@@ -158,15 +163,18 @@ def _end_attempt(job: Any, text: str, *, runs_hook: bool = True) -> None:
 
 
 def _end_sessions(database: Any, job: Any) -> None:
-    """Free the handler's locks, in case its worker can't. This role may not be allowed to."""
+    """End the handler's database sessions to free its locks, in case its worker can't.
+
+    Errors are ignored, because this database role may not be allowed to end them.
+    """
     with (
         suppress(DatabaseError),
         transaction.atomic(using=database.alias),
         database.wrap_database_errors,
     ):
         sessions = cancel_job_queries(database, job.pk, since=job.locked_at)
-        if any(one.is_cancelled and one.is_in_transaction for one in sessions):
+        if any(session.is_cancelled and session.is_in_transaction for session in sessions):
             sleep(_ROLLS_BACK_WITHIN)
-        pids = [one.pid for one in sessions if one.is_in_transaction]
+        pids = [session.pid for session in sessions if session.is_in_transaction]
         if pids and not is_pgpool(database.connection):
             end_sessions(database, job.pk, pids)

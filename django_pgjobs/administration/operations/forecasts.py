@@ -1,7 +1,7 @@
-"""Foresee which jobs an action would skip, for previews, dry runs and ``pgjobs_why``.
+"""Predict which jobs an action would skip, for previews, dry runs and ``pgjobs_why``.
 
-These use the actions' own rules, but only read. Running an action and rolling it back would lock
-its jobs, and workers and other operators' actions would skip them meanwhile.
+These functions use the actions' own rules, but only read. Running an action and rolling it back
+would lock its jobs, and workers and other operators' actions would skip them meanwhile.
 """
 
 from __future__ import annotations
@@ -82,14 +82,17 @@ INTERRUPTIONS: Final = frozenset(
 
 def plan_cancel(batches: Batches) -> tuple[Skips, Skips]:
     """Return the jobs that it is too late to cancel, and notes on those that start a hook."""
-    late, hooked, names = list[JobId](), list[JobId](), names_with_hooks()
+    too_late: list[JobId] = []
+    with_hook: list[JobId] = []
+    names = names_with_hooks()
     for ids in batches:
         finished = {pk for pk, why in _not_waiting(ids) if why == FINISHED}
-        # A job that its parents have cancelled can still be kept from coming back.
-        late += sorted(finished - find_contended(get_connection(), finished).keys())
+        # A job that was cancelled because of its parents can still be cancelled manually, which
+        # keeps it from coming back when they are redriven.
+        too_late += sorted(finished - find_contended(get_connection(), finished).keys())
         jobs = ActiveJob.objects.filter(pk__in=ids, job_name__in=names)
-        hooked += sorted(map(JobId, jobs.values_list("pk", flat=True)))
-    return ((pk, FINISHED) for pk in late), ((pk, STARTS_HOOK) for pk in hooked)
+        with_hook += sorted(map(JobId, jobs.values_list("pk", flat=True)))
+    return ((pk, FINISHED) for pk in too_late), ((pk, STARTS_HOOK) for pk in with_hook)
 
 
 def names_with_hooks() -> list[str]:
@@ -111,16 +114,19 @@ def foresee_reschedule(batches: Batches, at: datetime | str | None = None) -> Sk
 
 
 def foresee_move(batches: Batches, queue: str | None = None, job: str | None = None) -> Skips:
-    """Yield the jobs that ``move`` would skip or refuse; without a destination, for any."""
-    taken: set[tuple[int, str]] = set()
+    """Yield the jobs that ``move`` would skip or refuse.
+
+    Without a destination, yield only those that can't be moved anywhere.
+    """
+    taken_keys: set[tuple[int, str]] = set()
     for ids in batches:
         yield from _not_waiting(ids)
         if queue or job:
             target = check_destination(queue, job)
-            found = list(movable(ids, target))
-            moved, _, refused = plan_moves(found, queue, target, taken=taken, is_trial=True)
-            left = (JobId(one.pk) for one in found if one.pk not in moved)
-            yield from ((pk, refused.get(pk, ALREADY_THERE)) for pk in left)
+            jobs = list(movable(ids, target))
+            moved, _, refused = plan_moves(jobs, queue, target, taken=taken_keys, is_trial=True)
+            unmoved = (JobId(row.pk) for row in jobs if row.pk not in moved)
+            yield from ((pk, refused.get(pk, ALREADY_THERE)) for pk in unmoved)
 
 
 def foresee_redrive(batches: Batches) -> Skips:
@@ -131,31 +137,31 @@ def foresee_redrive(batches: Batches) -> Skips:
 def plan_redrive(batches: Batches) -> tuple[Skips, Skips]:
     """Return the jobs that ``redrive`` would skip, and notes on those that it would bring back."""
     selected: set[JobId] = set()
-    returned: dict[JobId, str | None] = {}
+    returning: dict[JobId, str | None] = {}
     skipped: dict[JobId, str] = {}
     for batch in batches:
         selected.update(batch)
-        ids = [pk for pk in batch if pk not in returned]
+        ids = [pk for pk in batch if pk not in returning]
         unmet = dict.fromkeys(find_unmet(get_connection(), ids), UNMET)
-        parents, refused = _check([pk for pk in ids if pk not in unmet], returned)
-        returned |= parents
+        parents, refused = _check_redrivable([pk for pk in ids if pk not in unmet], returning)
+        returning |= parents
         missed: dict[JobId, str] = {}
-        while behind := find_dependents(
-            get_connection(), [*parents], without={*missed, *returned}, limit=MAX_DEPENDENTS
+        while dependent_ids := find_dependents(
+            get_connection(), [*parents], without={*missed, *returning}, limit=MAX_DEPENDENTS
         ):
-            dependents, left = _check(behind, returned)
-            if not left:
-                returned |= dependents
+            dependents, refused_dependents = _check_redrivable(dependent_ids, returning)
+            if not refused_dependents:
+                returning |= dependents
                 break
-            missed |= left
+            missed |= refused_dependents
         skipped |= {pk: missed.get(pk, why) for pk, why in (unmet | refused).items()}
-    skips = ((pk, why) for pk, why in skipped.items() if pk not in returned)
-    return skips, _notes(set(returned), selected)
+    skips = ((pk, why) for pk, why in skipped.items() if pk not in returning)
+    return skips, _notes(set(returning), selected)
 
 
-def _notes(returned: set[JobId], selected: set[JobId]) -> Skips:
-    runnable = set(returned)
-    for ids in batched(sorted(returned), BATCH):
+def _notes(returning: set[JobId], selected: set[JobId]) -> Skips:
+    runnable = set(returning)
+    for ids in batched(sorted(returning), BATCH):
         for pk, failed_id in sorted(find_unmet(get_connection(), ids, manual=True).items()):
             if failed_id not in runnable:
                 runnable.remove(pk)
@@ -174,12 +180,12 @@ def find_lost_chord_members(ids: list[JobId]) -> list[JobId]:
     groups: dict[JobId, str] = {}
     for job in CompletedJob.objects.filter(pk__in=ids, meta__has_key=TASK_ID).defer("log"):
         task = outline_of(job) or {}
-        for step in (task, *(one["options"] for one in task.get("chain") or ())):
+        for step in (task, *(link["options"] for link in task.get("chain") or ())):
             if step.get("chord"):
                 groups[JobId(job.pk)] = step.get("group") or step.get("group_id") or ""
     chords = CeleryChord.objects.using(first_shard()).exclude(size=None)
-    known = set(chords.filter(pk__in=groups.values()).values_list("pk", flat=True))
-    return [pk for pk, group in groups.items() if group not in known]
+    stored_groups = set(chords.filter(pk__in=groups.values()).values_list("pk", flat=True))
+    return [pk for pk, group in groups.items() if group not in stored_groups]
 
 
 def was_interrupted(job: CompletedJob) -> bool:
@@ -202,30 +208,38 @@ def find_started_fallbacks(jobs: list[CompletedJob]) -> dict[JobId, int]:
     pairs = list(edges.values_list("parent_id", "job_id")[:MAX_DEPENDENTS])
     started: set[int] = set()
     for model in (ActiveJob, CompletedJob):
-        found = model.objects.filter(pk__in=[pk for _, pk in pairs], started_at__isnull=False)
-        started.update(found.values_list("pk", flat=True))
+        started_jobs = model.objects.filter(
+            pk__in=[pk for _, pk in pairs], started_at__isnull=False
+        )
+        started.update(started_jobs.values_list("pk", flat=True))
     fallbacks = list_deleted_fallbacks(get_connection(), failed)
     fallbacks |= {parent: pk for parent, pk in pairs if pk in started}
     return {JobId(pk): fallbacks[parent] for pk, parent in parents if parent in fallbacks}
 
 
-def _check(
-    ids: list[JobId], returned: dict[JobId, str | None]
+def _check_redrivable(
+    ids: list[JobId], returning: dict[JobId, str | None]
 ) -> tuple[dict[JobId, str | None], dict[JobId, str]]:
-    """Return the jobs that can follow ``returned``, with their keys, and the others' reasons."""
-    accepted, refused = {}, dict.fromkeys(ids, str(NOT_FAILED))
-    taken, busy = set(returned.values()), find_busy_fallbacks(get_connection(), ids)
+    """Check which of these jobs can be redriven in addition to those in ``returning``.
+
+    Returns:
+        The idempotency key of each job that can, and the reason for each that can't.
+    """
+    accepted = {}
+    refused = dict.fromkeys(ids, str(NOT_FAILED))
+    taken_keys = set(returning.values())
+    busy = find_busy_fallbacks(get_connection(), ids)
     for job in check_redrives(get_connection(), ids, all_aliases()):
         if job.is_erased:
             refused[job.id] = ERASED
         elif job.id in busy:
             refused[job.id] = BUSY_FALLBACK
-        elif job.holder_id or (job.key and job.key in taken):
+        elif job.holder_id or (job.key and job.key in taken_keys):
             refused[job.id] = SUPERSEDED if job.is_superseded else KEY_HELD
         else:
             del refused[job.id]
             accepted[job.id] = job.key
-            taken.add(job.key)
+            taken_keys.add(job.key)
     return accepted, refused
 
 

@@ -41,14 +41,13 @@ def stored_key(limit: Limit | str, *, tenant: Any = ..., key: Any = ...) -> str:
     tenant_id = None
     if tenant is not ...:
         tenant_id = plain_tenant(tenant)
-        for problem in tenant_problems(tenant_id):
-            raise OperationError(problem)
+        if problems := tenant_problems(tenant_id):
+            raise OperationError(problems[0])
     declarations = [limit] if isinstance(limit, Limit) else declarations_of(limit)
     if not declarations:
-        known = sorted(declared.name for declared in registry.limits())
-        raise OperationError(
-            f"No job in this process declares the limit {limit!r}. {suggest(str(limit), known)}"
-        )
+        limit_names = sorted(declared.name for declared in registry.limits())
+        suggestion = suggest(str(limit), limit_names)
+        raise OperationError(f"No job in this process declares the limit {limit!r}. {suggestion}")
     for declared in declarations:
         if not _mismatch(declared, tenant_id, key):
             arguments = _encode_key(declared, key)
@@ -118,7 +117,10 @@ def override_key(
 
 
 def _wake(gate: str) -> None:
-    """Unblock the jobs at a gate and its first longer keys. Maintenance finds any others."""
+    """Unblock the jobs at a gate, and at the first gates whose keys extend its key.
+
+    Maintenance finds any others.
+    """
     prefix = f"{gate},"
     following = list_blocked_gates(get_connection(), after=prefix, limit=GATES_AT_MOST)
     unblock_after_commit([gate, *(other for other in following if other.startswith(prefix))])
@@ -134,7 +136,7 @@ def _require_table(alias: str) -> None:
 
 
 def copy_overrides(tenant_id: int, *, source: str, target: str) -> None:
-    """Copy a tenant's overrides to another shard, which may be newer than they are."""
+    """Copy a tenant's overrides to another shard, which lacks them if it was added later."""
     if not may_override_keys(connections[source]):
         return
     key = shared_key({}, (), tenant_id=tenant_id)

@@ -20,11 +20,11 @@ from ...store.gates.overrides import may_override_keys
 
 def find_lifted_pauses(jobs: QuerySet[ActiveJob], target: str) -> list[str]:
     """Return each ``name`` or ``name/key`` that pauses one of the jobs, but not on ``target``."""
-    there = _read_pauses(target)
+    target_pauses = _read_pauses(target)
     return [
         subject
-        for subject in sorted(_read_pauses(jobs.db) - there)
-        if subject.partition("/")[0] not in there and _holds_any(subject, jobs)
+        for subject in sorted(_read_pauses(jobs.db) - target_pauses)
+        if subject.partition("/")[0] not in target_pauses and _holds_any(subject, jobs)
     ]
 
 
@@ -49,7 +49,7 @@ def _holds_any(subject: str, jobs: QuerySet[ActiveJob]) -> bool:
     is_blocked = Q(held_by=gate) if key else Q(held_by=gate) | Q(held_by__startswith=f"{gate}/")
     if jobs.filter(is_blocked).exists():
         return True
-    # A job that no worker has claimed yet names no gate.
+    # A job that no worker has claimed yet has no ``held_by``, so derive its gates from the code.
     for job_name in jobs.order_by().values_list("job_name", flat=True).distinct():
         definition = registry.load(job_name)
         if definition is None:

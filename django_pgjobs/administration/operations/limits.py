@@ -43,20 +43,20 @@ def override_limit(
     with transaction.atomic(using=limits.db):
         store_declared(name)
         if not (is_text(name, 255) and limits.filter(pk=name).exists()):
-            known = {
+            limit_names = {
                 *limits.values_list("pk", flat=True),
-                *(one.name for one in registry.limits()),
+                *(limit.name for limit in registry.limits()),
             }
             raise OperationError(
-                f"There is no limit {name!r}. {suggest(str(name), sorted(known))}"
+                f"There is no limit {name!r}. {suggest(str(name), sorted(limit_names))}"
             )
         limits.filter(pk=name).update(**values)
-        written = {column: str(number) for column, number in values.items()}
+        details = {column: str(number) for column, number in values.items()}
         if resume:
             is_report = Q(gate=EXHAUSTED + name) | Q(gate__startswith=f"{EXHAUSTED}{name}/")
             LimitUse.objects.using(limits.db).filter(is_report).delete()
-            written["resume"] = "True"
-        record(actor, "change limit", name, reason=reason, details=written)
+            details["resume"] = "True"
+        record(actor, "change limit", name, reason=reason, details=details)
 
 
 def read_numbers(numbers: dict[str, int | None]) -> dict[str, int | None]:

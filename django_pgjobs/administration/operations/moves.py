@@ -80,16 +80,18 @@ def move(
     check_reason(reason)
     target = check_destination(queue, job)
     wanted = wanted_ids(ids)
-    found = outlast_locks(
+    results = outlast_locks(
         within_reach(actor, wanted),
         lambda missing: _move(actor, missing, queue, target, reason),
         lambda missing: lock_timeouts(movable(missing, target)),
     )
-    done = {job_id: one for job_id, one in found.items() if one.is_moved or one.refusal}
+    handled = {
+        job_id: result for job_id, result in results.items() if result.is_moved or result.refusal
+    }
     return JobMove(
-        moved=[one.id for one in done.values() if one.is_moved],
-        refused=[(one.id, one.refusal) for one in done.values() if one.refusal],
-        skipped=[job_id for job_id in wanted if job_id not in done],
+        moved=[result.id for result in handled.values() if result.is_moved],
+        refused=[(result.id, result.refusal) for result in handled.values() if result.refusal],
+        skipped=[job_id for job_id in wanted if job_id not in handled],
     )
 
 
@@ -118,8 +120,8 @@ def check_destination(queue: str | None, job: JobOrName | None) -> JobDefinition
     """
     if queue is None and job is None:
         raise OperationError("Specify the new queue, the new job name, or both.")
-    for problem in () if queue is None else queue_problems(queue):
-        raise OperationError(problem)
+    if queue is not None and (problems := queue_problems(queue)):
+        raise OperationError(problems[0])
     return None if job is None else load_job(job)
 
 
@@ -144,8 +146,8 @@ def plan_moves(
         renamed = [job for job in jobs if job.job_name != target.name and job.pk not in refused]
         rows, misfits = plan_renames(renamed, target, taken=taken, is_trial=is_trial)
         refused |= misfits
-    requeued = {JobId(job.pk) for job in jobs if queue and job.queue_name != queue}
-    return (requeued - refused.keys()) | {row.id for row in rows}, rows, refused
+    changing_queue = {JobId(job.pk) for job in jobs if queue and job.queue_name != queue}
+    return (changing_queue - refused.keys()) | {row.id for row in rows}, rows, refused
 
 
 def _move(
@@ -153,13 +155,11 @@ def _move(
 ) -> list[FoundForMove]:
     """Move the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     with transaction.atomic(using=get_connection().alias):
-        found = list(movable(ids, target).select_for_update(skip_locked=True, no_key=True))
-        planned, rows, refused = plan_moves(found, queue, target, taken=set())
+        jobs = list(movable(ids, target).select_for_update(skip_locked=True, no_key=True))
+        planned, rows, refused = plan_moves(jobs, queue, target, taken=set())
         if target and rows:
             refused |= _rename(rows, target)
-        moved = {
-            JobId(job.pk): job for job in found if job.pk in planned and job.pk not in refused
-        }
+        moved = {JobId(job.pk): job for job in jobs if job.pk in planned and job.pk not in refused}
         if queue:
             move_jobs(
                 get_connection(), [pk for pk in moved if moved[pk].queue_name != queue], queue
@@ -170,28 +170,28 @@ def _move(
                 actor,
                 "move jobs",
                 ids=sorted(moved),
-                tenants={job.tenant_id for job in found},
+                tenants={job.tenant_id for job in jobs},
                 reason=reason,
                 details={name: value for name, value in details.items() if value}
                 | ({"refused": Counter(refused.values())} if refused else {}),
             )
         _wake(moved.values(), queue)
-        _offer_again(moved.values())
+        _end_postponements(moved.values())
         # Unblocking skips a row while it is locked.
-        unblock_after_commit(gate for job in found if (gate := _gate_of(job)))
-    locked = [JobId(job.pk) for job in found]
+        unblock_after_commit(gate for job in jobs if (gate := _find_gate(job)))
+    locked = [JobId(job.pk) for job in jobs]
     return [FoundForMove(pk, pk in moved, refused.get(pk, "")) for pk in locked]
 
 
 def _on_other_shard(jobs: Sequence[ActiveJob], queue: str | None) -> list[JobId]:
-    """Return the jobs whose new queue belongs on another shard than their old one and this one."""
-    find = cache(shard_for)
+    """Return the jobs whose new queue is neither on this shard nor on their old queue's shard."""
+    find_shard = cache(shard_for)
     return [
         JobId(job.pk)
         for job in jobs
         if queue
-        and find(tenant=job.tenant_id, queue=queue)
-        not in {get_connection().alias, find(tenant=job.tenant_id, queue=job.queue_name)}
+        and find_shard(tenant=job.tenant_id, queue=queue)
+        not in {get_connection().alias, find_shard(tenant=job.tenant_id, queue=job.queue_name)}
     ]
 
 
@@ -225,7 +225,7 @@ def _wake(moved: Iterable[ActiveJob], queue: str | None) -> None:
     wake_queues(get_connection(), Counter(queue or job.queue_name for job in due))
 
 
-def _offer_again(moved: Iterable[ActiveJob]) -> None:
+def _end_postponements(moved: Iterable[ActiveJob]) -> None:
     """End the delay of the jobs that a worker couldn't run under their old name or queue."""
     claims = {job.pk: job.claims for job in moved if job.status == JobStatus.RETRYABLE}
     tries = JobAttempt.objects.filter(job_id__in=claims, fingerprint__startswith=NEEDS_NEWER_CODE)
@@ -235,5 +235,5 @@ def _offer_again(moved: Iterable[ActiveJob]) -> None:
         wake_queues(get_connection(), Counter(job.queue_name for job in due if job.queue_name))
 
 
-def _gate_of(job: ActiveJob) -> str | None:
+def _find_gate(job: ActiveJob) -> str | None:
     return job.held_by or (job.group_key and f"{GROUP}{job.tenant_id}/{job.group_key}")

@@ -50,22 +50,22 @@ def prioritize(
     require(actor, RESCHEDULE_JOB)
     check_reason(reason)
     priority = plain(priority)
-    for problem in priority_problems(priority):
-        raise OperationError(problem)
-    wanted = wanted_ids(ids)
-    answers = outlast_locks(
-        within_reach(actor, wanted),
+    if problems := priority_problems(priority):
+        raise OperationError(problems[0])
+    job_ids = wanted_ids(ids)
+    changed = outlast_locks(
+        within_reach(actor, job_ids),
         lambda missing: _prioritize(actor, missing, priority, reason),
         lambda missing: lock_timeouts(ActiveJob.objects.filter(pk__in=missing)),
     )
     return Prioritization(
-        changed=list(answers), skipped=[job_id for job_id in wanted if job_id not in answers]
+        changed=list(changed), skipped=[job_id for job_id in job_ids if job_id not in changed]
     )
 
 
 def _prioritize(actor: Actor, ids: list[JobId], priority: int, reason: str) -> list[AffectedJob]:
     """Change the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     with transaction.atomic(using=get_connection().alias):
-        found = prioritize_jobs(get_connection(), ids, priority=priority)
-        record_jobs(actor, "change priority", found, reason, priority=priority)
-    return found
+        changed = prioritize_jobs(get_connection(), ids, priority=priority)
+        record_jobs(actor, "change priority", changed, reason, priority=priority)
+    return changed

@@ -55,14 +55,14 @@ def purge(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Purge:
     """
     require(actor, PURGE_JOB)
     check_reason(reason)
-    wanted = wanted_ids(ids)
-    answers = outlast_locks(
-        within_reach(actor, wanted),
+    job_ids = wanted_ids(ids)
+    purged = outlast_locks(
+        within_reach(actor, job_ids),
         lambda missing: _purge_with_retries(actor, missing, reason),
         _find_timeouts,
     )
     return Purge(
-        purged=list(answers), skipped=[job_id for job_id in wanted if job_id not in answers]
+        purged=list(purged), skipped=[job_id for job_id in job_ids if job_id not in purged]
     )
 
 
@@ -98,6 +98,6 @@ def _purge(actor: Actor, ids: list[JobId], reason: str) -> list[AffectedJob]:
     """Delete the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     with transaction.atomic(using=get_connection().alias):
         cancel_superseded(get_connection(), ids)
-        found = purge_jobs(get_connection(), prepare_purge(ids))
-        record_jobs(actor, "purge jobs", found, reason)
-    return found
+        purged = purge_jobs(get_connection(), prepare_purge(ids))
+        record_jobs(actor, "purge jobs", purged, reason)
+    return purged

@@ -116,18 +116,20 @@ def configure_queue(
     values = {name: _read_duration(name, value) for name, value in durations.items()}
     with transaction.atomic(using=get_connection().alias):
         QueueConfig.objects.update_or_create(queue_name=queue_name, defaults=values)
-        written = {name: value and str(value) for name, value in values.items()}
-        record(actor, action, queue_name, reason=reason, details=written)
+        details = {name: value and str(value) for name, value in values.items()}
+        record(actor, action, queue_name, reason=reason, details=details)
 
 
 def _read_duration(name: str, value: Duration | None) -> timedelta | None:
     try:
-        time = None if value is None else parse_duration(value)
+        duration = None if value is None else parse_duration(value)
     except ParseError as error:
         raise OperationError(f"{name}: {error}") from None
-    if time is not None and not SHORTEST <= time <= LONGEST:
-        raise OperationError(f"The {name} must be from 1 millisecond to 1,000 years, not {time}.")
-    return time
+    if duration is not None and not SHORTEST <= duration <= LONGEST:
+        raise OperationError(
+            f"The {name} must be from 1 millisecond to 1,000 years, not {duration}."
+        )
+    return duration
 
 
 def check_until(until: datetime | None) -> None:
@@ -139,8 +141,8 @@ def check_until(until: datetime | None) -> None:
 
 
 def _check(queue_name: str, reason: str) -> None:
-    for problem in queue_problems(queue_name):
-        raise OperationError(problem)
+    if problems := queue_problems(queue_name):
+        raise OperationError(problems[0])
     check_reason(reason)
 
 
@@ -150,8 +152,8 @@ def pause_job(
 ) -> bool:
     """Pause the jobs with a name, and with its former names. Running jobs continue.
 
-    A pause is a gate: a worker that claims such a job blocks it. So it covers jobs that are
-    enqueued later, and they never stand in front of other jobs.
+    A pause is a gate: a worker that claims such a job blocks it. So the pause covers jobs that are
+    enqueued later, and paused jobs never hold up the rest of their queue.
 
     Args:
         name: the job doesn't have to be registered in this process.
@@ -196,9 +198,9 @@ def resume_job(actor: Actor, name: JobOrName, *, reason: str = "") -> bool:
     with transaction.atomic(using=get_connection().alias):
         # The job may have been renamed since it was paused.
         pauses = [
-            one.job_name
-            for one in read_job_pauses(get_connection())
-            if {*one.job_names} & {*names}
+            job_pause.job_name
+            for job_pause in read_job_pauses(get_connection())
+            if {*job_pause.job_names} & {*names}
         ]
         deleted, _ = JobPause.objects.filter(pk__in=pauses).delete()
         if not deleted:

@@ -85,11 +85,11 @@ class Redrive(Result, IterableResult):
         names = [field.name for field in fields(self)]
         if len(args) + len(kwargs) < len(names):
             names.remove("dependents")
-        given = [*zip(names, args, strict=False), *kwargs.items()]
-        if len(args) > len(names) or sorted(name for name, _ in given) != sorted(names):
+        arguments = [*zip(names, args, strict=False), *kwargs.items()]
+        if len(args) > len(names) or sorted(name for name, _ in arguments) != sorted(names):
             raise TypeError(f"Redrive() takes the arguments {', '.join(names)}.")
         object.__setattr__(self, "dependents", [])
-        for name, ids in given:
+        for name, ids in arguments:
             object.__setattr__(self, name, ids)
 
     @classmethod
@@ -97,7 +97,8 @@ class Redrive(Result, IterableResult):
         """Combine the results of several batches."""
         # A dataclass with slots is a new class, which a bare super() doesn't know.
         total = super(Redrive, cls).sum(parts)
-        # A dependent that came back with its parent is found unfinished by a later batch.
+        # A dependent that came back with its parent is no longer dead or cancelled, so a later
+        # batch reports it as skipped.
         returned = {*total.redriven, *total.dependents}
         total.skipped[:] = [job_id for job_id in total.skipped if job_id not in returned]
         return total
@@ -118,35 +119,37 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
     """
     require(actor, REDRIVE_JOB)
     check_reason(reason)
-    wanted = wanted_ids(ids)
+    job_ids = wanted_ids(ids)
     with transaction.atomic(using=get_connection().alias):
         hold_cancellations(get_connection())
-        chosen = within_reach(actor, wanted)
+        chosen = within_reach(actor, job_ids)
         # These would only be cancelled again, unless they come back with a parent.
         unmet = find_unmet(get_connection(), chosen)
-        found = _redrive_unlocked([job_id for job_id in chosen if job_id not in unmet])
-        redriven = [job for job in found if job.is_redriven]
-        # A job that may never run holds no shared key against the dependents.
+        results = _redrive_unlocked([job_id for job_id in chosen if job_id not in unmet])
+        redriven = [job for job in results if job.is_redriven]
+        # First block the jobs that have not run. They may never run, so must not hold a shared
+        # key that one of the dependents needs.
         gates = hold_jobs(get_connection(), [job.id for job in redriven if not job.has_run])
         dependents, conflicting, missed = _redrive_dependents([job.id for job in redriven])
-        returned = [job.id for job in redriven + dependents]
-        delete_positions(get_connection(), returned)
-        assign_positions(get_connection(), sorted(returned))
-        gates += hold_dependents(get_connection(), returned) + hold_jobs(
-            get_connection(), returned
-        )
+        restored_ids = [job.id for job in redriven + dependents]
+        delete_positions(get_connection(), restored_ids)
+        assign_positions(get_connection(), sorted(restored_ids))
+        gates += hold_dependents(get_connection(), restored_ids)
+        gates += hold_jobs(get_connection(), restored_ids)
         # A member that merely comes back with its parent stays subject to its batch.
         resume_batches(redriven + [job for job in dependents if job.id in unmet])
         unblock_after_commit(gates)
         wake_queues(get_connection(), Counter(job.queue_name for job in redriven))
         record_jobs(actor, "redrive jobs", redriven + dependents, reason)
-    conflicting += [job.id for job in found if not job.is_redriven]
-    answered = {*returned, *conflicting}
+    conflicting += [job.id for job in results if not job.is_redriven]
+    reported = {*restored_ids, *conflicting}
     return Redrive(
         redriven=[job.id for job in redriven] + [job.id for job in dependents if job.id in unmet],
         dependents=[job.id for job in dependents if job.id not in unmet],
         conflicting=sorted(set(conflicting)),
-        skipped=[job_id for job_id in dict.fromkeys([*wanted, *missed]) if job_id not in answered],
+        skipped=[
+            job_id for job_id in dict.fromkeys([*job_ids, *missed]) if job_id not in reported
+        ],
     )
 
 
@@ -184,27 +187,32 @@ def _redrive_unlocked(ids: list[JobId]) -> list[RedrivenJob]:
             return redrive_jobs(get_connection(), free, all_aliases())
     except KeyLocked:
         pass
-    return [job for job_id in ids for job in _redrive_unlocked([job_id])] if len(ids) > 1 else []
+    if len(ids) > 1:
+        return [job for job_id in ids for job in _redrive_unlocked([job_id])]
+    return []
 
 
 def _redrive_dependents(ids: list[JobId]) -> tuple[list[RedrivenJob], list[JobId], list[JobId]]:
     """Bring back the dependents of redriven jobs.
 
     Returns those that came back, those whose keys are taken, and all that could not come back.
-    If one can't come back, this starts over without it: the jobs behind it have to stay too.
+    If one can't come back, this starts over without it, because its own dependents must not come
+    back either.
     """
     missed: set[JobId] = set()
     conflicting: list[JobId] = []
-    while behind := find_dependents(get_connection(), ids, without=missed, limit=MAX_DEPENDENTS):
+    while dependent_ids := find_dependents(
+        get_connection(), ids, without=missed, limit=MAX_DEPENDENTS
+    ):
         with transaction.atomic(using=get_connection().alias):
             # A job may have been cancelled manually since the search.
-            found = [job for job in _redrive_unlocked(behind) if job.is_dependent]
-            left = set(behind) - {job.id for job in found if job.is_redriven}
-            if not left:
-                return found, conflicting, sorted(missed)
+            dependents = [job for job in _redrive_unlocked(dependent_ids) if job.is_dependent]
+            not_redriven = set(dependent_ids) - {job.id for job in dependents if job.is_redriven}
+            if not not_redriven:
+                return dependents, conflicting, sorted(missed)
             transaction.set_rollback(True, using=get_connection().alias)
-        missed |= left
-        conflicting += [job.id for job in found if not job.is_redriven]
+        missed |= not_redriven
+        conflicting += [job.id for job in dependents if not job.is_redriven]
     return [], conflicting, sorted(missed)
 
 

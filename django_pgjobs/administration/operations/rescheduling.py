@@ -72,18 +72,18 @@ def reschedule(
     """
     require(actor, RESCHEDULE_JOB)
     check_reason(reason)
-    wanted = wanted_ids(ids)
+    job_ids = wanted_ids(ids)
     options = _options(at, delay)
     instant = None if options.at is None else aware(options.at)
-    answers = outlast_locks(
-        within_reach(actor, wanted),
+    results = outlast_locks(
+        within_reach(actor, job_ids),
         lambda missing: _reschedule(actor, missing, instant, options.delay, reason),
         _find_timeouts,
     )
     return Rescheduling(
-        rescheduled=[job_id for job_id in answers if answers[job_id].is_rescheduled],
-        expiring=[job_id for job_id in answers if not answers[job_id].is_rescheduled],
-        skipped=[job_id for job_id in wanted if job_id not in answers],
+        rescheduled=[job_id for job_id in results if results[job_id].is_rescheduled],
+        expiring=[job_id for job_id in results if not results[job_id].is_rescheduled],
+        skipped=[job_id for job_id in job_ids if job_id not in results],
     )
 
 
@@ -116,14 +116,14 @@ def _reschedule(
     alias = get_settings().database
     connection = connections[alias]
     with transaction.atomic(using=alias):
-        found = reschedule_jobs(connection, ids, at=at, delay=delay)
-        moved = [job for job in found if job.is_rescheduled]
-        time = {"at": at.isoformat()} if at else {"delay": str(delay or timedelta(0))}
-        record_jobs(actor, "reschedule jobs", moved, reason, **time)
-        pending = Counter(job.queue_name for job in found if job.queue_name is not None)
+        jobs = reschedule_jobs(connection, ids, at=at, delay=delay)
+        moved = [job for job in jobs if job.is_rescheduled]
+        details = {"at": at.isoformat()} if at else {"delay": str(delay or timedelta(0))}
+        record_jobs(actor, "reschedule jobs", moved, reason, **details)
+        pending = Counter(job.queue_name for job in jobs if job.queue_name is not None)
         wake_queues(connection, pending)
-        unblock_after_commit(job.gate for job in found if job.gate is not None)
-    return found
+        unblock_after_commit(job.gate for job in jobs if job.gate is not None)
+    return jobs
 
 
 def _find_timeouts(missed: list[JobId]) -> dict[JobId, float]:

@@ -14,7 +14,8 @@ class Result:
     @classmethod
     def sum(cls, parts: Iterable[Self]) -> Self:
         """Combine the results of several batches."""
-        parts, names = list(parts), [field.name for field in fields(cls)]
+        parts = list(parts)
+        names = [field.name for field in fields(cls)]
         return cls(*([job for part in parts for job in getattr(part, name)] for name in names))
 
 

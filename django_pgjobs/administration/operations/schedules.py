@@ -118,16 +118,17 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
     conf = get_settings()
     defaults = Defaults(queue=conf.default_queue, max_attempts=conf.default_max_attempts)
     with _locked(actor, schedule_id) as schedule:
-        connection, last = get_connection(), schedule.last_job_id
+        connection = get_connection()
+        last_job_id = schedule.last_job_id
         if (
-            last is not None
+            last_job_id is not None
             and schedule.overlap != Overlap.ALLOW
             # As in the scheduler: check after taking the lock, in a separate statement.
-            and list_unfinished_jobs(connection, [JobId(last)])
+            and list_unfinished_jobs(connection, [JobId(last_job_id)])
         ):
             raise OperationError(
                 f"Schedule {schedule.name!r} doesn't allow overlapping jobs, and its last job, "
-                f"#{last}, is unfinished. Wait for that job or cancel it."
+                f"#{last_job_id}, is unfinished. Wait for that job or cancel it."
             )
         definition = registry.find(schedule.job_name)
         firing = firing_of(
@@ -146,13 +147,13 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
             firing = apply_declaration(
                 firing, stored, encode(schedule.payload), schedule.tenant_id
             )
-        held = (
+        duplicates = (
             find_held_slots(connection, [firing], all_aliases()) if firing.idempotency_key else []
         )
-        if held:
+        if duplicates:
             raise OperationError(
-                f"{schedule.job_name} is unique, and job {held[0].job_id} is unfinished. Wait for "
-                "that job or cancel it."
+                f"{schedule.job_name} is unique, and job {duplicates[0].job_id} is unfinished. "
+                "Wait for that job or cancel it."
             )
         try:
             with keys_unlocked():
@@ -203,21 +204,22 @@ def put_schedule(
     reason = as_reason(reason)
     definition, defaults = _find_job(job, arguments)
     options = defaults | options
+    given_options = ScheduleOptions(**options)
     schedule = declared(
         definition,
-        given := ScheduleOptions(**options),
+        given_options,
         name=name,
         arguments={} if arguments is None else arguments,
         max_payload_bytes=get_settings().max_payload_bytes,
         names_tenant="tenant" in options,
     )
-    _require_own(actor, schedule.options.tenant, CHANGE_SCHEDULE)
-    _require_own_argument(actor, definition, arguments or {})
+    _require_tenant_access(actor, schedule.options.tenant, CHANGE_SCHEDULE)
+    _require_tenant_argument_access(actor, definition, arguments or {})
     if "tenant" not in options and definition.tenant_by is None:
         check_current_tenant(schedule.name)
-    if schedule.options.tenant != given.tenant:
+    if schedule.options.tenant != given_options.tenant:
         refuse_second_schedule(schedule.name, schedule.job_name)
-    columns = _columns_of(schedule, given)
+    columns = _schedule_columns(schedule, given_options)
     key = {"name": schedule.name, "tenant_id": schedule.options.tenant}
     written = encrypted_columns(columns, schedule.options.tenant)
     route = (schedule.options.tenant, columns["queue_name"], columns["job_name"])
@@ -258,14 +260,15 @@ def _find_job(
     return registry.load(name) or registry.get(name), {}
 
 
-def _columns_of(schedule: Schedule, given: ScheduleOptions) -> dict[str, Any]:
+def _schedule_columns(schedule: Schedule, given_options: ScheduleOptions) -> dict[str, Any]:
     columns = migrated_columns(schedule.columns(default_timezone=django_settings.TIME_ZONE))
     if get_settings().sql_declared_options:
-        # Copies would go stale, and a scheduler without the code reads the stored declaration.
-        columns |= {"priority": given.priority, "max_attempts": given.max_attempts}
+        # Store only the options that were passed. Copies of the job's own would go stale, and a
+        # scheduler without the job's code reads those from its stored declaration.
+        columns |= {"priority": given_options.priority, "max_attempts": given_options.max_attempts}
         # The queue can decide on which shard the row is.
         if not get_settings().shards:
-            columns["queue_name"] = given.queue or ""
+            columns["queue_name"] = given_options.queue or ""
     return columns
 
 
@@ -290,20 +293,20 @@ def delete_schedule(
     tenant_id = 0 if tenant is ... else plain_tenant(tenant)
     if problems := tenant_problems(tenant_id):
         raise OperationError(" ".join(problems))
-    _require_own(actor, tenant_id, DELETE_SCHEDULE)
+    _require_tenant_access(actor, tenant_id, DELETE_SCHEDULE)
     if get_settings().shards:
         # The move could carry the row to a shard that has already been searched.
-        held = read_all_shards(lambda: list_held_tenants(get_connection()))
-        if any(tenant_id in tenants for tenants in held.values()):
+        held_by_shard = read_all_shards(lambda: list_held_tenants(get_connection()))
+        if any(tenant_id in tenants for tenants in held_by_shard.values()):
             raise OperationError(f"Tenant {tenant_id} is moving between shards. Try again later.")
     deleted = ask_each(lambda: _delete_on_shard(actor, name, tenant_id, reason), get_shards())
     is_deleted = any(deleted.values())
     if tenant is ... and not is_deleted:
-        _refuse_name_of_tenants(actor, name)
+        _refuse_if_tenant_has_name(actor, name)
     return is_deleted
 
 
-def _refuse_name_of_tenants(actor: Actor, name: str) -> None:
+def _refuse_if_tenant_has_name(actor: Actor, name: str) -> None:
     tenants = tenants_of(actor)
 
     def is_in_use() -> bool:
@@ -333,14 +336,14 @@ def _delete_on_shard(actor: Actor, name: str, tenant_id: int, reason: str) -> bo
     return True
 
 
-def _require_own(actor: Actor, tenant_id: int, permission: str) -> None:
+def _require_tenant_access(actor: Actor, tenant_id: int, permission: str) -> None:
     if not is_own(actor, tenant_id):
         raise PermissionRequired(
             f"{name_of(actor)} doesn't have access to tenant {tenant_id}.", permission=permission
         )
 
 
-def _require_own_argument(
+def _require_tenant_argument_access(
     actor: Actor, definition: JobDefinition, arguments: Mapping[str, Any]
 ) -> None:
     if definition.tenant_by is None:
@@ -350,7 +353,7 @@ def _require_own_argument(
     except InvalidPayload as error:
         raise InvalidSchedule(str(error)) from error
     if foreign is not None:
-        _require_own(actor, foreign, CHANGE_SCHEDULE)
+        _require_tenant_access(actor, foreign, CHANGE_SCHEDULE)
 
 
 @contextmanager

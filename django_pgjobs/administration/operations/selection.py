@@ -49,11 +49,11 @@ def wanted_ids(ids: Iterable[int]) -> list[JobId]:
     Raises:
         OperationError: an id isn't a positive integer.
     """
-    wanted = list(dict.fromkeys(map(from_numpy, ids)))
-    for job_id in wanted:
+    unique_ids = list(dict.fromkeys(map(from_numpy, ids)))
+    for job_id in unique_ids:
         if not is_id(job_id):
             raise OperationError(f"A job id must be a positive integer, not {job_id!r}.")
-    return [JobId(job_id) for job_id in wanted]
+    return [JobId(job_id) for job_id in unique_ids]
 
 
 def within_reach(actor: Actor, ids: list[JobId]) -> list[JobId]:
@@ -64,18 +64,19 @@ def within_reach(actor: Actor, ids: list[JobId]) -> list[JobId]:
     tenants = tenants_of(actor)
     if tenants is None:
         return ids
-    found = set(find_chosen_jobs(get_connection(), ids, tenants=tenants).ids)
-    return [job_id for job_id in ids if job_id in found]
+    in_scope = set(find_chosen_jobs(get_connection(), ids, tenants=tenants).ids)
+    return [job_id for job_id in ids if job_id in in_scope]
 
 
 def find_batches(actor: Actor, wanted: JobFilter, *, size: int = BATCH) -> Iterator[list[JobId]]:
     """Yield the ids of the matching jobs in the actor's tenant scope, up to ``size`` per batch."""
-    aliases, errors = shards_in_reach(), dict[str, Exception]()
+    aliases = shards_in_reach()
+    errors: dict[str, Exception] = {}
     for alias in aliases:
         # If one of several shards is down, process the others before raising.
         with noting_outage(alias, errors) if len(aliases) > 1 else nullcontext():
-            for found in search(connections[alias], wanted, tenants=tenants_of(actor)):
-                yield from batched(found.ids, min(size, BATCH))
+            for batch in search(connections[alias], wanted, tenants=tenants_of(actor)):
+                yield from batched(batch.ids, min(size, BATCH))
     if errors:
         raise ShardUnavailable(errors)
 
@@ -95,9 +96,10 @@ def count_matching(actor: Actor = None, wanted: JobFilter | None = None) -> int:
     Without an actor, as in ``count_matching(wanted)``, count the jobs of all tenants.
     """
     if wanted is None:
-        actor, wanted = None, cast(JobFilter, actor)
-    found = search(get_connection(), wanted, tenants=tenants_of(actor))
-    return sum(len(batch.ids) for batch in found)
+        wanted = cast(JobFilter, actor)
+        actor = None
+    batches = search(get_connection(), wanted, tenants=tenants_of(actor))
+    return sum(len(batch.ids) for batch in batches)
 
 
 def batched(ids: list[Id], size: int) -> Iterator[list[Id]]:
@@ -117,14 +119,14 @@ def retry_locked(
     Returns:
         The results by job id. Jobs that don't exist or were locked on every try are missing.
     """
-    answers: dict[JobId, Answer] = {}
+    results: dict[JobId, Answer] = {}
     for _ in range(_TRIES):
-        missing = [job_id for job_id in ids if job_id not in answers]
-        found = change(missing) if missing else []
-        answers |= {job.id: job for job in found}
-        if not found:
+        missing = [job_id for job_id in ids if job_id not in results]
+        changed = change(missing) if missing else []
+        results |= {job.id: job for job in changed}
+        if not changed:
             break
-    return answers
+    return results
 
 
 def outlast_locks(
@@ -140,16 +142,16 @@ def outlast_locks(
         find_timeouts: given the missed jobs, returns those that the change applies to, each with
             the seconds to wait for it.
     """
-    answers = retry_locked(ids, change)
+    results = retry_locked(ids, change)
     started = time.monotonic()
-    while missed := [job_id for job_id in ids if job_id not in answers]:
+    while missed := [job_id for job_id in ids if job_id not in results]:
         timeouts = find_timeouts(missed)
-        answers |= retry_locked(list(timeouts), change)
+        results |= retry_locked(list(timeouts), change)
         waited = time.monotonic() - started
-        if timeouts.keys() <= answers.keys() or waited > max(timeouts.values()):
+        if timeouts.keys() <= results.keys() or waited > max(timeouts.values()):
             break
         time.sleep(_PAUSE)
-    return answers
+    return results
 
 
 def lock_timeouts(jobs: QuerySet[Any]) -> dict[JobId, float]:
@@ -172,10 +174,11 @@ def throttled(
         rate: None for no limit.
         size: returns the number of items in a part.
     """
-    started, done = clock(), 0
+    started = clock()
+    count = 0
     for part in parts:
         yield part
-        done += size(part)
-        ahead = done / rate - (clock() - started) if rate else 0.0
+        count += size(part)
+        ahead = count / rate - (clock() - started) if rate else 0.0
         if ahead > 0:
             wait(ahead)

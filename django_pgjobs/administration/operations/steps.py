@@ -46,10 +46,10 @@ def send_message(
     """
     require(actor, MESSAGE_JOB)
     check_reason(reason)
-    (wanted,) = wanted_ids([job_id])
+    (checked_id,) = wanted_ids([job_id])
     try:
         message = encode_message(name, value, key)
-        return bool(ask_for(wanted, lambda: _send(actor, wanted, message, reason)))
+        return bool(ask_for(checked_id, lambda: _send(actor, checked_id, message, reason)))
     except EnqueueError as error:
         raise OperationError(str(error)) from None
 
@@ -82,21 +82,21 @@ def redrive_from_step(actor: Actor, job_id: int, step: str, *, reason: str = "")
         OperationError: the job has no such step, or the id or the reason is invalid.
     """
     require(actor, REDRIVE_JOB)
-    (wanted,) = wanted_ids([job_id])
+    (checked_id,) = wanted_ids([job_id])
     if problem := name_problem(step):
         raise OperationError(problem)
-    with on_shard_of(wanted), transaction.atomic(using=get_connection().alias):
-        done = redrive(actor, [wanted], reason=reason)
-        if done.redriven:
-            if not (names := rewind_steps(get_connection(), wanted, step)):
-                raise OperationError(f"Job #{wanted} has no step {step!r}.")
+    with on_shard_of(checked_id), transaction.atomic(using=get_connection().alias):
+        result = redrive(actor, [checked_id], reason=reason)
+        if result.redriven:
+            if not (names := rewind_steps(get_connection(), checked_id, step)):
+                raise OperationError(f"Job #{checked_id} has no step {step!r}.")
             record(
                 actor,
                 "redrive from step",
                 step,
-                ids=[wanted],
-                tenants=find_chosen_jobs(get_connection(), [wanted], tenants=None).tenants,
+                ids=[checked_id],
+                tenants=find_chosen_jobs(get_connection(), [checked_id], tenants=None).tenants,
                 reason=reason,
                 details={"steps": len(names)},
             )
-    return done
+    return result

@@ -104,12 +104,12 @@ class TenantMove:
     def __post_init__(self) -> None:
         require(self.actor, MOVE_TENANT)
         check_reason(self.reason)
-        for problem in convert_durations(self, "patience"):
-            raise OperationError(problem)
+        if problems := convert_durations(self, "patience"):
+            raise OperationError(problems[0])
         object.__setattr__(self, "tenant", plain_tenant(self.tenant))
         if tenant_problems(self.tenant) or not is_own(self.actor, self.tenant):
             raise OperationError(f"Tenant {self.tenant!r} is invalid, or you can't access it.")
-        if len({self.source, self.target} & get_shards().keys()) != len(self._both):
+        if len({self.source, self.target} & get_shards().keys()) != len(self._both_shards):
             raise OperationError(
                 f"A move needs two different shards, not {self.source!r} and {self.target!r}. "
                 f"The shards are: {', '.join(get_shards())}."
@@ -121,22 +121,22 @@ class TenantMove:
         Raises:
             OperationError: the move isn't possible, or jobs are still running (the hold stays).
         """
-        self._settle_both()
+        self._recover_both_shards()
         if not moves.can_prepare(connections[self.source]):
             raise OperationError(
                 f"A move needs two-phase commit, which is disabled on the server of "
                 f"{self.source!r}. Set max_prepared_transactions = 2 there and restart it."
             )
-        self._check_stops()
-        for alias in self._both:
+        self._refuse_if_stops_are_lifted()
+        for alias in self._both_shards:
             self._hold_on(alias)
         jobs = ActiveJob.objects.using(self.source).filter(tenant_id=self.tenant)
         running = jobs.filter(locked_at__isnull=False).exclude(queue_name__in=_pinned_queues())
         started = monotonic()
         # A claim that started before the hold ignores it, and its jobs don't show as running yet.
-        # Nor has a message that was sent before the hold locked its job.
-        earlier = moves.list_claimers(connections[self.source])
-        while earlier := earlier & moves.list_claimers(connections[self.source]):
+        # Likewise, a message that was sent before the hold may not have locked its job yet.
+        claimers = moves.list_claimers(connections[self.source])
+        while claimers := claimers & moves.list_claimers(connections[self.source]):
             self._pause(started, "A worker is still claiming jobs, or a message is uncommitted")
         while ids := list(running.values_list("pk", flat=True)[:1]):
             self._pause(started, f"Job {ids[0]} is still running")
@@ -161,8 +161,8 @@ class TenantMove:
 
     def release(self) -> None:
         """Release the hold, so that the tenant's jobs run again on whichever shard has them."""
-        self._settle_both()
-        for alias in self._both:
+        self._recover_both_shards()
+        for alias in self._both_shards:
             with on_shard(alias), transaction.atomic(using=alias):
                 if moves.release_tenant(connections[alias], self.tenant):
                     self._record("release tenant", str(self.tenant))
@@ -171,14 +171,14 @@ class TenantMove:
         record(self.actor, action, subject, tenants=[self.tenant], reason=self.reason, **more)
 
     @property
-    def _both(self) -> tuple[str, str]:
+    def _both_shards(self) -> tuple[str, str]:
         return self.source, self.target
 
     @property
     def _prefix(self) -> str:
         return f"{moves.MOVE} {self.tenant} to "
 
-    def _check_stops(self) -> None:
+    def _refuse_if_stops_are_lifted(self) -> None:
         """Reject a move of jobs that an operator has stopped to a shard where they would run."""
         jobs = ActiveJob.objects.using(self.source).filter(tenant_id=self.tenant)
         jobs = jobs.exclude(queue_name__in=_pinned_queues())
@@ -229,28 +229,29 @@ class TenantMove:
             )
         sleep(_PAUSE)
 
-    def _settle_both(self) -> None:
+    def _recover_both_shards(self) -> None:
         """Recover: commit or roll back the tenant's prepared transactions, as the target did."""
-        for alias in self._both:
+        for alias in self._both_shards:
             if not connections[alias].get_autocommit():
                 raise OperationError("A tenant move can't run inside a transaction.")
             with on_shard(alias):
                 require_all_rows()
-        for alias in self._both:
+        for alias in self._both_shards:
             for name in moves.list_prepared(connections[alias], self._prefix):
                 _settle(name, alias, name.removeprefix(self._prefix).rpartition(" ")[0])
 
     def _try_transfer(self) -> Moved | None:
-        source, target = connections[self.source], connections[self.target]
+        source = connections[self.source]
+        target = connections[self.target]
         name = f"{self._prefix}{self.target} {secrets.token_hex(8)}"
         try:
             with on_shard(self.target), transaction.atomic(using=self.target):
                 moves.lock_arrivals(target)
                 with transaction.atomic(using=self.source):
                     limit_lock_wait(source, timeout=_LOCK_TIMEOUT)
-                    before = limit_lock_wait(target, timeout=_LOCK_TIMEOUT)
+                    previous_timeout = limit_lock_wait(target, timeout=_LOCK_TIMEOUT)
                     moved = self._transfer(source, target)
-                    limit_lock_wait(target, timeout=before)
+                    limit_lock_wait(target, timeout=previous_timeout)
                     moves.prepare(source, name)
                 jobs = moved.unfinished + moved.finished
                 self._record("move tenant", name, count=jobs, details={"from": self.source})
@@ -259,7 +260,7 @@ class TenantMove:
         except DatabaseError as error:
             if not _is_contention(error.__cause__):
                 raise
-            self._settle_both()
+            self._recover_both_shards()
             return None
         return moved
 
@@ -273,7 +274,8 @@ class TenantMove:
             for row in rows.select_for_update().order_by("pk")
             if shard_of_schedule(self.tenant, row.queue_name, row.job_name) == self.target
         ]
-        # Removed schedules from an earlier stay on the target would replace these and never fire.
+        # Removed schedules from the tenant's earlier time on the target would take the place of
+        # these, and never fire.
         names = list(rows.filter(pk__in=schedule_ids).values_list("name", flat=True))
         rows.using(self.target).filter(name__in=names, removed_at__isnull=False).delete()
         ids, stayed = self._choose_jobs(source)
@@ -290,27 +292,30 @@ class TenantMove:
             target, moves.take_related_rows(source, self.tenant, ids, schedule_ids)
         )
         copy_overrides(self.tenant, source=self.source, target=self.target)
-        # A job can depend only on lower ids, and bulk actions end at the last id.
+        # A job can depend only on lower ids, and bulk actions end at the last id. So the target's
+        # sequence must pass the moved ids.
         advance_sequence(target, "jobs_id", past=max(ids, default=0))
         return moved
 
     def _choose_jobs(self, source: BaseDatabaseWrapper) -> tuple[list[int], list[int]]:
         """Return the ids of the jobs and batches to move, and of the jobs that have to stay."""
         pinned = _pinned_queues()
-        wanted = set(moves.lock_jobs_of_tenant(source, self.tenant, pinned))
+        tenant_job_ids = set(moves.lock_jobs_of_tenant(source, self.tenant, pinned))
         # Breadth-first search for everything that they are linked to.
-        reached, frontier, links = set(wanted), wanted, []
+        reached = set(tenant_job_ids)
+        frontier = tenant_job_ids
+        links = []
         while frontier:
-            found = [
+            new_links = [
                 link
                 for part in batched(sorted(frontier), BATCH)
                 for link in moves.list_links(source, part, self.tenant, pinned)
             ]
-            links += found
-            frontier = {link.other_id for link in found if not link.must_stay} - reached
+            links += new_links
+            frontier = {link.other_id for link in new_links if not link.must_stay} - reached
             reached |= frontier
-        anchored = _anchored(links)
-        return sorted(reached - anchored), sorted(wanted & anchored)
+        anchored = _find_anchored(links)
+        return sorted(reached - anchored), sorted(tenant_job_ids & anchored)
 
 
 def _settle(name: str, source: str, target: str) -> None:
@@ -322,7 +327,7 @@ def _settle(name: str, source: str, target: str) -> None:
             moves.decide(connections[source], name, commits=has_arrived)
 
 
-def _anchored(links: list[moves.Link]) -> set[int]:
+def _find_anchored(links: list[moves.Link]) -> set[int]:
     """Return everything that is linked, directly or indirectly, to a job that must stay."""
     neighbors = defaultdict(set)
     for link in links:
@@ -331,7 +336,7 @@ def _anchored(links: list[moves.Link]) -> set[int]:
     frontier = {link.other_id for link in links if link.must_stay}
     while frontier:
         anchored |= frontier
-        frontier = {other for one in frontier for other in neighbors[one]} - anchored
+        frontier = {other for linked_id in frontier for other in neighbors[linked_id]} - anchored
     return anchored
 
 

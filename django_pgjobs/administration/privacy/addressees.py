@@ -1,4 +1,4 @@
-"""Tell whose jobs a text has matched, by the email addresses in those jobs."""
+"""Find the email addresses in the jobs that a text has matched, to show whose jobs they are."""
 
 from __future__ import annotations
 
@@ -28,24 +28,25 @@ _SENDER_FIELD: Final = re.compile(r"from|sender|reply|message.?id", re.I)
 
 def find_addressees(subjects: Collection[Subject]) -> Iterator[str]:
     """Yield the addresses that these jobs and schedules of this shard are for, with repeats."""
-    own = _addresses_in([str(settings.DEFAULT_FROM_EMAIL), str(settings.SERVER_EMAIL)])
+    site_addresses = _addresses_in([str(settings.DEFAULT_FROM_EMAIL), str(settings.SERVER_EMAIL)])
     for row in _read_rows(subjects):
         arguments = _read_arguments(row)
-        addresses = _recipients_in(arguments) - own
+        addresses = _recipients_in(arguments) - site_addresses
         if not addresses:
-            # Beside a recipient, any other address is more likely a footer's than a person's.
+            # Only without a recipient: in a job that has one, any other address is more likely
+            # part of a footer than a person's.
             if isinstance(meta := getattr(row, "meta", None), dict):
                 meta.pop(TENANT_KEY, None)
             columns = place_of(row._meta.db_table).columns
             values = [getattr(row, name) for name in columns if name != "payload"]
-            addresses = _addresses_in(walk([arguments, values])) - own
+            addresses = _addresses_in(walk([arguments, values])) - site_addresses
         yield from addresses
 
 
 def _read_rows(subjects: Collection[Subject]) -> Iterator[Any]:
     tables: dict[Any, str] = {ActiveJob: "job", CompletedJob: "job", CronSchedule: "schedule"}
-    for model, wanted in tables.items():
-        ids = sorted(key for kind, key in subjects if kind == wanted)
+    for model, model_kind in tables.items():
+        ids = sorted(key for kind, key in subjects if kind == model_kind)
         for start in range(0, len(ids), PAGE):
             yield from model.objects.filter(pk__in=ids[start : start + PAGE])
 

@@ -1,4 +1,7 @@
-"""Blank values, which select nothing in an erasure: everyone without a phone has the same one."""
+"""Blank values, which select nothing in an erasure.
+
+Otherwise, erasing by an empty phone number would match everyone who has no phone.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ def is_blank(value: object, *, is_typed: bool = False) -> bool:
     if isinstance(value, str):
         return bool((_TYPED_BLANK if is_typed else _BLANK).fullmatch(value))
     if isinstance(value, Collection):
-        return all(is_blank(item, is_typed=is_typed) for item in _items_of(value))
+        return all(is_blank(element, is_typed=is_typed) for element in _elements(value))
     return value is None
 
 
@@ -58,8 +61,8 @@ def has_empty_collection(value: object) -> bool:
     """Return whether a value is an empty collection, or has one at any depth."""
     if isinstance(value, str) or not isinstance(value, Collection):
         return False
-    return len(value) == 0 or any(map(has_empty_collection, _items_of(value)))
+    return len(value) == 0 or any(map(has_empty_collection, _elements(value)))
 
 
-def _items_of(collection: Collection[object]) -> Collection[object]:
+def _elements(collection: Collection[object]) -> Collection[object]:
     return collection.values() if isinstance(collection, Mapping) else collection

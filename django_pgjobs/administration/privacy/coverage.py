@@ -32,7 +32,7 @@ class ReadableArgument:
 
 
 class Coverage:
-    """Applies today's declarations to the rows of one job name."""
+    """Decides by today's declarations which arguments to encrypt in the rows of one job name."""
 
     def __init__(self, job_name: str) -> None:
         self._job = registry.load(job_name)
@@ -52,7 +52,7 @@ class Coverage:
     def explain(
         self, row: Any, names: Collection[str], encrypted: Collection[str]
     ) -> Iterator[tuple[str, str]]:
-        """Yield each argument that can be read although ``encrypted`` are encrypted, and why."""
+        """Yield each argument that stays readable after ``encrypted`` are encrypted, and why."""
         in_keys = _names_in_stored_keys(row)
         for name in names:
             if name not in encrypted:
@@ -62,7 +62,7 @@ class Coverage:
         if encrypted and isinstance(self._job, DjangoTaskDefinition):
             for name in sorted(names_in_keys(self._job)):
                 yield name, "unique_by or a limit keeps a copy"
-        if encrypted and str(_meta_of(row).get(TENANT_KEY)).startswith("text:"):
+        if encrypted and str(_read_meta(row).get(TENANT_KEY)).startswith("text:"):
             yield "(tenant)", "the tenant's key is stored with the job"
 
     def _explain_plain(self, name: str) -> str:
@@ -78,7 +78,7 @@ def mark_hooks(jobs: QuerySet[Any]) -> QuerySet[Any]:
     return marked
 
 
-def _meta_of(row: Any) -> dict[str, Any]:
+def _read_meta(row: Any) -> dict[str, Any]:
     meta = getattr(row, "meta", None)
     return meta if isinstance(meta, dict) else {}
 
@@ -86,7 +86,7 @@ def _meta_of(row: Any) -> dict[str, Any]:
 def _names_in_stored_keys(row: Any) -> set[str]:
     """Return the arguments in a job's unique and group keys: see ``named_key``."""
     keys = [getattr(row, "idempotency_key", None), getattr(row, "group_key", None)]
-    keys += map(_meta_of(row).get, (SHARED_KEY, FORMER_KEY, EXPIRED_KEY))
+    keys += map(_read_meta(row).get, (SHARED_KEY, FORMER_KEY, EXPIRED_KEY))
     named = [key for key in map(str, keys) if "=" in key]
     return {name for key in named for name in key.partition("=")[0].split(",")}
 

@@ -35,7 +35,10 @@ _PAGE: Final = 100
 
 
 class Value(NamedTuple):
-    """A stored value as parsed JSON, sealed or not. A copy may know the name of its job."""
+    """A stored value as parsed JSON, encrypted or not.
+
+    ``job_name`` is set for a copy of a result that is stored with the name of its job.
+    """
 
     encrypt: ValueCipher
     #: None for a result of Celery's backend.
@@ -48,37 +51,37 @@ class Value(NamedTuple):
 Visit = Callable[[Value], Any]
 
 
-def _log(job_id: int, stored: str | None, visit: Visit) -> Any:
+def _visit_log(job_id: int, stored: str | None, visit: Visit) -> Any:
     log = visit(Value(LOG, job_id, parse_log(stored)))
     return json.dumps(log) if is_ciphertext(log) else log
 
 
-def _in_job(row: Any, visit: Visit) -> dict[str, Any]:
+def _visit_job(row: Any, visit: Visit) -> dict[str, Any]:
     result = visit(Value(RESULT, row.pk, row.result))
-    return {"result": result, "log": _log(row.pk, row.log, visit)}
+    return {"result": result, "log": _visit_log(row.pk, row.log, visit)}
 
 
-def _in_attempt(row: Any, visit: Visit) -> dict[str, Any]:
-    return {"log": _log(row.job_id, row.log, visit)}
+def _visit_attempt(row: Any, visit: Visit) -> dict[str, Any]:
+    return {"log": _visit_log(row.job_id, row.log, visit)}
 
 
-def _in_cursor(row: Any, visit: Visit) -> dict[str, Any]:
+def _visit_cursor(row: Any, visit: Visit) -> dict[str, Any]:
     match row.cursor:
         case {"$receipt": [text, log], **others} if not others:
             result = visit(Value(RESULT, row.pk, json.loads(text or "null")))
             text = json.dumps(result) if is_ciphertext(result) else text
-            return {"cursor": {"$receipt": [text, _log(row.pk, log, visit)]}}
+            return {"cursor": {"$receipt": [text, _visit_log(row.pk, log, visit)]}}
     return {"cursor": visit(Value(CURSOR, row.pk, row.cursor))}
 
 
-def _in_output(row: Any, visit: Visit) -> dict[str, Any]:
+def _visit_output(row: Any, visit: Visit) -> dict[str, Any]:
     text = visit(Value(OUTPUT, row.job_id, json.loads(row.text) if row.plain_length else row.text))
     if not is_ciphertext(text):
         return {}
     return {"text": json.dumps(text), "plain_length": row.plain_length or len(row.text)}
 
 
-def _in_wait(row: Any, visit: Visit) -> dict[str, Any]:
+def _visit_wait(row: Any, visit: Visit) -> dict[str, Any]:
     owner = Owner(row.job_id, row.tenant_id)
     before = owner.decrypt(row.name, row.result) or []
     after = [
@@ -87,23 +90,21 @@ def _in_wait(row: Any, visit: Visit) -> dict[str, Any]:
     ]
     if after == before:
         return {}
-    text, encrypts = (
-        json.dumps(after, ensure_ascii=False),
-        is_ciphertext(unguard_value(row.result)),
-    )
+    text = json.dumps(after, ensure_ascii=False)
+    encrypts = is_ciphertext(unguard_value(row.result))
     return {"result": owner.encrypt(row.name, text, encrypts=encrypts)}
 
 
-def _in_dependency(row: Any, visit: Visit) -> dict[str, Any]:
+def _visit_dependency(row: Any, visit: Visit) -> dict[str, Any]:
     return {"result": visit(Value(RESULT, row.parent_id, row.result))}
 
 
-def _in_batch(row: Any, visit: Visit) -> dict[str, Any]:
+def _visit_batch(row: Any, visit: Visit) -> dict[str, Any]:
     return {"result": visit(Value(RESULT, row.job_id, row.result, row.job_name))}
 
 
 class Holder(NamedTuple):
-    """A table with such values.
+    """A table that holds results, cursors, output or logs.
 
     Attributes:
         key: the first column of an index.
@@ -138,21 +139,21 @@ _HAS_RESULT: Final = Q(result__isnull=False)
 _HAS_LOG: Final = Q(log__isnull=False)
 _IS_WAIT_FOR_JOBS: Final = _HAS_RESULT & Q(kind__in=["job", "batch"])
 _PARTS: Final = (
-    Holder(JobCursor, "job_id", Q(cursor__isnull=False), _in_cursor),
-    Holder(CompletedJob, "id", _HAS_RESULT | _HAS_LOG, _in_job),
-    Holder(JobAttempt, "job_id", _HAS_LOG, _in_attempt),
-    Holder(OutputPiece, "job_id", ~Q(text=""), _in_output),
-    Holder(JobStep, "job_id", _IS_WAIT_FOR_JOBS, _in_wait, ("tenant_id", "result")),
+    Holder(JobCursor, "job_id", Q(cursor__isnull=False), _visit_cursor),
+    Holder(CompletedJob, "id", _HAS_RESULT | _HAS_LOG, _visit_job),
+    Holder(JobAttempt, "job_id", _HAS_LOG, _visit_attempt),
+    Holder(OutputPiece, "job_id", ~Q(text=""), _visit_output),
+    Holder(JobStep, "job_id", _IS_WAIT_FOR_JOBS, _visit_wait, ("tenant_id", "result")),
 )
 _COPIES: Final = (
-    Holder(BatchOutcome, "batch_id", _HAS_RESULT, _in_batch, ("job_name", "result")),
-    Holder(JobDependency, "job_id", _HAS_RESULT, _in_dependency),
+    Holder(BatchOutcome, "batch_id", _HAS_RESULT, _visit_batch, ("job_name", "result")),
+    Holder(JobDependency, "job_id", _HAS_RESULT, _visit_dependency),
 )
 HOLDERS: Final = (*_PARTS, *_COPIES)
 
 
 def read_encrypted(jobs: QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]]:
-    """Yield the id of a job and its sealed values, or None for an unreadable one."""
+    """Yield the id of a job and its decrypted values, or None if they are unreadable."""
     ids = list(jobs.values_list("pk", flat=True))
     for start in range(0, len(ids), _PAGE):
         for holder in _PARTS:
@@ -162,12 +163,12 @@ def read_encrypted(jobs: QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]
 def _read_part(holder: Holder, ids: list[int]) -> Iterator[tuple[int, list[Any] | None]]:
     rows = holder.select(holder.model.objects.filter(**{f"{holder.key}__in": ids}))
     if holder.model is not OutputPiece:
-        yield from ((getattr(row, holder.key), _read(holder, row)) for row in rows)
+        yield from ((getattr(row, holder.key), _decrypt_values(holder, row)) for row in rows)
         return
-    # A name can be split between rows. See the statement search_output.
+    # A name can be split between rows, so join them. See the statement search_output.
     pieces = defaultdict[int, list[str]](list)
     for row in rows.exclude(plain_length=None).order_by("claim", "step", "-in_step", "number"):
-        if (values := _read(holder, row)) is None:
+        if (values := _decrypt_values(holder, row)) is None:
             yield row.job_id, None
         pieces[row.job_id] += values or ()
     yield from ((job_id, ["".join(texts)]) for job_id, texts in pieces.items())
@@ -177,13 +178,14 @@ def read_encrypted_copies() -> Iterator[tuple[QuerySet[Any], list[Any] | None]]:
     """Like ``read_encrypted``, for each row that keeps the result of a deleted job."""
     for holder in _COPIES:
         for row in holder._replace(condition=Q(result__has_key="$encrypted")).read():
-            yield holder.find(row), _read(holder, row)
+            yield holder.find(row), _decrypt_values(holder, row)
 
 
 def read_typed_results(rows: QuerySet[Any]) -> Iterator[tuple[int, dict[int, Any] | None]]:
-    """Yield the id of the job or batch that has a row, and the returned objects in that row.
+    """Yield the id of each row's job or batch, and the typed results in that row.
 
-    They are encoded, and under the id of the job that returned them. None means unreadable.
+    The results are still encoded, and keyed by the id of the job that returned them. None means
+    that the row is unreadable.
     """
     holder = next(holder for holder in HOLDERS if holder.model is rows.model)
     column = "cursor" if rows.model is JobCursor else "result"
@@ -198,10 +200,10 @@ def _read_typed(holder: Holder, row: Any) -> dict[int, Any] | None:
     predecessor_id = completed_by(row)
 
     def collect(value: Value) -> Any:
-        if value.encrypt is RESULT and is_typed(
-            result := RESULT.decrypt(value.job_id, value.stored)
-        ):
-            results[predecessor_id or value.job_id] = result
+        if value.encrypt is RESULT:
+            result = RESULT.decrypt(value.job_id, value.stored)
+            if is_typed(result):
+                results[predecessor_id or value.job_id] = result
         return value.stored
 
     try:
@@ -211,7 +213,7 @@ def _read_typed(holder: Holder, row: Any) -> dict[int, Any] | None:
     return results
 
 
-def _read(holder: Holder, row: Any) -> list[Any] | None:
+def _decrypt_values(holder: Holder, row: Any) -> list[Any] | None:
     values = []
 
     def collect(value: Value) -> Any:

@@ -34,7 +34,7 @@ _CANVASES: Final = {"chain": ("tasks",), "group": ("tasks",), "chord": ("header"
 
 
 def find_erasable_hooks(ids: Iterable[JobId], *, scrub: bool = False) -> dict[JobId, JobId]:
-    """Map the ``on_failure`` jobs of these jobs to them, except for the hooks of Celery tasks.
+    """Return the parent of each ``on_failure`` job of these jobs, except for Celery tasks' hooks.
 
     Those have no arguments, only a copy of the task's meta, which ``scrub`` removes.
     """
@@ -44,23 +44,24 @@ def find_erasable_hooks(ids: Iterable[JobId], *, scrub: bool = False) -> dict[Jo
         spared = model.objects.filter(pk__in=list(hooks), job_name=SETTLE)
         for hook_id, meta in spared.values_list("pk", "meta"):
             del hooks[hook_id]
-            for table in (ActiveJob, CompletedJob) if scrub and meta else ():
-                table.objects.filter(pk=hook_id).update(meta=None)
+            if scrub and meta:
+                for table in (ActiveJob, CompletedJob):
+                    table.objects.filter(pk=hook_id).update(meta=None)
     return hooks
 
 
 def find_task_ids(ids: list[JobId]) -> list[str]:
     """Return the task ids under which Celery has stored the results and errors of these jobs."""
     tasks = CompletedJob.objects.filter(pk__in=ids, meta__has_key=TASK_ID)
-    found = [str(meta[TASK_ID]) for meta in tasks.values_list("meta", flat=True)]
+    task_ids = [str(meta[TASK_ID]) for meta in tasks.values_list("meta", flat=True)]
     # Celery copies an error to the rest of the task's chain, and to the body of its chord.
     for job in tasks.filter(status=JobStatus.DEAD):
         outline = outline_of(job, with_custom=True) or {}
         parts = walk([outline.get("chain"), outline.get("chord")])
-        found += [
-            str(one["task_id"]) for one in parts if isinstance(one, dict) and "task_id" in one
+        task_ids += [
+            str(part["task_id"]) for part in parts if isinstance(part, dict) and "task_id" in part
         ]
-    return found
+    return task_ids
 
 
 @contextmanager
@@ -108,29 +109,38 @@ def outline_of(
     return outline
 
 
-def _errbacks(given: Any, with_arguments: bool) -> list[Any]:
-    errbacks = [given] if isinstance(given, dict) else list(given or ())
+def _errbacks(stored: Any, with_arguments: bool) -> list[Any]:
+    errbacks = [stored] if isinstance(stored, dict) else list(stored or ())
     if with_arguments:
         return errbacks
-    # One that has arguments can't be called without them.
-    return [_outline(one, False) for one in errbacks if not (one.get("args") or one.get("kwargs"))]
+    # Arguments are left out, and an errback that has some can't be called without them.
+    return [
+        _outline(errback, False)
+        for errback in errbacks
+        if not (errback.get("args") or errback.get("kwargs"))
+    ]
 
 
 def _outline(signature: Any, with_errback_arguments: bool) -> Any:
     """Return the names and ids in a signature, or in a list of them."""
     inner = partial(_outline, with_errback_arguments=with_errback_arguments)
     if isinstance(signature, list | tuple):
-        return [inner(one) for one in signature]
+        return [inner(member) for member in signature]
     if signature is None:
         return None
-    kind, given = signature.get("subtask_type"), signature.get("options") or {}
+    kind = signature.get("subtask_type")
+    stored_options = signature.get("options") or {}
     options = {
-        name: given[name]
+        name: stored_options[name]
         for name in ("task_id", "group_id", "group_index", "queue")
-        if name in given
+        if name in stored_options
     }
-    options |= {name: inner(given[name]) for name in ("chord", "chain") if given.get(name)}
-    options["link_error"] = _errbacks(given.get("link_error"), with_errback_arguments)
+    options |= {
+        name: inner(stored_options[name])
+        for name in ("chord", "chain")
+        if stored_options.get(name)
+    }
+    options["link_error"] = _errbacks(stored_options.get("link_error"), with_errback_arguments)
     parts = _CANVASES.get(kind, ())
     return {
         "task": signature["task"],

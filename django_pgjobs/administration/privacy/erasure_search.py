@@ -59,13 +59,13 @@ _HAS_POSITIONAL: Final = rf'"{ARGS}": [[{{][^]]'
 #: The payload key of an outbox event's data.
 _EVENT_DATA: Final = "data"
 
-#: It repeats arguments and keys, among the names of limits and jobs.
+#: This column repeats arguments and keys, mixed with the names of limits and jobs.
 _NOT_SEARCHED: Final = "held_by"
 
 #: Any class may have these fields, so their names don't say whether 42 is a person or a product.
 _GENERIC_FIELDS: Final = ("id", "pk")
 
-#: The maintenance process soon replaces their rows, so a doubt about one needs no action.
+#: The maintenance process soon replaces these tables' rows, so doubtful matches aren't reported.
 _SHORT_LIVED_TABLES: Final = ("database_state", "pgjobs_gate_changes")
 
 #: The kind of subject for a row that belongs to no job or schedule.
@@ -92,14 +92,14 @@ class Search:
         self.lost_files: set[str] = set()
         self.undecoded: set[str] = set()
         self.with_kept_files: set[Any] = set()
-        # The database only finds the candidates for a text.
-        self._has_spelling = _any(Q(_text__icontains=one) for one in self.texts.patterns)
+        # These conditions only find candidates. ``Texts.search`` decides whether one matches.
+        self._has_spelling = _any(Q(_text__icontains=spelling) for spelling in self.texts.patterns)
         for pattern in self.texts.non_ascii:
             self._has_spelling |= Q(_text__iregex=pattern)
         self._found: set[Subject] = set()
         self._doubtful: set[Subject] = set()
         self._jobs_of_results: dict[Subject, Subject] = {}
-        #: What has a copy of a matching result, and the job that returned it.
+        #: Pairs of a job or batch with a copy of a matching result, and the job that returned it.
         self._copies: set[tuple[Subject, Subject]] = set()
         self._last_ids: dict[type[Any], int] = {}
         # Each lookup of a missing task would try to import it again.
@@ -108,8 +108,8 @@ class Search:
     def find_other_results(self) -> list[str]:
         """Return the ids of the tasks with a matching result, but no job in the tables so far.
 
-        Those have no tenant. They count for the last shard, because all shards share the results,
-        and the others need them to find their jobs.
+        Such results have no tenant. Only the last shard returns them, because all shards share the
+        results, and the earlier shards still need them to find their jobs.
         """
         is_last = get_connection().alias == list(get_shards())[-1]
         if self.tenants is not None or not (is_last and (self.arguments or self.texts)):
@@ -128,7 +128,7 @@ class Search:
     def find_unfinished(self) -> list[Any]:
         """Return the ids of the person's unfinished jobs. ``find_all`` may add some."""
         self._scan(ActiveJob)
-        return self._ids_of("job")
+        return self._matched_ids("job")
 
     def find_all(self) -> tuple[list[Any], list[Any]]:
         """Return the ids of all of the person's jobs and schedules."""
@@ -137,21 +137,21 @@ class Search:
             self._scan(model)
         if self.arguments and self.tenants is None:
             self._search_results(BatchOutcome.objects.all(), "batch")
-        return self._ids_of("job"), self._ids_of("schedule")
+        return self._matched_ids("job"), self._matched_ids("schedule")
 
     def find_text(self, text: str | None) -> set[Subject]:
-        """Return what has one of the texts, after ``find_all``."""
-        found = (one for one, texts in self.texts.matches.items() if text in texts)
-        return {self._jobs_of_results.get(one, one) for one in found}
+        """Return the subjects that contain this text. Call ``find_all`` first."""
+        subjects = (subject for subject, texts in self.texts.matches.items() if text in texts)
+        return {self._jobs_of_results.get(subject, subject) for subject in subjects}
 
     def find_doubtful(self, jobs: Iterable[int]) -> list[str]:
-        """Return what may be the person's, as in "job 7", but isn't erased like these jobs."""
+        """Return the doubtful matches, as in "job 7", except ``jobs`` and other erased rows."""
         doubts = self._doubtful | self.tasks.doubtful | self.texts.find_doubtful()
-        erased = {*self._found, *self.texts.matches, *(("job", one) for one in jobs)}
+        erased = {*self._found, *self.texts.matches, *(("job", job_id) for job_id in jobs)}
         # A copy is erased with its job, unless that job has been deleted.
         doubts |= {holder for holder, source in self._copies if source not in erased}
-        left = {self._jobs_of_results.get(one, one) for one in doubts} - erased
-        return [f"{kind} {key}" for kind, key in sorted(left) if kind != _RECORD]
+        remaining = {self._jobs_of_results.get(doubt, doubt) for doubt in doubts} - erased
+        return [f"{kind} {key}" for kind, key in sorted(remaining) if kind != _RECORD]
 
     def find_doubtful_records(self, jobs: Iterable[int]) -> list[str]:
         """Like ``find_doubtful``, for the rows outside of jobs, as in "admin_audit_log 7"."""
@@ -163,26 +163,27 @@ class Search:
             for place in places_of(TRACE):
                 if place.table not in _SHORT_LIVED_TABLES:
                     self._search_records(place, known_jobs)
-        left = self.texts.find_doubtful().difference(self.texts.matches)
-        records = (key for kind, key in left if kind == _RECORD)
+        remaining = self.texts.find_doubtful().difference(self.texts.matches)
+        records = (key for kind, key in remaining if kind == _RECORD)
         return sorted({name for name, _ in records})
 
     def _search_records(self, place: Place, known_jobs: set[int]) -> None:
         rows = _with_text(place.model.objects.all()).filter(self._has_spelling)
-        # Only what is needed, because a newer column is missing before ``migrate``.
+        # Read only the needed columns, because a newer one is missing before ``migrate``.
         fields = place.model._meta.concrete_fields
         ids = [field.attname for field in fields if field.attname in _ID_COLUMNS]
         for position, row in enumerate(rows.values(*ids, *place.columns)):
             # The copy of a job's key or result is erased with that job.
             if row.get("parent_id", row.get("job_id")) in known_jobs:
                 continue
-            # Any other primary key may contain the person's data.
+            # Show no primary key but ``id``: any other may contain the person's data.
             name = f"{place.table} {row['id']}" if "id" in row else place.table
             values = [row[column] for column in place.columns]
             self.texts.search(walk(values), (_RECORD, (name, position)))
 
-    def _ids_of(self, kind: str) -> list[Any]:
-        return sorted(key for one, key in {*self._found, *self.texts.matches} if one == kind)
+    def _matched_ids(self, kind: str) -> list[Any]:
+        subjects = {*self._found, *self.texts.matches}
+        return sorted(key for subject_kind, key in subjects if subject_kind == kind)
 
     def _scan(self, model: type[Any]) -> None:
         """Search the rows that exist now, and that no earlier call has searched."""
@@ -193,18 +194,20 @@ class Search:
             for ids in page_keys(table, _WINDOW, step=step):
                 rows = _with_text(table.filter(pk__range=(ids[0], ids[-1])))
                 self._last_ids[model] = ids[-1]
-                found = chain(_ids(rows.filter(self._conditions(model))), self._find_values(rows))
-                self._found.update((kind, one) for one in found)
+                matching = chain(
+                    _ids(rows.filter(self._conditions(model))), self._find_values(rows)
+                )
+                self._found.update((kind, pk) for pk in matching)
                 if self.arguments or self.texts:
                     self._search_rows(rows, kind)
                 if model is not CronSchedule:
                     shared = _ids(rows.filter(self._has_tag(PARENT_TAGS)))
-                    self._doubtful.update((kind, one) for one in shared)
+                    self._doubtful.update((kind, pk) for pk in shared)
                     self.with_kept_files.update(_ids(rows.filter(meta__has_key=KEPT_FILES)))
                     self._search_parts(rows)
-                    self._search_results_of(rows)
+                    self._search_job_results(rows)
 
-    def _search_results_of(self, jobs: models.QuerySet[Any]) -> None:
+    def _search_job_results(self, jobs: models.QuerySet[Any]) -> None:
         if not self.arguments:
             return
         if jobs.model is CompletedJob:
@@ -213,7 +216,10 @@ class Search:
             self._search_results(model.objects.filter(job_id__in=_ids(jobs)), "job")
 
     def _search_results(self, rows: models.QuerySet[Any], kind: str) -> None:
-        """Search the fields of returned objects. A copy doesn't make its holder the person's."""
+        """Search the fields of typed results.
+
+        A row that only has a copy of another job's matching result doesn't count as the person's.
+        """
         for key, results in read_typed_results(rows):
             holder = (kind, key)
             if results is None and holder not in self._found:
@@ -222,23 +228,24 @@ class Search:
                 names = self._match_fields([result])
                 if names and holder != ("job", job_id):
                     self._copies.add((holder, ("job", job_id)))
-                elif self._is_certain(names, holder):
+                elif self._identifies_person(names, holder):
                     self._found.add(holder)
 
     def _has_tag(self, key: str) -> Q:
         return _any(Q(meta__contains={key: [tag]}) for tag in self.tags)
 
     def _conditions(self, model: type[Any]) -> Q:
-        values = [{name: one} for name, value in self.arguments for one in value.stored]
-        in_tasks: list[Any] = [{KWARGS: one} for one in values]
+        values = [{name: stored} for name, value in self.arguments for stored in value.stored]
+        in_tasks: list[Any] = [{KWARGS: arguments} for arguments in values]
         # These are already encoded. Value() keeps the payload's lookup from encoding them again.
-        forms = (Value(one, models.JSONField()) for one in values + in_tasks)
-        found = _any(Q(payload__contains=form) for form in forms)
-        return found if model is CronSchedule else found | self._has_tag(TAGS)
+        forms = (Value(arguments, models.JSONField()) for arguments in values + in_tasks)
+        condition = _any(Q(payload__contains=form) for form in forms)
+        return condition if model is CronSchedule else condition | self._has_tag(TAGS)
 
     def _search_parts(self, jobs: models.QuerySet[Any]) -> None:
-        found = chain(self._read_parts(jobs), _read_encrypted(jobs)) if self.texts else ()
-        for job_id, values in found:
+        if not self.texts:
+            return
+        for job_id, values in chain(self._read_parts(jobs), _read_encrypted(jobs)):
             if values is None:
                 self.unreadable.add(f"job {job_id}")
             self.texts.search(walk(values), ("job", job_id))
@@ -253,8 +260,8 @@ class Search:
         for job_id in search_output(
             get_connection(), _ids(jobs), self.texts.patterns, self.texts.non_ascii
         ):
-            own = pieces.filter(job_id=job_id, plain_length=None)
-            yield job_id, "".join(own.values_list("text", flat=True))
+            job_pieces = pieces.filter(job_id=job_id, plain_length=None)
+            yield job_id, "".join(job_pieces.values_list("text", flat=True))
 
     def _find_values(self, rows: models.QuerySet[Any]) -> Iterator[Any]:
         """Yield the ids of the rows that have one of the arguments, in any spelling."""
@@ -263,22 +270,23 @@ class Search:
             (rows, KeyTransform(KWARGS, "payload")),
             (rows.filter(job_name__in=EVENT_JOBS), KeyTransform(_EVENT_DATA, "payload")),
         )
-        for name, wanted in self.arguments:
+        for name, spellings in self.arguments:
             for candidates, parent in places:
                 values = candidates.annotate(_value=KeyTransform(name, parent))
-                found = values.filter(_value__isnull=False).values_list("pk", "_value")
-                yield from (pk for pk, value in found if wanted.matches(value))
+                present = values.filter(_value__isnull=False).values_list("pk", "_value")
+                yield from (pk for pk, value in present if spellings.matches(value))
 
     def _search_rows(self, rows: models.QuerySet[Any], kind: str) -> None:
         """Search the candidates for a text, and the rows whose payload must be decoded."""
-        wanted = self._has_spelling | Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK)
+        is_candidate = self._has_spelling | Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK)
         if rows.model is not CronSchedule:
-            wanted |= Q(meta__has_key=TASK_ID)
+            is_candidate |= Q(meta__has_key=TASK_ID)
         if self.arguments:
-            wanted |= Q(_text__contains=TYPED) | Q(_text__regex=_HAS_POSITIONAL)
-        for row in page_window(rows.filter(wanted), PAGE):
+            is_candidate |= Q(_text__contains=TYPED) | Q(_text__regex=_HAS_POSITIONAL)
+        for row in page_window(rows.filter(is_candidate), PAGE):
             values = {name: getattr(row, name) for name in _columns(rows.model)}
-            subject, meta = (kind, row.pk), values.get("meta") or {}
+            subject = (kind, row.pk)
+            meta = values.get("meta") or {}
             del values["payload"]
             if TENANT_KEY in meta:
                 self.tenant_keys.take_from(row.pk, meta)
@@ -320,27 +328,27 @@ class Search:
         if definition := self._load(job_name):
             return definition.by_name(payload)
         # Without the task's code, nothing says which parameter has the value.
-        if any(wanted.matches(value) for _, wanted in self.arguments for value in args):
+        if any(spellings.matches(value) for _, spellings in self.arguments for value in args):
             self._doubtful.add(subject)
         return {}
 
     def _has_argument(self, arguments: dict[str, Any], subject: Subject) -> bool:
         """Return whether an argument or a typed argument's field matches, and note any doubt."""
-        for name, wanted in self.arguments:
-            if name in arguments and wanted.matches(arguments[name]):
+        for name, spellings in self.arguments:
+            if name in arguments and spellings.matches(arguments[name]):
                 return True
         objects = [data for tag, data in map(split_tag, arguments.values()) if tag == TYPED]
-        return self._is_certain(self._match_fields(objects), subject)
+        return self._identifies_person(self._match_fields(objects), subject)
 
     def _match_fields(self, objects: list[Any]) -> set[str]:
         """Return the names of the fields that have one of the arguments' values."""
         return {
             _fold(name)
-            for name, wanted in self.arguments
-            if any(map(wanted.matches, _read_fields(objects, name)))
+            for name, spellings in self.arguments
+            if any(map(spellings.matches, _read_fields(objects, name)))
         }
 
-    def _is_certain(self, fields: set[str], subject: Subject) -> bool:
+    def _identifies_person(self, fields: set[str], subject: Subject) -> bool:
         """Return whether these matching fields identify the person, and note any doubt."""
         if fields.difference(_GENERIC_FIELDS):
             return True
@@ -412,6 +420,8 @@ def _columns(model: type[Any]) -> list[str]:
 
 def _with_text(rows: models.QuerySet[Any]) -> Any:
     """Annotate rows with ``_text``, the concatenation of their private columns."""
-    kind: Any = models.TextField()
-    columns = [Cast(name, kind) for name in _columns(rows.model)]
-    return rows.alias(_text=Func(Value(" "), *columns, function="concat_ws", output_field=kind))
+    text_field: Any = models.TextField()
+    columns = [Cast(name, text_field) for name in _columns(rows.model)]
+    return rows.alias(
+        _text=Func(Value(" "), *columns, function="concat_ws", output_field=text_field)
+    )

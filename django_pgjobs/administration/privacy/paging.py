@@ -11,16 +11,23 @@ from ...terminal import count_for_progress, note_progress
 
 
 def page_keys(rows: QuerySet[Any], size: int, key: str = "pk", step: str = "") -> Iterator[Any]:
-    """Yield sorted lists of keys, up to the highest at the start. ``step`` labels the progress."""
+    """Yield sorted lists of keys, up to the highest one that exists when this starts.
+
+    ``step`` labels the progress.
+    """
     last = rows.model.objects.using(rows.db).order_by(key).values_list(key).last()
     keys = (rows.filter(**{f"{key}__lte": last[0]}) if last else rows.none()).order_by(key)
-    rest, done, total = keys, 0, count_for_progress(keys.count) if step else None
-    while page := [one for (one,) in rest.values_list(key)[:size]]:
+    remaining = keys
+    count = 0
+    total = count_for_progress(keys.count) if step else None
+    while page := [value for (value,) in remaining.values_list(key)[:size]]:
         yield page
         if step:
-            note_progress(step, done := done + len(page), total)
-        # Keys that are random, such as Celery's, also arrive below the highest.
-        rest = keys.filter(**{f"{key}__gt": page[-1]}) if len(page) == size else keys.none()
+            count += len(page)
+            note_progress(step, count, total)
+        # Stop at a short page: new rows with random keys, such as Celery's, also arrive below the
+        # highest key.
+        remaining = keys.filter(**{f"{key}__gt": page[-1]}) if len(page) == size else keys.none()
 
 
 def page_rows(rows: QuerySet[Any], size: int, key: str = "pk") -> Iterator[Any]:

@@ -34,31 +34,33 @@ class _Hook(JobDefinition):
     is_foreign = True
 
 
-def _not_here(*, outline: str) -> None:
+def _never_called(*, outline: str) -> None:
     raise EnqueueError("This definition is only for enqueueing the hook.")
 
 
 def prepare_purge(ids: list[JobId]) -> list[JobId]:
-    """Lock the tasks whose end Celery has yet to learn of, and enqueue a hook for each.
+    """Lock the tasks whose end hasn't been reported to Celery, and enqueue a hook for each.
 
-    Return the jobs that the caller must purge in this transaction: all but the tasks that are
-    running or locked, or whose hook is.
+    Return the jobs that the caller must purge in this transaction: all except the tasks that are
+    running or locked, or whose hook is running or locked.
     """
     tasks = ActiveJob.objects.filter(pk__in=ids, meta__has_key=TASK_ID)
-    unsettled = _ids_of(tasks)
+    unsettled = _read_ids(tasks)
     locked = _lock(tasks) if unsettled else []
     parents = find_hook_jobs(get_connection(), ids)
     hooks = ActiveJob.objects.filter(pk__in=list(parents), job_name=SETTLE)
-    unsettled |= {parents[hook_id] for hook_id in _ids_of(hooks)}
+    unsettled |= {parents[hook_id] for hook_id in _read_ids(hooks)}
     # These hooks can't start before the commit, and then do nothing, so Celery is told once.
-    locked += _lock(CompletedJob.objects.filter(pk__in=[parents[one.pk] for one in _lock(hooks)]))
+    locked += _lock(
+        CompletedJob.objects.filter(pk__in=[parents[hook.pk] for hook in _lock(hooks)])
+    )
     if locked:
         _enqueue_hooks(locked)
     busy = unsettled - {job.pk for job in locked}
     return [job_id for job_id in ids if job_id not in busy]
 
 
-def _ids_of(jobs: QuerySet[Any]) -> set[JobId]:
+def _read_ids(jobs: QuerySet[Any]) -> set[JobId]:
     return set(jobs.values_list("pk", flat=True))
 
 
@@ -67,7 +69,7 @@ def _lock(jobs: QuerySet[Any]) -> list[Any]:
 
 
 def _enqueue_hooks(tasks: list[ActiveJob | CompletedJob]) -> None:
-    hook = _Hook(name=SETTLE, function=_not_here, queue=SETTLE_QUEUE)
+    hook = _Hook(name=SETTLE, function=_never_called, queue=SETTLE_QUEUE)
     jobs = [
         new_job(
             hook, EnqueueOptions(tenant=without_key(task.tenant_id)), {"outline": _encode(task)}

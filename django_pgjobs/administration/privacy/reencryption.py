@@ -111,37 +111,37 @@ def reencrypt() -> Reencryption:
     """
     require_all_rows()
     changed = 0
-    done = _Pass()
+    current_pass = _Pass()
     for _ in range(_PASSES):
-        done = _Pass()
-        _visit_tables(done)
-        changed += done.changed
-        if not done.outdated:
+        current_pass = _Pass()
+        _visit_tables(current_pass)
+        changed += current_pass.changed
+        if not current_pass.outdated:
             break
     return Reencryption(
         changed,
-        len(done.unreadable),
-        done.outdated,
-        sorted(done.lost_files),
-        done.list_readable(),
-        done.list_missing_keys(),
+        len(current_pass.unreadable),
+        current_pass.outdated,
+        sorted(current_pass.lost_files),
+        current_pass.list_readable(),
+        current_pass.list_missing_keys(),
     )
 
 
 def survey_encryption() -> EncryptionSurvey:
     """Read what ``reencrypt`` would on the current shard, and change nothing. Raises likewise."""
     require_all_rows()
-    done = _Pass(is_dry_run=True)
-    _visit_tables(done)
+    current_pass = _Pass(is_dry_run=True)
+    _visit_tables(current_pass)
     return EncryptionSurvey(
-        outdated=done.outdated,
-        plain=dict(sorted(done.plain.items())),
-        readable=done.list_readable(),
+        outdated=current_pass.outdated,
+        plain=dict(sorted(current_pass.plain.items())),
+        readable=current_pass.list_readable(),
         keys=list_key_ids(),
-        keys_in_use=sorted(done.key_ids),
-        missing_keys=done.list_missing_keys(),
-        unreadable=len(done.unreadable),
-        lost_files=sorted(done.lost_files),
+        keys_in_use=sorted(current_pass.key_ids),
+        missing_keys=current_pass.list_missing_keys(),
+        unreadable=len(current_pass.unreadable),
+        lost_files=sorted(current_pass.lost_files),
     )
 
 
@@ -156,7 +156,7 @@ class _Pass:
     """The counts of one pass over the tables.
 
     Attributes:
-        unreadable: whether each is a schedule, and its id.
+        unreadable: for each row that can't be read, whether it is a schedule, and its id.
         private: the jobs whose other values are to be encrypted like their arguments.
         readable: numbers of rows, by job name, argument and reason.
     """
@@ -170,7 +170,7 @@ class _Pass:
     plain: Counter[str] = field(default_factory=Counter)
     readable: Counter[tuple[str, str, str]] = field(default_factory=Counter)
     key_ids: set[str] = field(default_factory=set)
-    coverage_of: Callable[[str], Coverage] = field(default_factory=lambda: cache(Coverage))
+    get_coverage: Callable[[str], Coverage] = field(default_factory=lambda: cache(Coverage))
 
     def write(self, changes: Iterable[Change], key: str) -> None:
         """Store the changes of one table. Each is prepared before any row is locked."""
@@ -188,146 +188,160 @@ class _Pass:
         return sorted(self.key_ids.difference(list_key_ids()))
 
 
-def _visit_tables(done: _Pass) -> None:
+def _visit_tables(current_pass: _Pass) -> None:
     # Follow the path of a payload: a schedule fires, its job finishes, and it is redriven.
     for model in (CronSchedule, ActiveJob, CompletedJob):
-        _visit_jobs(model, done)
-    if not done.is_dry_run:
-        counted_once = done.readable.copy()
-        _visit_jobs(ActiveJob, done)
-        done.readable = counted_once
+        _visit_jobs(model, current_pass)
+    if not current_pass.is_dry_run:
+        counted_once = current_pass.readable.copy()
+        _visit_jobs(ActiveJob, current_pass)
+        current_pass.readable = counted_once
     for model in (place.model for place in PLACES if place.sealed):
         if model not in _ONLY_ARGUMENTS:
-            holder = _HOLDER_OF[model]
-            done.write(_change_encrypted(holder, done), holder.key)
+            holder = _HOLDERS_BY_MODEL[model]
+            current_pass.write(_change_encrypted(holder, current_pass), holder.key)
 
 
-def _visit_jobs(model: type[Any], done: _Pass) -> None:
+def _visit_jobs(model: type[Any], current_pass: _Pass) -> None:
     step = f"Checking {model._meta.verbose_name_plural}"
     for ids in page_keys(model.objects.all(), _BATCH, step=step):
-        done.write(_change_payloads(model, ids, done), "id")
+        current_pass.write(_change_payloads(model, ids, current_pass), "id")
         if model is not CronSchedule:
-            _reencrypt_steps(ids, done)
+            _reencrypt_steps(ids, current_pass)
 
 
-def _change_payloads(model: type[Any], ids: list[int], done: _Pass) -> Iterator[Change]:
+def _change_payloads(model: type[Any], ids: list[int], current_pass: _Pass) -> Iterator[Change]:
     is_schedule = model is CronSchedule
-    columns = ["payload", "job_name", "tenant_id", *(() if is_schedule else KEY_COLUMNS)]
-    rows = model.objects.filter(pk__in=ids).only(*columns)
-    for row in rows if is_schedule else mark_hooks(rows):
+    columns = ["payload", "job_name", "tenant_id"]
+    if is_schedule:
+        rows = model.objects.filter(pk__in=ids).only(*columns)
+    else:
+        rows = mark_hooks(model.objects.filter(pk__in=ids).only(*columns, *KEY_COLUMNS))
+    for row in rows:
         if not is_schedule and is_encrypted(row.job_name):
-            done.private.add(row.pk)
+            current_pass.private.add(row.pk)
         try:
-            payload = _encrypted(row, done)
+            payload = _encrypted_payload(row, current_pass)
         except StorageUnavailable as error:
             raise OperationError(f"{error} Keep the old keys, and run this again.") from error
         except UNREADABLE:
-            done.unreadable.add((is_schedule, row.pk))
+            current_pass.unreadable.add((is_schedule, row.pk))
             continue
         if payload is not None:
             yield Change(row, _columns(row, payload))
 
 
-def _reencrypt_steps(ids: list[int], done: _Pass) -> None:
+def _reencrypt_steps(ids: list[int], current_pass: _Pass) -> None:
     """Encrypt the step results and messages of some jobs."""
     for part, column in VALUE_COLUMNS:
         rows = part.objects.filter(job_id__in=ids).exclude(**{column: None})
-        done.write(_change_values(rows, column, done), "job_id")
+        current_pass.write(_change_values(rows, column, current_pass), "job_id")
 
 
-def _change_values(rows: Iterable[Any], column: str, done: _Pass) -> Iterator[Change]:
+def _change_values(rows: Iterable[Any], column: str, current_pass: _Pass) -> Iterator[Change]:
     for row in rows:
         try:
-            value = _encrypted_value(row, getattr(row, column), done)
+            value = _encrypted_value(row, getattr(row, column), current_pass)
         except UNREADABLE:
-            done.unreadable.add((False, row.job_id))
+            current_pass.unreadable.add((False, row.job_id))
             continue
         if value is not None:
             yield Change(row, {column: value})
 
 
-def _encrypted_value(row: Any, stored: str, done: _Pass) -> str | None:
+def _encrypted_value(row: Any, stored: str, current_pass: _Pass) -> str | None:
     """Return a step's result or a message as it should be stored, or None if it is already."""
     if stored == FAILED:
         return None
     value = {row.name: unguard_value(stored)}
-    done.key_ids |= key_ids_in(value)
-    if not (needs_new_key(value) if encrypted_names(value) else row.job_id in done.private):
+    current_pass.key_ids |= key_ids_in(value)
+    if encrypted_names(value):
+        is_outdated = needs_new_key(value)
+    else:
+        is_outdated = row.job_id in current_pass.private
+    if not is_outdated:
         return None
     owner = Owner(row.job_id, row.tenant_id)
     return owner.encrypt(row.name, encode(owner.decrypt(row.name, stored)))
 
 
-def _change_encrypted(holder: Holder, done: _Pass) -> Iterator[Change]:
+def _change_encrypted(holder: Holder, current_pass: _Pass) -> Iterator[Change]:
     """Yield the changes to a table's results, cursors, output or logs."""
-    visit = partial(_reencrypted_value, done)
+    visit = partial(_reencrypted_value, current_pass)
     for row in holder.read():
         try:
             columns = holder.rewrite(row, visit)
         except UNREADABLE:
-            done.unreadable.add((False, getattr(row, holder.key)))
+            current_pass.unreadable.add((False, getattr(row, holder.key)))
             continue
         if changed := {name: new for name, new in columns.items() if new != getattr(row, name)}:
             yield Change(row, changed)
 
 
-def _reencrypted_value(done: _Pass, value: Value) -> Any:
+def _reencrypted_value(current_pass: _Pass, value: Value) -> Any:
     """Return a value as it should be stored."""
-    encrypt, job_id, stored, job_name = value
-    done.key_ids |= key_ids_in({encrypt.name: stored})
+    cipher, job_id, stored, job_name = value
+    current_pass.key_ids |= key_ids_in({cipher.name: stored})
     if stored is None or unkept_reason(stored) is not None or has_first_key(stored):
         return stored
-    is_private = job_id in done.private or (job_name and is_encrypted(job_name))
+    is_private = job_id in current_pass.private or (job_name and is_encrypted(job_name))
     if is_ciphertext(stored) or (is_private and encrypts_results()):
-        return encrypt.encrypt(job_id, encrypt.decrypt(job_id, stored))
+        return cipher.encrypt(job_id, cipher.decrypt(job_id, stored))
     return stored
 
 
 def _reencrypt_for_celery(row: Any, visit: Visit) -> dict[str, Any]:
     stored = bytes(row.result)
-    sealed = parse_bytes(stored)
-    if sealed is None:
+    ciphertext = parse_bytes(stored)
+    if ciphertext is None:
         return {"result": encrypt_bytes(stored)} if encrypts_results() else {}
-    resealed = visit(Value(RESULT, None, sealed))
-    return {} if resealed == sealed else {"result": dump_bytes(resealed)}
+    reencrypted = visit(Value(RESULT, None, ciphertext))
+    return {} if reencrypted == ciphertext else {"result": dump_bytes(reencrypted)}
 
 
 _CELERY_HOLDERS: Final = (
     Holder(CeleryResult, "key", ~models.Q(result=b""), _reencrypt_for_celery),
     Holder(CeleryChordPart, "group_id", ~models.Q(result=b""), _reencrypt_for_celery),
 )
-_HOLDER_OF: Final = {holder.model: holder for holder in (*HOLDERS, *_CELERY_HOLDERS)}
+_HOLDERS_BY_MODEL: Final = {holder.model: holder for holder in (*HOLDERS, *_CELERY_HOLDERS)}
 
-#: The places that have no sealed values besides arguments and messages.
+#: The tables that have no encrypted values besides arguments and messages.
 _ONLY_ARGUMENTS: Final = (CronSchedule, ActiveJob, JobMessage)
 
 
 def _columns(row: ActiveJob | CompletedJob | CronSchedule, payload: Any) -> dict[str, Any]:
-    """Return the columns that change with a payload. The order of keys describes its plaintext."""
+    """Return the columns to update for a new payload.
+
+    The key order in ``meta`` describes the payload's plaintext, so it changes too.
+    """
     if isinstance(row, CronSchedule) or order_in(row.meta) is None:
         return {"payload": payload}
     order = order_of(encode(payload), has_kwargs=True)
     return {"payload": payload, "meta": with_order(row.meta, order)}
 
 
-def _encrypted(row: ActiveJob | CompletedJob | CronSchedule, done: _Pass) -> dict[str, Any] | None:
+def _encrypted_payload(
+    row: ActiveJob | CompletedJob | CronSchedule, current_pass: _Pass
+) -> dict[str, Any] | None:
     """Return the payload as it should be stored, or None if it needs no change."""
     if not isinstance(row.payload, dict) or is_erased(row.payload):
         return None
     stored = ordered_payload(row)
     payload, lost = read_remaining_files(unguard_payload(stored))
-    done.lost_files.update(f"Job {row.pk}: {problem}" for problem in lost)
-    coverage = done.coverage_of(row.job_name)
+    current_pass.lost_files.update(f"Job {row.pk}: {problem}" for problem in lost)
+    coverage = current_pass.get_coverage(row.job_name)
     names = encrypted_names(payload) | coverage.select(row, payload)
-    done.readable.update((row.job_name, *why) for why in coverage.explain(row, payload, names))
-    done.key_ids |= key_ids_in(payload)
+    current_pass.readable.update(
+        (row.job_name, *why) for why in coverage.explain(row, payload, names)
+    )
+    current_pass.key_ids |= key_ids_in(payload)
     if names and list_key_ids() and not isinstance(row, CronSchedule):
-        done.private.add(row.pk)
+        current_pass.private.add(row.pk)
     if names != encrypted_names(payload):
-        done.plain[row.job_name] += 1
+        current_pass.plain[row.job_name] += 1
     elif not needs_new_key(payload):
         return None
-    if done.is_dry_run:
+    if current_pass.is_dry_run:
         # Check that it can be read, but write no files.
         decrypt_for_search(payload, job_name=row.job_name, tenant_id=row.tenant_id)
         return dict(stored)

@@ -1,4 +1,4 @@
-"""Replace stored values in batches, without waiting for a lock or undoing another's change."""
+"""Replace stored values in batches, without waiting for locks or undoing concurrent changes."""
 
 from __future__ import annotations
 
@@ -51,7 +51,11 @@ def write_changes(changes: list[Change], key: str) -> int:
         # A handler's transaction may lock its cursor for hours.
         locked = _select(changes, key).only(key, *names).select_for_update(skip_locked=True)
         current = {_identify(row, key): row for row in locked}
-        valid = [one for one in changes if _is_current(one, current.get(_identify(one.row, key)))]
+        valid = [
+            change
+            for change in changes
+            if _is_current(change, current.get(_identify(change.row, key)))
+        ]
         if valid:
             values = {name: _by_row(valid, key, model._meta.get_field(name)) for name in names}
             _select(valid, key).update(**values)

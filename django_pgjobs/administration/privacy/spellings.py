@@ -38,27 +38,27 @@ class Spellings:
         if isinstance(value, list | tuple | set | frozenset):
             _, items = split_tag(self.stored[0])
             self.stored = [items, *({tag: items} for tag in ARRAY_TAGS)]
-        self.stored += [{TYPED: one} for one in self.stored]
+        self.stored += [{TYPED: form} for form in self.stored]
         if has_empty_collection(value):
             # PostgreSQL tests these for containment, and every list contains the empty one.
             self.stored = []
-        self._keys = {_key_of(value), _key_of(str(value))}
+        self._keys = {_comparison_key(value), _comparison_key(str(value))}
         if isinstance(value, str):
-            self._keys.update(map(_key_of, _read(value)))
+            self._keys.update(map(_comparison_key, _interpret(value)))
         elif isinstance(value, date | time):
-            self._keys.add(_key_of(value.isoformat()))
+            self._keys.add(_comparison_key(value.isoformat()))
 
     def matches(self, stored: Any) -> bool:
         """Return whether an argument, as it is stored, has this value."""
         try:
-            return _key_of(untagged(decode_stored(stored))) in self._keys
+            return _comparison_key(untagged(decode_stored(stored))) in self._keys
         except UndecodablePayload:
             return False
 
     def is_spelled_by(self, value: Any) -> bool:
         """Like ``matches``, for the decoded argument of a Celery task, which can be anything."""
         try:
-            return _key_of(value) in self._keys
+            return _comparison_key(value) in self._keys
         except (RecursionError, TypeError, ValueError):
             return False
 
@@ -77,19 +77,19 @@ def spell_uuids(text: str) -> set[str]:
 
 def locate_uuids(text: str) -> list[tuple[int, int]]:
     """Return the start and the end of each UUID in a text."""
-    return [found.span() for found in _UUID.finditer(text)]
+    return [match.span() for match in _UUID.finditer(text)]
 
 
 def _respell(text: str, spell: Callable[[UUID], str]) -> str:
-    return _UUID.sub(lambda found: spell(UUID(found[0])), text)
+    return _UUID.sub(lambda match: spell(UUID(match[0])), text)
 
 
 def _read_uuid(text: str) -> UUID | None:
-    found = _WHOLE_UUID.fullmatch(clean_text(text))
-    return UUID(found[1]) if found else None
+    match = _WHOLE_UUID.fullmatch(clean_text(text))
+    return UUID(match[1]) if match else None
 
 
-def _read(text: str) -> Iterator[Any]:
+def _interpret(text: str) -> Iterator[Any]:
     """Yield the values that the text can stand for."""
     yield clean_text(text) or text
     with suppress(ValueError):
@@ -103,7 +103,7 @@ def _read(text: str) -> Iterator[Any]:
             yield read(text)
 
 
-def _key_of(value: Any) -> tuple[str, Any]:
+def _comparison_key(value: Any) -> tuple[str, Any]:
     """Return a key that all spellings of a value share, and that no other value has."""
     if isinstance(value, str):
         text = value.strip()
@@ -120,7 +120,7 @@ def _key_of(value: Any) -> tuple[str, Any]:
 
 def _as_json(value: Any) -> Any:
     if isinstance(value, dict):
-        return {str(key): _as_json(item) for key, item in value.items()}
+        return {str(key): _as_json(element) for key, element in value.items()}
     if isinstance(value, set | frozenset):
-        return sorted(map(_as_json, value), key=lambda item: (len(str(item)), str(item)))
+        return sorted(map(_as_json, value), key=lambda element: (len(str(element)), str(element)))
     return list(map(_as_json, value)) if isinstance(value, list | tuple) else value

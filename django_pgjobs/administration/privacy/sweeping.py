@@ -61,14 +61,16 @@ def sweep(*, dry_run: bool = False, all_files: bool = False) -> Sweep:
             if unused:
                 note_progress(f"Reading the jobs in {alias}")
                 unused.difference_update(_files_in(alias))
-        own = unused if all_files else select_own(unused)
+        deletable = unused if all_files else select_own(unused)
         if not dry_run:
-            for done, name in enumerate(own, 1):
+            for count, name in enumerate(deletable, 1):
                 delete_files([name])
-                note_progress("Files deleted", done, len(own))
+                note_progress("Files deleted", count, len(deletable))
     except StorageUnavailable as error:
         raise OperationError(str(error)) from error
-    return Sweep(used=len(old) - len(unused), unused=len(own), foreign=len(unused - own))
+    return Sweep(
+        used=len(old) - len(unused), unused=len(deletable), foreign=len(unused - deletable)
+    )
 
 
 def _files_in(alias: str) -> Iterator[str]:
@@ -84,9 +86,9 @@ def _files_in(alias: str) -> Iterator[str]:
         require_all_rows(alias)
         after: int | None = 0
         while after is not None:
-            found = list_payload_files(connection, after_id=after, limit=_WINDOW)
-            yield from found.names
-            after = found.last_id
+            page = list_payload_files(connection, after_id=after, limit=_WINDOW)
+            yield from page.names
+            after = page.last_id
     except Error as error:
         raise OperationError(
             f"No files were deleted, because database {alias!r} can't be read and may have jobs "

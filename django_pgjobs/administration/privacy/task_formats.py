@@ -23,7 +23,7 @@ _PICKLE: Final = "application/x-python-serialize"
 #: Starts a compressed result. The type of compression and a NUL follow.
 _COMPRESSED: Final = b"\0celery-compressed\0"
 
-#: All that a pickle may call.
+#: The only classes and functions that a pickle may call.
 _HARMLESS: Final[Mapping[str, type]] = {
     "builtins.list": list,
     "celery.canvas.signature": dict,
@@ -71,28 +71,34 @@ def read_message(arguments: Mapping[str, Any], *, with_custom: bool) -> Message:
     data = b""
     # A decoder may raise anything.
     with suppress(Exception):
-        envelope, text = json.loads(arguments["envelope"]), arguments["body"]
-        headers, kind = dict(envelope["headers"]), envelope["content-type"]
+        envelope = json.loads(arguments["envelope"])
+        text = arguments["body"]
+        content_type = envelope["content-type"]
+        headers = dict(envelope["headers"])
         data = text.encode() if envelope["is_text"] else base64.b64decode(text)
         if compression := headers.get("compression"):
             data = _decompress(data, compression)
-        if with_custom or kind in {_JSON, _PICKLE}:
-            match _decode(data, kind, envelope["content-encoding"]):
+        if with_custom or content_type in {_JSON, _PICKLE}:
+            match _decode(data, content_type, envelope["content-encoding"]):
                 case [args, kwargs, embed]:
                     return Message(headers, (args, kwargs, embed or {}))
     return Message(headers, data)
 
 
 def read_result(data: bytes) -> Any:
-    """Decode a stored result, or else return its bytes. It doesn't name its serializer."""
+    """Decode a stored result by trying each serializer, or else return its bytes."""
     with suppress(Exception):
         if data.startswith(_COMPRESSED):
             compression, _, rest = data.removeprefix(_COMPRESSED).partition(b"\0")
             data = _decompress(rest, compression.decode())
-        for kind in (_JSON, _PICKLE, *import_module("kombu.serialization").registry.type_to_name):
+        for content_type in (
+            _JSON,
+            _PICKLE,
+            *import_module("kombu.serialization").registry.type_to_name,
+        ):
             for encoding in ("binary", "utf-8"):
                 with suppress(Exception):
-                    if isinstance(value := _decode(data, kind, encoding), dict | list):
+                    if isinstance(value := _decode(data, content_type, encoding), dict | list):
                         return value
     return data
 
@@ -101,31 +107,36 @@ def _decompress(data: bytes, compression: str) -> bytes:
     return bytes(import_module("kombu.compression").decompress(data, compression))
 
 
-def _decode(data: bytes, kind: str, encoding: str) -> Any:
-    if kind == _PICKLE:
+def _decode(data: bytes, content_type: str, encoding: str) -> Any:
+    if content_type == _PICKLE:
         return _InertUnpickler(BytesIO(data)).load()
-    return import_module("kombu.serialization").loads(data, kind, encoding, accept={kind})
+    return import_module("kombu.serialization").loads(
+        data, content_type, encoding, accept={content_type}
+    )
 
 
 def walk(value: Any) -> Iterator[Any]:
     """Yield a decoded value and everything in it but string keys. A pickle may have cycles.
 
-    Ciphertexts and file references are left out: among thousands, one has any short text.
+    Ciphertexts and file references are left out: among thousands of them, one would contain any
+    short text by chance.
     """
-    waiting, seen = [value], set[int]()
+    waiting = [value]
+    seen: set[int] = set()
     while waiting:
-        if id(one := waiting.pop()) in seen:
+        part = waiting.pop()
+        if id(part) in seen:
             continue
-        seen.add(id(one))
-        match one:
+        seen.add(id(part))
+        match part:
             case {"$encrypted": [_, _]} | {"$file": [_, _, _]} | {"$unkept": str()} if (
-                len(one) == 1
+                len(part) == 1
             ):
                 continue
-        yield one
-        if isinstance(one, dict):
-            waiting += [*(key for key in one if not isinstance(key, str)), *one.values()]
-        elif isinstance(one, list | tuple | set | frozenset):
-            waiting += one
-        elif isinstance(attributes := getattr(one, "__dict__", None), dict):
+        yield part
+        if isinstance(part, dict):
+            waiting += [*(key for key in part if not isinstance(key, str)), *part.values()]
+        elif isinstance(part, list | tuple | set | frozenset):
+            waiting += part
+        elif isinstance(attributes := getattr(part, "__dict__", None), dict):
             waiting += attributes.values()

@@ -35,7 +35,7 @@ class TaskSearch:
     arguments: Sequence[tuple[str, Spellings]]
     texts: Texts
     unreadable: set[str] = field(default_factory=set)
-    #: What has one of the values by position, in a task whose parameters are unknown.
+    #: The subjects that have one of the values by position, in a task with unknown parameters.
     doubtful: set[Subject] = field(default_factory=set)
     _prefixes: set[str] = field(default_factory=lambda: {""})
 
@@ -44,23 +44,36 @@ class TaskSearch:
         body = message.body
         args, kwargs, embed = ((), {}, body) if isinstance(body, bytes) else body
         call = _Call(message.headers.get("task"), args, kwargs)
-        return self._is_in([call, embed, *message.headers.values()], subject)
+        return self._has_person_data([call, embed, *message.headers.values()], subject)
 
     @cached_property
     def results(self) -> set[str]:
         """The ids of the tasks whose stored result has the person's data."""
-        return {key for key, value in self._read_results() if self._is_in(value, (RESULT, key))}
+        return {
+            key
+            for key, value in self._read_results()
+            if self._has_person_data(value, (RESULT, key))
+        }
 
     def erase_results(self, task_ids: Collection[str]) -> None:
         """Delete the results of these tasks. A chord that still needs one of them will fail."""
         if not task_ids:
             return
-        found, results = self.results, CeleryResult.objects.using(first_shard())
-        keys = {prefix + _TASK_KEY + one: one for one in task_ids for prefix in self._prefixes}
+        matching_ids = self.results
+        results = CeleryResult.objects.using(first_shard())
+        keys = {
+            prefix + _TASK_KEY + task_id: task_id
+            for task_id in task_ids
+            for prefix in self._prefixes
+        }
         stored = self._scan(results.filter(pk__in=list(keys)), "key")
-        private = [key for key, value in stored if keys[key] in found or not _is_bare(value)]
+        private = [
+            key
+            for key, value in stored
+            if keys[key] in matching_ids or not _says_only_revoked(value)
+        ]
         results.filter(pk__in=private).delete()
-        # Without the row, the chord's body would run with a result missing.
+        # Keep these rows, or the chord's body would run with a result missing.
         _chord_parts().filter(task_id__in=task_ids).update(result=b"", is_success=False)
 
     def _read_results(self) -> Iterator[tuple[str, Any]]:
@@ -74,9 +87,10 @@ class TaskSearch:
         yield from self._scan(_chord_parts(), "task_id")
 
     def _scan(self, rows: QuerySet[Any], column: str) -> Iterator[tuple[str, Any]]:
-        """Yield a column and the decoded result of each row, or None without its key."""
+        """Yield a column and the decoded result of each row, or None if it can't be decrypted."""
         for row in page_rows(rows, PAGE):
-            key, result = getattr(row, column), None
+            key = getattr(row, column)
+            result = None
             try:
                 result = read_result(decrypt_bytes(bytes(row.result)))
             except UNREADABLE:
@@ -84,21 +98,24 @@ class TaskSearch:
                     self.unreadable.add(f"{RESULT} {key}")
             yield key, result
 
-    def _is_in(self, value: Any, subject: Subject) -> bool:
+    def _has_person_data(self, value: Any, subject: Subject) -> bool:
         parts = list(walk(value))
-        calls = list(filter(None, map(_fields_of, parts)))
+        calls = list(filter(None, map(_call_fields, parts)))
         tasks = {str(call.get("task")) for call in calls}
         names = {str(name) for call in calls for name in (*call, *call["kwargs"])}
-        values = (one for one in parts if not (isinstance(one, str) and one in tasks))
+        values = (part for part in parts if not (isinstance(part, str) and part in tasks))
         self.texts.search(values, subject, names)
         if subject in self.texts.matches:
             return True
+        if not self.arguments:
+            return False
+        # The names of the matching parameters. None stands for one whose name is unknown.
         matching = {
-            given
-            for part in (parts if self.arguments else ())
-            for given, argument in _arguments_of(part)
-            for name, wanted in self.arguments
-            if given in (name, None) and wanted.is_spelled_by(argument)
+            parameter
+            for part in parts
+            for parameter, argument in _read_arguments(part)
+            for name, spellings in self.arguments
+            if parameter in (name, None) and spellings.is_spelled_by(argument)
         }
         if matching == {None}:
             self.doubtful.add(subject)
@@ -120,23 +137,24 @@ def parameters_of(name: str) -> Sequence[str]:
     return definition.task_parameters if definition else ()
 
 
-def _arguments_of(value: Any) -> Iterator[tuple[str | None, Any]]:
+def _read_arguments(value: Any) -> Iterator[tuple[str | None, Any]]:
     """Yield the arguments of a call or a signature, with their names or None if unknown."""
     match value:
         case _Call("celery.map" | "celery.starmap", _, {"task": {"task": task}, "it": [*items]}):
-            for item in items:
-                args = [item] if value.task == "celery.map" else item
-                yield from _arguments_of(_Call(task, args, {}))
+            for element in items:
+                args = [element] if value.task == "celery.map" else element
+                yield from _read_arguments(_Call(task, args, {}))
         case _Call(task, [*args], dict(kwargs)):
             yield from name_arguments(args, kwargs, parameters_of(str(task))).items()
             if str(task) not in registry:
                 yield from ((None, argument) for argument in args)
         case {"task": task, "args": args, "kwargs": kwargs}:
-            # Celery may put a result before the others, and a guess could erase someone else.
-            yield from _arguments_of(_Call(task, args if value.get("immutable") else (), kwargs))
+            # Unless the signature is immutable, Celery may put a result before its positional
+            # arguments. Guessing their names could erase someone else.
+            yield from _read_arguments(_Call(task, args if value.get("immutable") else (), kwargs))
 
 
-def _fields_of(value: Any) -> dict[str, Any]:
+def _call_fields(value: Any) -> dict[str, Any]:
     """Return the fields of a call or a signature, or none for any other value."""
     fields = vars(value) if isinstance(value, _Call) else value
     return fields if isinstance(fields, dict) and isinstance(fields.get("kwargs"), dict) else {}
@@ -150,7 +168,7 @@ def _private_part(result: Any) -> Any:
     return [call, result.get("result"), result.get("traceback")]
 
 
-def _is_bare(result: Any) -> bool:
+def _says_only_revoked(result: Any) -> bool:
     """Return whether a result says only that its task was revoked, which ``get()`` needs."""
     is_revoked = isinstance(result, dict) and result.get("status") == "REVOKED"
     return is_revoked and not (result.get("args") or result.get("kwargs"))

@@ -29,7 +29,7 @@ class TenantKeys:
         self._job_ids: set[int] = set()
 
     def take_from(self, job_id: int, meta: dict[str, Any]) -> None:
-        """Take the key out of a meta that is about to be searched, and note a match."""
+        """Remove the tenant's key from a meta before it is searched, and note if it matches."""
         _, _, key = str(meta.pop(TENANT_KEY, "")).partition(":")
         if key and key.lower() in self._lowered:
             self._job_ids.add(job_id)
@@ -39,14 +39,14 @@ class TenantKeys:
         return len(self._job_ids.difference(without))
 
     def erase_from_schedules(self) -> None:
-        """Call it before the search, so that no job that is fired later has the key."""
+        """Erase the key from schedules. Call this before the search, so no new job gets it."""
         connection = get_connection()
         if self._texts and may_set_tenant_key(connection):
             with bound_on_server(connection):
                 erase_tenant_keys(connection, self._texts, self._tenants)
 
     def erase_from_jobs(self) -> None:
-        """Call it after the search."""
+        """Erase the key from the jobs that the search has found."""
         without_key = Func(
             "meta",
             Value(TENANT_KEY),

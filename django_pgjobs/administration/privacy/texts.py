@@ -31,7 +31,7 @@ ADDRESS: Final = re.compile(r"\w[\w.+'%&=-]*@[\w-]+(?:\.[\w-]+)+")
 #: Not \w, which depends on the server's locale, and includes scripts without spaces between words.
 _LETTERS: Final = r"0-9a-z\u00c0-\u02af\u0300-\u052f"
 
-#: What ends in a letter or a digit, but isn't part of an address or a number that follows.
+#: Escape sequences that end in a letter or a digit, but aren't part of the text that follows.
 _ESCAPES: Final = (
     r"\\[bfnrt]|\\(?:x|u00)[0-9ab][0-9a-f]|\\u[2-9a-f][0-9a-f]{3}"  # JSON and repr()
     r"|%(?:[0-13][0-9a-f]|2[0-689acf]|[57][b-d])"  # URLs
@@ -42,7 +42,8 @@ _EXTENSION: Final = r"\.(?:csv|docx?|eml|html?|jpe?g|jsonl?|log|pdf|png|tar|txt|
 _START: Final = rf"(?:^|[^{_LETTERS}_.+'\\-]|\\(?![bfnrt])|{_ESCAPES})[_.+'-]*"
 _END: Final = rf"(?:{_EXTENSION}|(?!(?:-[{_LETTERS}-]*)?\.[{_LETTERS}]))(?![{_LETTERS}])"
 
-#: A full name is any text with a space. It continues in "Mary-Ann Leeson" and "Joann Lee-Smith".
+#: A full name is any text with a space. A hyphen continues it: "Ann Lee" is only a part of
+#: "Mary-Ann Lee" and "Ann Lee-Smith".
 _HYPHEN: Final = r"[\u2010\u2011-]"
 _NAME_START: Final = rf"(?:(?<![{_LETTERS}])(?<![{_LETTERS}]{_HYPHEN})|{_ESCAPES})"
 _NAME_END: Final = rf"(?![{_LETTERS}])(?!{_HYPHEN}(?![0-9])[{_LETTERS}])"
@@ -50,17 +51,18 @@ _NAME_END: Final = rf"(?![{_LETTERS}])(?!{_HYPHEN}(?![0-9])[{_LETTERS}])"
 _NUMBER_START: Final = rf"(?:(?<![0-9])(?<![0-9]\.)|{_ESCAPES})"
 _NUMBER_END: Final = r"(?!\.?[0-9])"
 
-#: Unlike a phone or account number, it is part of many other numbers by chance.
+#: Unlike a phone or account number, a short number is part of many others by chance.
 _SHORT_NUMBER: Final = re.compile(r"[0-9]{1,5}")
 
-#: What punctuation can join to the start and to the end of an address.
+#: The text that punctuation can join to the start and to the end of an address.
 _BEFORE: Final = rf"(?<![{_LETTERS}_.+'-])[_.+'-]*((?:[{_LETTERS}_.+'-]*[_.+'-])?"
 _AFTER: Final = rf"(?:[.-][{_LETTERS}-]+)*)(?![{_LETTERS}])"
 
 #: Countries with domains such as "com.au". Any other two letters may be a file extension.
 _COUNTRY: Final = "ar|au|br|cn|co|eg|hk|id|il|in|jp|kr|mx|my|ng|nz|ph|pk|sg|th|tr|tw|ua|uk|vn|za"
 
-#: A whole value that adds "mary." or ".au" is a real address. Programs join with "-" and "_".
+#: If a whole value is the address plus a part such as "mary." or ".au", it is someone else's real
+#: address. A part that is joined with "-" or "_" may come from a program instead.
 _REAL_PART: Final = re.compile(rf"[^-_]*[.+']|\.(?:{_COUNTRY})")
 
 _FIELD_IN_REPR: Final = re.compile(rf"[{{,] ?'({FIELD_NAME})':")
@@ -73,8 +75,9 @@ class Texts:
     """The texts that an erasure searches for, and where it has seen them.
 
     Attributes:
-        patterns: a regular expression for each spelling, which a match must contain.
-        non_ascii: one without boundaries for each spelling whose case the server may not know.
+        patterns: for each spelling, a regular expression that a matching value must contain.
+        non_ascii: a pattern without boundaries for each spelling that isn't ASCII, because the
+            server may not know the cases of its letters.
         matches: the texts that each subject has.
     """
 
@@ -82,27 +85,33 @@ class Texts:
         self.patterns: dict[str, str] = {}
         self.matches = defaultdict[Subject, set[str]](set)
         self._texts = defaultdict[str, set[str]](set)
-        self._longer = defaultdict[str, set[Subject]](set)
+        self._longer_addresses = defaultdict[str, set[Subject]](set)
         self._doubtful: set[Subject] = set()
-        self._real: set[str] = set()
+        self._real_addresses: set[str] = set()
         for text in texts:
             composed = normalize("NFC", text)
-            start, end = _boundaries_of(composed)
-            for one in _spell(text) | _spell(composed) | _spell(normalize("NFD", text)):
-                self.patterns[one] = start + _in_any_case(one) + end
-                self._texts[one].add(text)
+            start, end = _boundary_patterns(composed)
+            for spelling in _spell(text) | _spell(composed) | _spell(normalize("NFD", text)):
+                self.patterns[spelling] = start + _in_any_case(spelling) + end
+                self._texts[spelling].add(text)
         self.non_ascii = [_in_any_case(text) for text in self.patterns if not text.isascii()]
 
     def __bool__(self) -> bool:
         return bool(self.patterns)
 
     def search(self, parts: Iterable[Any], subject: Subject, names: Collection[str] = ()) -> None:
-        """Record the texts among the parts that ``walk`` yields. ``names`` are of arguments."""
-        for value, is_field in _read_values(parts, names) if self else ():
+        """Record which texts occur in the parts that ``walk`` yields.
+
+        Keys that are in ``names``, the names of arguments, aren't searched.
+        """
+        if not self:
+            return
+        for value, is_field in _read_values(parts, names):
             for spelling in self.find_parts(value):
                 pattern = self.patterns[spelling]
                 # The key of a dict can be data, such as a username.
-                if value == spelling if is_field else re.search(pattern, value, re.I):
+                is_match = value == spelling if is_field else re.search(pattern, value, re.I)
+                if is_match:
                     self.matches[subject] |= self._texts[spelling]
                 elif pattern.endswith(_END):
                     self._note_longer(spelling.lower(), value.lower(), subject)
@@ -112,22 +121,22 @@ class Texts:
     def find_parts(self, stored: str) -> list[str]:
         """Return the spellings that occur at all, even as part of something else."""
         folded = stored.upper()
-        return [one for one in self.patterns if one.upper() in folded]
+        return [spelling for spelling in self.patterns if spelling.upper() in folded]
 
     def find_doubtful(self) -> set[Subject]:
         """Return the subjects with a longer text that isn't known to be someone else's."""
-        real = tuple(self._real)
+        real = tuple(self._real_addresses)
         doubtful = set(self._doubtful)
-        for address, subjects in self._longer.items():
+        for address, subjects in self._longer_addresses.items():
             if not address.endswith(real):
                 doubtful |= subjects
         return doubtful
 
     def _note_longer(self, address: str, value: str, subject: Subject) -> None:
         for longer in re.findall(_BEFORE + re.escape(address) + _AFTER, value):
-            self._longer[longer].add(subject)
+            self._longer_addresses[longer].add(subject)
             if longer == value and _REAL_PART.fullmatch(longer.replace(address, "")):
-                self._real.add(longer)
+                self._real_addresses.add(longer)
 
 
 def _in_any_case(text: str) -> str:
@@ -142,7 +151,7 @@ def _in_any_case(text: str) -> str:
     return "".join(parts)
 
 
-def _boundaries_of(text: str) -> tuple[str, str]:
+def _boundary_patterns(text: str) -> tuple[str, str]:
     """Return the patterns for what may come before and after a text."""
     if ADDRESS.fullmatch(text):
         return _START, _END
@@ -182,8 +191,8 @@ def _read_values(parts: Iterable[Any], names: Collection[str]) -> Iterator[tuple
             yield from _read_values(walk(parsed), names)
         elif isinstance(part, str | int | float | Decimal | UUID | date | time | Exception):
             pieces = [] if isinstance(part, bool) else _FIELD_IN_REPR.split(str(part))
-            yield from ((one, False) for one in pieces[::2])
-            yield from ((one, True) for one in pieces[1::2] if one not in names)
+            yield from ((piece, False) for piece in pieces[::2])
+            yield from ((piece, True) for piece in pieces[1::2] if piece not in names)
 
 
 def _parse(text: str) -> Any:
@@ -198,7 +207,7 @@ def _spell(text: str) -> set[str]:
     """Return a text as it appears in a text column, in JSON and, for an address, in a URL."""
     texts = spell_uuids(text) | ({quote(text)} if ADDRESS.fullmatch(text) else set())
     # A Celery message is JSON in a string, and escapes letters such as "ë" in either case.
-    cases = {case for one in texts for case in (one, one.lower(), one.upper())}
+    cases = {case for spelling in texts for case in (spelling, spelling.lower(), spelling.upper())}
     texts |= {json.dumps(case)[1:-1] for case in cases if not case.isascii()}
-    texts |= {json.dumps(one)[1:-1] for one in texts if '"' in one}
-    return texts | {encode(one)[1:-1] for one in texts}
+    texts |= {json.dumps(spelling)[1:-1] for spelling in texts if '"' in spelling}
+    return texts | {encode(spelling)[1:-1] for spelling in texts}

@@ -21,8 +21,8 @@ def find_unreached() -> list[str]:
     registry.discover()
     backends = {getattr(job.function, RESULT_BACKEND, str)() for job in registry}
     # The rest of a URL may have a password.
-    kinds = {str(one).partition("://")[0] for one in backends if one} - {"disabled"}
+    kinds = {str(backend).partition("://")[0] for backend in backends if backend} - {"disabled"}
     return [
-        *(f"Celery result backend {one}" for one in sorted(kinds) if "pgjobs" not in one),
+        *(f"Celery result backend {kind}" for kind in sorted(kinds) if "pgjobs" not in kind),
         *(f"table {name}" for name in tables),
     ]
