@@ -62,19 +62,20 @@ def sweep_children(connection: Executor, *, limit: int) -> list[JobId]:
             schedule_sweeps(connection, delay=_FORWARD_AGAIN_AFTER)
         if not (late := _find_late(connection, limit)):
             return []
-        # Some may be locked or over the limit.
+        # Sweep again later, because some children may be locked or over the limit.
         schedule_sweeps(connection)
-    found = cancel_late_children(connection, late)
-    if running := [job.id for job in found if job.status == JobStatus.RUNNING]:
+    cancelled = cancel_late_children(connection, late)
+    if running := [job.id for job in cancelled if job.status == JobStatus.RUNNING]:
         schedule_sweeps(connection, running)
-    return [job.id for job in found]
+    return [job.id for job in cancelled]
 
 
 def _forward_requests(connection: Executor, limit: int) -> None:
     """Copy the requests that ``replace`` has stored on this shard to the others."""
     if not (forwards := list_forwards(connection, limit=limit)):
         return
-    settings, is_complete = get_settings(), True
+    settings = get_settings()
+    is_complete = True
     options = SessionOptions.from_settings(settings)
     for alias in get_shards().keys() - {settings.database}:
         try:

@@ -43,7 +43,7 @@ class Inspector:
         used = [table for table, size in measure_defaults(connection).items() if size]
         large = [table for table in used if has_large_default(connection, table=table)]
         write_database_state(connection, tables | {"large_defaults": large})
-        # This plans every partition, which is too much for each page of the admin.
+        # Planning this query opens every partition, which is too slow to do on each admin page.
         write_database_state(connection, {"has_tenants": has_tenants(connection)})
         return Report()
 

@@ -14,7 +14,7 @@ leader repeats it every 3 seconds, between two passes over the services, and a s
 2 seconds.
 
 - Graceful shutdown: the leader deletes the row, and a standby takes over within 2 seconds.
-- Crash: the row remains until it expires, so a takeover takes up to 17 seconds. Workers keep
+- Crash: the row remains until it expires, so a standby takes over within 17 seconds. Workers keep
   running jobs meanwhile. Cron schedules and the recovery of expired leases are delayed.
 - Pause (a suspended VM, or a pass that outlasts the term): a standby takes over. The old leader
   notices only at its next renewal, and first completes its pass alongside the new leader.
@@ -22,7 +22,8 @@ leader repeats it every 3 seconds, between two passes over the services, and a s
   do nothing. It steps down at the first connection error and retries as a candidate, with
   backoff. It leads again only if no standby holds the lease by then.
 - Database crash or failover: the table is unlogged and comes back empty. The first candidate wins.
-- Clock jump: forward, the row expires. Back, it ends over two terms ahead, which voids it.
+- Clock jump: after a jump forward, the row expires. After a jump back, its expiry is more than two
+  terms ahead, which makes it invalid.
 - Another session locks the row: each process that times out on the lock acts as a leader, so that
   one forgotten transaction cannot stop maintenance.
 
@@ -101,8 +102,8 @@ _RETRY: Final = 1.0
 #: Maximum delay after consecutive errors, in seconds.
 _LONGEST_RETRY: Final = 5.0
 
-#: The same for one service. Each try for a table lock makes workers wait, and a backup holds its
-#: locks for hours.
+#: Maximum delay after consecutive errors of one service, in seconds. It is longer, because each
+#: try for a table lock makes workers wait, and a backup holds its locks for hours.
 _LONGEST_SERVICE_RETRY: Final = 15.0
 
 
@@ -134,7 +135,7 @@ class Maintainer:
         self._leader_id = new_process_id()
         self._stopping = threading.Event()
         self._is_leader = self._is_standby = False
-        self._renew_at = self._look_at = 0.0
+        self._renew_at = self._probe_at = 0.0
         self._work_probe = WorkProbe()
         self._due: dict[str, float] = {}
         self._failures: Counter[str] = Counter()
@@ -243,7 +244,8 @@ class Maintainer:
         """Run every service once, until it has no more work, whether or not this is the leader.
 
         If the reaper gives expired leases a grace period, this waits for its end, or until
-        ``is_stopped``. The next process would only start another one, and never recover the jobs.
+        ``is_stopped``. Otherwise the next process would only start another grace period, and the
+        jobs would never be recovered.
 
         Returns:
             The errors by service name. A service that fails does not stop the others.
@@ -288,21 +290,22 @@ class Maintainer:
             )
         if not leads:
             return max(0.0, retry_at - monotonic())
-        if monotonic() >= self._look_at:
-            self._look()
-        # An outage ends the pass. If it hits only one service, as a full disk can, that goes last.
-        for service in sorted(self._services, key=lambda one: self._failures[one.name]):
+        if monotonic() >= self._probe_at:
+            self._probe_for_work()
+        # An outage ends the pass. It may hit only one service, as a full disk can, so the services
+        # that have been failing run last.
+        for service in sorted(self._services, key=lambda service: self._failures[service.name]):
             if monotonic() >= self._next_run(service.name) and not self._stopping.is_set():
-                self._run_in_turn(service)
-        wake_at = min([*map(self._next_run, self._due), self._look_at, monotonic() + _RETRY])
+                self._run_and_reschedule(service)
+        wake_at = min([*map(self._next_run, self._due), self._probe_at, monotonic() + _RETRY])
         return max(0.0, wake_at - monotonic())
 
-    def _look(self) -> None:
-        self._look_at = monotonic() + TICK
+    def _probe_for_work(self) -> None:
+        self._probe_at = monotonic() + TICK
         try:
             self._work_probe.look(self._session.connection)
         except psycopg.Error as error:
-            self._look_at = monotonic() + _LONGEST_RETRY
+            self._probe_at = monotonic() + _LONGEST_RETRY
             if is_unavailable(error):
                 raise
             # One locked table must not stop the services that don't use it.
@@ -319,11 +322,15 @@ class Maintainer:
         if self._is_leader and monotonic() < self._renew_at:
             return True
         self._renew_at = monotonic() + TERM.total_seconds() / 5
-        own, leader_id = self._session, self._leader_id
-        # Only after a lost election: a winner that can't connect must let its lease expire.
-        use = borrow_instead_of(own) if self._is_standby else nullcontext(own.connection)
+        session = self._session
+        leader_id = self._leader_id
+        # Borrow a connection only after a lost election. A winner that can't open its own must let
+        # its lease expire.
+        connection_context = (
+            borrow_instead_of(session) if self._is_standby else nullcontext(session.connection)
+        )
         try:
-            with use as connection:
+            with connection_context as connection:
                 return take_leadership(
                     connection, name="maintenance", leader_id=leader_id, term=TERM
                 )
@@ -331,7 +338,7 @@ class Maintainer:
             # Another session has locked the row. Several leaders are better than none.
             return True
 
-    def _run_in_turn(self, service: MaintenanceService) -> None:
+    def _run_and_reschedule(self, service: MaintenanceService) -> None:
         # Schedule the next run first, so that an error cannot prevent it.
         jitter = 0.9 + 0.2 * self._random.random()
         self._due[service.name] = monotonic() + service.interval.total_seconds() * jitter

@@ -126,7 +126,7 @@ class Partitioner:
     def _change_past(
         self, connection: psycopg.Connection[Any], table: str, now: datetime
     ) -> Iterator[str]:
-        """Move the days that maintenance missed, or if they are large, remove the expired ones."""
+        """Move missed days out of the DEFAULT partition. If it is large, only remove old days."""
         today = now.astimezone(UTC).date()
         days = [day for day in list_default_days(connection, table=table) if day < today]
         if not days:
@@ -188,7 +188,7 @@ class HistoryPruner:
         for lock, retentions in (
             (lock_old_history_of_queue, self.of_queues),
             (lock_old_history_of_job, self.of_jobs),
-            (lock_old_successes, self._of_successes_by_name(connection, batch_size)),
+            (lock_old_successes, self._success_retentions(connection, batch_size)),
         ):
             for name, retention in retentions.items():
                 with connection.transaction():
@@ -198,7 +198,7 @@ class HistoryPruner:
                         date_outcomes(connection, members)
         return Report(touched=deleted, is_full=len(deleted) >= batch_size)
 
-    def _of_successes_by_name(
+    def _success_retentions(
         self, connection: psycopg.Connection[Any], batch_size: int
     ) -> Mapping[str, timedelta]:
         if not isinstance(self.of_successes, timedelta):
@@ -233,7 +233,9 @@ class IdRangeKeeper:
         batch = due[-self.partitions_per_run :]
         for partition in batch:
             measure_ids(connection, partition)
-        return Report(touched=[one.name for one in batch], is_full=len(due) > len(batch))
+        return Report(
+            touched=[partition.name for partition in batch], is_full=len(due) > len(batch)
+        )
 
 
 def missing_days(covered: Sequence[Period], now: datetime, days_ahead: int) -> list[date]:

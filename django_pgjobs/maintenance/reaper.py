@@ -40,8 +40,9 @@ from .service import Report
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
-#: The fraction of a lease that may pass unobserved. A worker renews at least every third of a
-#: lease, so its leases outlast that much, and it renews them within that much.
+#: The longest gap between two runs that doesn't count as an outage, as a fraction of a lease. A
+#: worker renews at least every third of a lease, so its leases survive such a gap, and it renews
+#: them within that time.
 _TOLERANCE: Final = 0.5
 
 
@@ -79,25 +80,26 @@ class Reaper:
         grace = self.lease * (_TOLERANCE if self._connection is None else 1)
         # A new connection means that there was an outage, even if no run fell into it.
         last = self._last if connection is self._connection else None
-        self._last, self._connection = None, connection
+        self._last = None
+        self._connection = connection
         complete_committed_jobs(connection, limit=batch_size)
         # Every statement gets this time, in case the clock jumps between two of them.
         clock = read_clock(connection)
-        this = (clock.now, monotonic())
+        current = (clock.now, monotonic())
         report = Report()
         if is_first and self._has_restarted(clock):
-            report = self._grant(connection, clock, self.lease)
-        elif not self._is_continuous(connection, last, this):
-            report = self._grant(connection, clock, grace)
-        elif not _is_open(connection, self._pauses_until, clock.now):
+            report = self._start_grace(connection, clock, self.lease)
+        elif not self._is_continuous(connection, last, current):
+            report = self._start_grace(connection, clock, grace)
+        elif not _is_grace_open(connection, self._pauses_until, clock.now):
             self._pauses_until = None
             report = self._reap(connection, clock.now, batch_size)
         if self._pauses_until is None:
             with suppress(errors.LockNotAvailable):
                 record_reaper_run(connection, at=clock.now)
         # Set only now: a run has to succeed to show that there was no outage.
-        self._last = this
-        is_waiting = _is_open(connection, self._waits_until, clock.now)
+        self._last = current
+        is_waiting = _is_grace_open(connection, self._waits_until, clock.now)
         # A sleep beyond the tolerance would look like an outage, and delay the next recovery.
         return replace(report, is_waiting=is_waiting, max_sleep=self.lease.total_seconds() / 3)
 
@@ -109,15 +111,15 @@ class Reaper:
         self,
         connection: psycopg.Connection[Any],
         last: tuple[datetime, float] | None,
-        this: tuple[datetime, float],
+        current: tuple[datetime, float],
     ) -> bool:
         """Return whether this run follows one of this reaper, or of another, without a gap."""
-        if last is not None and not _has_gap(last, this, self.lease, self.interval):
+        if last is not None and not _has_gap(last, current, self.lease, self.interval):
             return True
         stored = read_reaper_run(connection)
-        return stored is not None and abs(this[0] - stored) <= self.lease * _TOLERANCE
+        return stored is not None and abs(current[0] - stored) <= self.lease * _TOLERANCE
 
-    def _grant(
+    def _start_grace(
         self, connection: psycopg.Connection[Any], clock: ServerClock, grace: timedelta
     ) -> Report:
         until = clock.now + grace
@@ -127,8 +129,8 @@ class Reaper:
         overdue = expired
         if expired and self._has_restarted(clock):
             overdue = list_expiring_leases(connection, by=clock.now - clock.uptime)
-        # An earlier grace period hides that its leases had expired.
-        is_waiting = _is_open(connection, self._waits_until, clock.now)
+        # An earlier grace period has extended the expired leases, so they are no longer listed.
+        is_waiting = _is_grace_open(connection, self._waits_until, clock.now)
         extended = grant_grace(connection, grace=grace, now=clock.now)
         self._waits_until = until if overdue or is_waiting else None
         self._pauses_until = until if set(expired) - set(extended) else None
@@ -167,7 +169,9 @@ def _log_loss(attempt: ReapedAttempt) -> None:
         )
 
 
-def _is_open(connection: psycopg.Connection[Any], until: datetime | None, now: datetime) -> bool:
+def _is_grace_open(
+    connection: psycopg.Connection[Any], until: datetime | None, now: datetime
+) -> bool:
     """Return whether a grace period is not over, and some lease has yet to be renewed in it."""
     return until is not None and now <= until and bool(list_expiring_leases(connection, by=until))
 
@@ -186,7 +190,7 @@ def count_endings(
         if attempt.status == JobStatus.DEAD
     )
     if counts:
-        statistics = [Statistic(*key, 0.0, n, 0) for key, n in counts.items()]
+        statistics = [Statistic(*key, 0.0, count, 0) for key, count in counts.items()]
         add_statistics(connection, statistics, release=release_or_checksum())
     ends = Counter((attempt.queue_name, attempt.status) for attempt in reaped)
     minutes = [
@@ -199,17 +203,17 @@ def count_endings(
 
 def _has_gap(
     last: tuple[datetime, float],
-    this: tuple[datetime, float],
+    current: tuple[datetime, float],
     lease: timedelta,
     interval: timedelta,
 ) -> bool:
     """Return whether leases may have expired even though their workers are alive.
 
-    ``last`` and ``this`` are the server's clock and the local monotonic clock at the two runs.
+    ``last`` and ``current`` are the server's clock and the local monotonic clock at the two runs.
     """
-    by_server = (this[0] - last[0]).total_seconds()
-    by_process = this[1] - last[1]
+    by_server = (current[0] - last[0]).total_seconds()
+    by_process = current[1] - last[1]
     tolerance = lease.total_seconds() * _TOLERANCE
     was_suspended = by_process > interval.total_seconds() + tolerance
-    has_stepped = abs(by_server - by_process) > tolerance
-    return was_suspended or has_stepped
+    has_clock_jumped = abs(by_server - by_process) > tolerance
+    return was_suspended or has_clock_jumped

@@ -8,7 +8,7 @@ from ..store.execute import Executor, LastResult
 from ..store.maintenance.upkeep import find_maintenance_work
 from .service import Report
 
-#: Seconds between two looks.
+#: Seconds between two probes.
 TICK: Final = 1.0
 
 #: Seconds after which a sleeping service runs anyway, to prune its tables and as a safety net.
@@ -16,10 +16,10 @@ LONGEST_SLEEP: Final = 300.0
 
 
 class WorkProbe:
-    """Knows which services may sleep. For a new lookout, all are awake until they have run.
+    """Knows which services may sleep. With a new probe, all are awake until they have run.
 
-    A service wakes while its condition holds, when its mark changes, and when its last report says
-    so. Times are seconds on the monotonic clock.
+    A service is awake while the probe's statement finds work for it, when its mark (a value from
+    that statement) changes, and when its last report says so. Times are on the monotonic clock.
     """
 
     def __init__(self) -> None:
@@ -50,7 +50,8 @@ class WorkProbe:
 
     def note_run(self, name: str, report: Report, now: float) -> None:
         """Note that a service has run without an error."""
-        # A sweep that was under way may have passed the change that woke it, so another follows.
+        # A sweep that was under way may already have passed the gate or job whose change woke the
+        # service. So keep its wake-up time, and another sweep follows.
         latest = self._wake_at.get(name, 0.0) if name in self._sweeping else now + LONGEST_SLEEP
         self._wake_at[name] = min(latest, now + (0 if report.is_full else report.max_sleep))
         self._sweeping.discard(name)

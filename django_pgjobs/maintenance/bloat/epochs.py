@@ -67,14 +67,14 @@ class EpochKeeper:
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Start new epochs if they are due, then move one batch of rows out of old ones."""
         epochs = read_epochs(connection)
-        if self._positions is not None and self._positions != _positions_of(epochs):
+        if self._positions is not None and self._positions != _epoch_positions(epochs):
             self.__post_init__()
         running = self._running.step(connection, epochs, batch_size=batch_size)
         pending = self._pending.step(connection, epochs, batch_size=batch_size)
         self._waiting.step(connection, epochs)
         after = read_epochs(connection)
-        self._positions = _positions_of(after)
-        # These wait for the end of a transaction, which the lookout cannot see.
+        self._positions = _epoch_positions(after)
+        # These wait for the end of a transaction, which the work probe cannot see.
         is_unsettled = (
             after.epoch_low < after.epoch
             or after.running_epoch_low < after.running_epoch
@@ -90,7 +90,7 @@ class EpochKeeper:
         )
 
 
-def _positions_of(epochs: Epochs) -> tuple[int, ...]:
+def _epoch_positions(epochs: Epochs) -> tuple[int, ...]:
     """Return the positions of all epochs and floors, to detect that another process moved one."""
     return (
         epochs.epoch,
@@ -123,7 +123,8 @@ class RunningEpochs:
         self, connection: psycopg.Connection[Any], epochs: Epochs, *, batch_size: int
     ) -> list[JobId]:
         """Start an epoch if one is due, then move one batch of rows. Return their ids."""
-        newest, lowest = epochs.running_epoch, epochs.running_epoch_low
+        newest = epochs.running_epoch
+        lowest = epochs.running_epoch_low
         if self._claims is None:
             # Another process may have left rows in any epoch.
             self._claims = list_claims(connection)
@@ -157,10 +158,10 @@ class WaitingFloor:
     claims_per_epoch: int
     _age: Age = field(default_factory=Age, init=False)
     _check_at: int = field(init=False)
-    _wanted: int | None = field(default=None, init=False)
-    _waited: int = field(default=0, init=False)
+    _next_floor: int | None = field(default=None, init=False)
+    _steps_waited: int = field(default=0, init=False)
     _writers: frozenset[str] = field(default=frozenset(), init=False)
-    _late: frozenset[str] = field(default=frozenset(), init=False)
+    _late_writers: frozenset[str] = field(default=frozenset(), init=False)
 
     def __post_init__(self) -> None:
         """Set the initial count."""
@@ -169,41 +170,47 @@ class WaitingFloor:
     @property
     def is_rising(self) -> bool:
         """Whether a new floor is waiting for open transactions to end."""
-        return self._wanted is not None
+        return self._next_floor is not None
 
     def step(self, connection: psycopg.Connection[Any], epochs: Epochs) -> None:
         """Raise or lower the floor if needed."""
         is_pinned = self._age.is_pinned(epochs)
         claims = self._age.claims(epochs)
         if epochs.waiting_floor > NO_FLOOR and (
-            not is_pinned or epochs.has_future_floor or self._is_written(connection)
+            not is_pinned or epochs.has_future_floor or self._has_late_writer_ended(connection)
         ):
             set_waiting_floor(connection, floor=NO_FLOOR)
-            self._wanted, self._late = None, frozenset()
+            self._next_floor = None
+            self._late_writers = frozenset()
             # Dead entries that remain need a new floor now: a few claims don't wake the service.
             self._check_at = 0 if is_pinned else 1
-        elif self._wanted is not None:
-            self._raise(connection, epochs, self._wanted)
+        elif self._next_floor is not None:
+            self._try_to_raise(connection, epochs, self._next_floor)
         elif claims >= self._check_at:
-            self._wanted = find_waiting_floor(connection)
-            # List them after the scan: a transaction that both have missed writes a later time.
-            self._writers, self._waited = list_writers(connection), 0
+            self._next_floor = find_waiting_floor(connection)
+            # List the writers after the scan. A transaction that both the scan and the list have
+            # missed can only write a later time.
+            self._writers = list_writers(connection)
+            self._steps_waited = 0
 
-    def _is_written(self, connection: psycopg.Connection[Any]) -> bool:
+    def _has_late_writer_ended(self, connection: psycopg.Connection[Any]) -> bool:
         """Return whether one of the transactions that were too slow to wait for has ended."""
-        if not self._late:
+        if not self._late_writers:
             return False
-        before = self._late
-        self._late &= list_writers(connection)
-        return self._late != before
+        previous = self._late_writers
+        self._late_writers &= list_writers(connection)
+        return self._late_writers != previous
 
-    def _raise(self, connection: psycopg.Connection[Any], epochs: Epochs, floor: int) -> None:
+    def _try_to_raise(
+        self, connection: psycopg.Connection[Any], epochs: Epochs, floor: int
+    ) -> None:
         self._writers &= list_writers(connection)
-        self._waited += 1
-        if self._writers and self._waited < _MAX_STEPS:
+        self._steps_waited += 1
+        if self._writers and self._steps_waited < _MAX_STEPS:
             return
         # The transactions that have ended meanwhile may have written earlier times.
         set_waiting_floor(connection, floor=min(floor, find_waiting_floor(connection)))
-        self._late |= self._writers
-        self._wanted, self._check_at = None, self.claims_per_epoch
+        self._late_writers |= self._writers
+        self._next_floor = None
+        self._check_at = self.claims_per_epoch
         self._age.restart(epochs)

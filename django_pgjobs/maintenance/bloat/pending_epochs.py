@@ -41,7 +41,7 @@ class FloorWriter:
     _forget_from: int = field(default=0, init=False)
     _count: int = field(default=0, init=False)
     _written_at: int = field(default=0, init=False)
-    _seen: int = field(default=0, init=False)
+    _claims_at_last_step: int = field(default=0, init=False)
 
     def is_known(self, epochs: Epochs) -> bool:
         """Return False if another process wrote the floors that claims are using."""
@@ -64,7 +64,7 @@ class FloorWriter:
             self.write(connection, epochs, epoch=epochs.epoch_low)
             prune_floors(connection, from_generation=self._forget_from)
             self._forget_from = self._generation or 0
-        self._seen = epochs.claims
+        self._claims_at_last_step = epochs.claims
 
     def _is_due(self, epochs: Epochs) -> bool:
         claims = epochs.claims - self._written_at
@@ -72,7 +72,7 @@ class FloorWriter:
         if claims >= max(self.claims_per_epoch, 2 * self._count):
             return True
         # Write once more when claims have stopped, to drop the epochs that have become empty.
-        return claims > 0 and epochs.claims == self._seen
+        return claims > 0 and epochs.claims == self._claims_at_last_step
 
 
 # Late writers: open transactions that may still write rows into a closed epoch.
@@ -143,7 +143,7 @@ class PendingEpochs:
 
     claims_per_epoch: int
     _age: Age = field(default_factory=Age, init=False)
-    _late: LateWriters = field(default_factory=LateWriters, init=False)
+    _late_writers: LateWriters = field(default_factory=LateWriters, init=False)
     _floors: FloorWriter = field(init=False)
     _count_at: int = field(default=0, init=False)
     _is_long: bool | None = field(default=None, init=False)
@@ -156,7 +156,7 @@ class PendingEpochs:
     @property
     def has_late_writers(self) -> bool:
         """Whether an open transaction may still write into a closed epoch."""
-        return bool(self._late)
+        return bool(self._late_writers)
 
     def step(
         self, connection: psycopg.Connection[Any], epochs: Epochs, *, batch_size: int
@@ -165,9 +165,9 @@ class PendingEpochs:
         if not self._floors.is_known(epochs):
             # Another process has moved epochs, and any open transaction may predate those moves.
             self._floors.adopt(epochs)
-            self._late.close(connection, 0)
-            self._late.recheck(0)
-        newest = self._move(connection, epochs)
+            self._late_writers.close(connection, 0)
+            self._late_writers.recheck(0)
+        newest = self._start_epoch_if_due(connection, epochs)
         if epochs.epoch_low < newest and self._must_keep(connection, epochs):
             self._floors.write(connection, epochs, epoch=newest)
             raise_epoch_low(connection, epoch=newest)
@@ -176,7 +176,7 @@ class PendingEpochs:
         self._floors.step(connection, epochs)
         return self._restamp(connection, epochs, newest, batch_size)
 
-    def _move(self, connection: psycopg.Connection[Any], epochs: Epochs) -> int:
+    def _start_epoch_if_due(self, connection: psycopg.Connection[Any], epochs: Epochs) -> int:
         """Start an epoch if one is due; return the newest."""
         claims = self._age.claims(epochs)
         if epochs.epoch_low < epochs.epoch or claims < self._count_at:
@@ -187,9 +187,10 @@ class PendingEpochs:
             self._count_at = claims * 3 // 2
             return epochs.epoch
         newest = move_epoch(connection)
-        self._late.close(connection, epochs.epoch)
+        self._late_writers.close(connection, epochs.epoch)
         self._age.restart(epochs)
-        self._is_long, self._count_at = is_long, self.claims_per_epoch
+        self._is_long = is_long
+        self._count_at = self.claims_per_epoch
         return newest
 
     def _may_keep(self, epochs: Epochs, claims: int) -> bool:
@@ -211,11 +212,11 @@ class PendingEpochs:
         newest: int,
         batch_size: int,
     ) -> list[JobId]:
-        oldest = min([epochs.epoch_low, *self._late.written(connection)])
+        oldest = min([epochs.epoch_low, *self._late_writers.written(connection)])
         moved = restamp_pending(connection, limit=batch_size, from_epoch=oldest)
         is_full = len(moved) >= batch_size
         if moved.may_have_left_rows(below=epochs.epoch_low):
-            self._late.recheck(oldest)
+            self._late_writers.recheck(oldest)
         if epochs.epoch_low < newest and not is_full and raise_epoch_low(connection, epoch=newest):
             self._is_long = None
         return moved

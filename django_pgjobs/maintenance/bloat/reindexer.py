@@ -20,7 +20,7 @@ logger = logging.getLogger("django_pgjobs.maintenance")
 #: How long a rebuild waits for other transactions. It blocks nothing but vacuum meanwhile.
 LOCK_TIMEOUT: Final = timedelta(seconds=30)
 
-#: Generous: a table with a million jobs takes seconds, but longer on a slow disk.
+#: The timeout of a rebuild. A table with a million jobs takes seconds, but longer on a slow disk.
 STATEMENT_TIMEOUT: Final = timedelta(hours=1)
 
 #: An index is only rebuilt again once it has grown by this factor since its last rebuild.

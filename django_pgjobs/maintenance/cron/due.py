@@ -34,10 +34,10 @@ class Missed:
         return Missed(self.slots[-limit:], is_all) if self.slots else None
 
     def to_json(self, queued: datetime | None) -> str:
-        """Return the text that a schedule stores, if that time waits for the previous job."""
+        """Return the JSON that a schedule stores. ``queued`` is the time that waits for a job."""
         slots = [slot.isoformat() for slot in self.slots if slot != queued]
-        own = queued.isoformat() if queued and queued in self.slots else None
-        return json.dumps({"slots": slots, "is_all": self.is_all, "queued": own})
+        queued_slot = queued.isoformat() if queued and queued in self.slots else None
+        return json.dumps({"slots": slots, "is_all": self.is_all, "queued": queued_slot})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,7 +49,7 @@ class Decision:
         skip: the scheduled times that are skipped because a job is still unfinished.
         queue: the scheduled time that waits for the previous job to finish.
         missed: the scheduled times that are collapsed into the first job.
-        owed: all missed times that no job has got yet, including one that fires or waits.
+        owed: all missed times that no job has reported yet, including one that fires or waits.
         is_cut: whether more scheduled times were missed than the catch-up limit allows.
         handled_until: the last scheduled time that was handled; None if none was due.
         next_run_at: the next scheduled time; NEVER if the schedule has ended.
@@ -90,8 +90,8 @@ def decide(schedule: DueSchedule, *, is_unfinished: bool) -> Decision:
         until=schedule.now,
         limit=_MAX_ON_TIME,
     )
-    wanted, owed, is_cut = _catch_up(schedule, on_time, times)
-    fire, skip, queue = _without_overlap(schedule, wanted, is_unfinished)
+    due, owed, is_cut = _catch_up(schedule, on_time, times)
+    fire, skip, queue = _without_overlap(schedule, due, is_unfinished)
     return Decision(
         fire=tuple(fire),
         skip=tuple(skip),
@@ -99,8 +99,8 @@ def decide(schedule: DueSchedule, *, is_unfinished: bool) -> Decision:
         missed=_collapsed(owed, {*fire, queue}, schedule.catch_up_limit),
         owed=owed,
         is_cut=is_cut,
-        # Under every policy, the last wanted time is the last one that was due.
-        handled_until=wanted[-1] if wanted else None,
+        # Under every policy, the last of these is the latest scheduled time that has passed.
+        handled_until=due[-1] if due else None,
         next_run_at=following.at if following else NEVER,
     )
 
@@ -124,18 +124,18 @@ def _catch_up(
     """Return the times to fire, the missed ones to collapse, and whether any were dropped."""
     limit = schedule.catch_up_limit
     if schedule.catch_up == CatchUp.CATCH_UP:
-        late, is_all = _late(schedule, times, limit)
+        late, is_all = _missed_times(schedule, times, limit)
         return late + on_time, None, not is_all
     if schedule.catch_up == CatchUp.COLLAPSE:
         # If no scheduled time is on time, the latest missed one fires itself, so fetch one more.
-        late, is_all = _late(schedule, times, limit + (not on_time))
-        kept = _kept(schedule)
+        late, is_all = _missed_times(schedule, times, limit if on_time else limit + 1)
+        kept = _read_kept_times(schedule)
         owed = Missed((*kept.slots, *late), kept.is_all and is_all)
         return on_time or late[-1:], owed.cut(limit + 1), False
-    return on_time or _late(schedule, times, 1)[0], None, False
+    return on_time or _missed_times(schedule, times, 1)[0], None, False
 
 
-def _kept(schedule: DueSchedule) -> Missed:
+def _read_kept_times(schedule: DueSchedule) -> Missed:
     """Return the missed times that earlier decisions kept, unless the schedule has restarted."""
     if schedule.missed_slots is None or schedule.active_since is None:
         return Missed((), True)
@@ -149,29 +149,33 @@ def _kept(schedule: DueSchedule) -> Missed:
     return Missed(current, stored["is_all"] or not current)
 
 
-def _collapsed(owed: Missed | None, own: set[datetime | None], limit: int) -> Missed | None:
-    """Return the missed times that have no job of their ``own``."""
+def _collapsed(owed: Missed | None, with_job: set[datetime | None], limit: int) -> Missed | None:
+    """Return the missed times that get no job of their own, as those in ``with_job`` do."""
     if owed is None:
         return None
-    return Missed(tuple(slot for slot in owed.slots if slot not in own), owed.is_all).cut(limit)
+    return Missed(tuple(slot for slot in owed.slots if slot not in with_job), owed.is_all).cut(
+        limit
+    )
 
 
-def _late(schedule: DueSchedule, times: ScheduleTimes, limit: int) -> tuple[list[datetime], bool]:
+def _missed_times(
+    schedule: DueSchedule, times: ScheduleTimes, limit: int
+) -> tuple[list[datetime], bool]:
     """Return the latest missed times, and whether that is all of them."""
     until = schedule.now - ON_TIME
     return times.latest(after=schedule.handled_until, until=until, limit=limit)
 
 
 def _without_overlap(
-    schedule: DueSchedule, wanted: list[datetime], is_unfinished: bool
+    schedule: DueSchedule, due: list[datetime], is_unfinished: bool
 ) -> tuple[list[datetime], list[datetime], datetime | None]:
     """Return the times to fire, the times to skip, and the time that has to wait."""
     if schedule.overlap == Overlap.ALLOW:
-        return wanted, [], None
+        return due, [], None
     if schedule.queued_slot_at is not None and schedule.overlap == Overlap.QUEUE_ONE:
-        wanted = [schedule.queued_slot_at, *wanted]
-    fire = [] if is_unfinished else wanted[:1]
-    rest = wanted[len(fire) :]
+        due = [schedule.queued_slot_at, *due]
+    fire = [] if is_unfinished else due[:1]
+    rest = due[len(fire) :]
     if schedule.overlap == Overlap.SKIP or not rest:
         return fire, rest, None
     return fire, rest[:-1], rest[-1]

@@ -37,11 +37,11 @@ class ScheduleWatch:
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Report schedules that have become late since the last run."""
         late = _list_overdue(connection, batch_size)
-        new = [schedule for schedule in late if _key(schedule) not in self._reported]
-        for schedule in new:
+        newly_late = [schedule for schedule in late if _key(schedule) not in self._reported]
+        for schedule in newly_late:
             signals.schedule_late.send_robust(ScheduleWatch, schedule=schedule)
         self._reported = {_key(schedule) for schedule in late}
-        return Report(touched=[schedule.name for schedule in new])
+        return Report(touched=[schedule.name for schedule in newly_late])
 
 
 def _list_overdue(connection: psycopg.Connection[Any], limit: int) -> list[LateSchedule]:

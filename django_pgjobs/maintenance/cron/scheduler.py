@@ -89,7 +89,9 @@ class Scheduler:
             if None in results:
                 # Find the schedules whose keys are in use, without waiting for each again.
                 limit_lock_wait(connection, timeout="1ms")
-                results = [self._try_to_fire(connection, [one], now) for one in decisions]
+                results = [
+                    self._try_to_fire(connection, [decision], now) for decision in decisions
+                ]
         is_full = len(schedules) >= limit or len(decisions) < len(schedules)
         return Report(
             touched=[slot.job_id for fired in results for slot in fired or ()],
@@ -119,9 +121,9 @@ class Scheduler:
             for firing in self._firings(connection, schedule, decision)
         ]
         holders, predecessors = _find_holders(connection, firings, self.registry)
-        firings, held = _split_unique(firings, holders)
+        firings, duplicates = _split_unique(firings, holders)
         if holders:
-            record_needs(connection, [(one, None) for one in holders.values()])
+            record_needs(connection, [(job_id, None) for job_id in holders.values()])
         schedules = {schedule.id: schedule for schedule, _ in decisions}
         for position, firing in enumerate(firings):
             if predecessor_id := predecessors.get(firing.schedule_id):
@@ -129,7 +131,7 @@ class Scheduler:
                 firings[position] = as_successor(connection, firing, schedule, predecessor_id)
         fired = fire_slots(connection, firings, now=now) if firings else []
         hold_successors(connection, fired, predecessors)
-        skipped = [(slot.schedule_id, slot.slot_at) for slot in held if slot.slot_at] + [
+        skipped = [(slot.schedule_id, slot.slot_at) for slot in duplicates if slot.slot_at] + [
             (schedule.id, slot)
             for schedule, decision in decisions
             if isinstance(decision, Decision)
@@ -180,7 +182,8 @@ class Scheduler:
             return firings
         stored = find_declaration(connection, schedule.job_name)
         return [
-            apply_declaration(one, stored, schedule.payload, schedule.tenant_id) for one in firings
+            apply_declaration(firing, stored, schedule.payload, schedule.tenant_id)
+            for firing in firings
         ]
 
 
@@ -244,7 +247,7 @@ def _decide(schedule: DueSchedule, unfinished: set[JobId]) -> Decision | Invalid
 
 
 def _extra_tries(decisions: _Decisions, holders: Mapping[int, JobId]) -> dict[JobId, datetime]:
-    """Map each job that holds back a new scheduled time to when that would have run."""
+    """Return each job that holds back a new scheduled time, and when that run was due to start."""
     tries = {}
     for schedule, decision in decisions:
         if isinstance(decision, Decision) and (slot := decision.handled_until):
@@ -286,7 +289,10 @@ def _advance(
 def _find_holders(
     connection: psycopg.Connection[Any], firings: Sequence[Firing], registry: Registry
 ) -> tuple[dict[int, JobId], dict[int, JobId]]:
-    """Return the holders of keys by schedule id, and separately those being cancelled."""
+    """Return the jobs that hold the firings' unique keys, by schedule id.
+
+    Those that are being cancelled are returned separately, in the second dict.
+    """
     if not any(firing.idempotency_key for firing in firings):
         return {}, {}
     slots = find_held_slots(connection, firings, all_aliases(registry))
@@ -294,8 +300,11 @@ def _find_holders(
     holders: dict[int, JobId] = {}
     stopping: dict[int, JobId] = {}
     for slot in slots:
-        found = stopping if outgoing.get(slot.job_id) is Outgoing.STOPPING else holders
-        found[firings[slot.position - 1].schedule_id] = slot.job_id
+        schedule_id = firings[slot.position - 1].schedule_id
+        if outgoing.get(slot.job_id) is Outgoing.STOPPING:
+            stopping[schedule_id] = slot.job_id
+        else:
+            holders[schedule_id] = slot.job_id
     return holders, stopping
 
 
@@ -304,9 +313,13 @@ def _split_unique(
 ) -> tuple[list[Firing], list[Firing]]:
     """Return the times to fire, and those that would duplicate a job."""
     taken = set(holders)
-    parts: tuple[list[Firing], list[Firing]] = ([], [])
+    to_fire: list[Firing] = []
+    duplicates: list[Firing] = []
     for firing in firings:
-        parts[firing.schedule_id in taken].append(firing)
+        if firing.schedule_id in taken:
+            duplicates.append(firing)
+        else:
+            to_fire.append(firing)
         if firing.idempotency_key:
             taken.add(firing.schedule_id)
-    return parts
+    return to_fire, duplicates

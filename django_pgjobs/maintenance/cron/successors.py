@@ -20,7 +20,10 @@ from ...store.schedules import DueSchedule, FiredSlot, Firing
 def as_successor(
     connection: Executor, firing: Firing, schedule: DueSchedule, predecessor_id: JobId
 ) -> Firing:
-    """Free a firing's key, and return it with its predecessor. That may have just finished."""
+    """Free a firing's unique key, and return the firing with its predecessor in its meta.
+
+    The predecessor may have just finished.
+    """
     wait_for_duplicates(connection, [predecessor_id])
     yield_key(connection, schedule.tenant_id, schedule.job_name, firing.idempotency_key)
     return replace(firing, meta=meta_with_predecessor(firing.meta, predecessor_id))
@@ -30,11 +33,11 @@ def hold_successors(
     connection: Executor, fired: Sequence[FiredSlot], predecessors: Mapping[int, JobId]
 ) -> None:
     """Block the new jobs of the schedules in ``predecessors`` until those jobs have ended."""
-    wanted = [
+    dependencies = [
         (slot.job_id, failure_of(predecessors[slot.schedule_id]))
         for slot in fired
         if slot.schedule_id in predecessors
     ]
-    if wanted:
-        added = add_dependencies(connection, wanted)
-        record_changes(connection, {one.gate for one in added if one.gate})
+    if dependencies:
+        added = add_dependencies(connection, dependencies)
+        record_changes(connection, {dependency.gate for dependency in added if dependency.gate})

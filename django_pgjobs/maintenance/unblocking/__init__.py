@@ -1,1 +1,1 @@
-"""Release the jobs that wait for a gate, a breaker, a pause or a message."""
+"""Unblock the jobs that wait for a gate, a breaker, a pause or a message."""

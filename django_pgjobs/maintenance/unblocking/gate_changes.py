@@ -46,7 +46,9 @@ class GateWatcher:
         retried = list(self._gates)[:GATES_AT_MOST]
         changed = take_changes(connection, limit=GATES_AT_MOST)
         self._gates |= dict.fromkeys(changed)
-        limits = list_vacated_limits(connection, limit=GATES_AT_MOST) + self._new_room(connection)
+        limits = list_vacated_limits(
+            connection, limit=GATES_AT_MOST
+        ) + self._list_changed_limit_gates(connection)
         gates = dict.fromkeys([*retried, *changed, *limits], 0)
         parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
         watch(connection, parents)
@@ -60,19 +62,20 @@ class GateWatcher:
         report = report_unblocked(connection, unblocked, listen=self.listen, is_full=is_full)
         return replace(report, max_sleep=0 if self._gates else inf)
 
-    def _new_room(self, connection: psycopg.Connection[Any]) -> list[str]:
+    def _list_changed_limit_gates(self, connection: psycopg.Connection[Any]) -> list[str]:
         """Return the next gates of limits whose values were changed."""
         values = list_limit_values(connection)
-        before, self._limit_values = self._limit_values, values
-        names = [
-            name for name in values if before is not None and before.get(name) != values[name]
-        ]
+        previous = self._limit_values
+        self._limit_values = values
+        names: list[str] = []
+        if previous is not None:
+            names = [name for name in values if previous.get(name) != values[name]]
         self._cursors |= {f"{LIMIT}{name}/": f"{LIMIT}{name}/" for name in names}
         gates = [f"{LIMIT}{name}" for name in names]
         if self._cursors:
             prefix, after = self._cursors.popitem()
-            lines = list_blocked_gates(connection, after=after, limit=GATES_AT_MOST)
-            keyed = [gate for gate in lines if gate.startswith(prefix)]
+            blocked = list_blocked_gates(connection, after=after, limit=GATES_AT_MOST)
+            keyed = [gate for gate in blocked if gate.startswith(prefix)]
             if len(keyed) >= GATES_AT_MOST:
                 self._cursors[prefix] = keyed[-1]
             gates += keyed

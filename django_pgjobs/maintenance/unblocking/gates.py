@@ -54,36 +54,41 @@ class GateKeeper:
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Unblock the jobs that may start at the next gates of the sweep."""
         refilled = prune_uses(connection, limit=batch_size)
-        lines = [*self._next_lines(connection), *refilled]
-        unblocked = Counter(self._recall_stalled(connection, batch_size))
-        called = unblock_waiting(connection, dict.fromkeys(lines, 0))
-        self._last_unblocked |= {one.job_id: one.gate for one in called.limits if one.job_id}
-        queues = unblocked + called.queues
-        has_more_paused = any(limit.paused_tenant is not None for limit in called.limits)
+        gates = [*self._next_gates(connection), *refilled]
+        unblocked = Counter(self._unblock_stalled_limits(connection, batch_size))
+        result = unblock_waiting(connection, dict.fromkeys(gates, 0))
+        self._last_unblocked |= {
+            limit.job_id: limit.gate for limit in result.limits if limit.job_id
+        }
+        queues = unblocked + result.queues
+        has_more_paused = any(limit.paused_tenant is not None for limit in result.limits)
         is_full = len(refilled) >= batch_size or has_more_paused
         report = report_unblocked(connection, queues, listen=self.listen, is_full=is_full)
         # A locked dependent was skipped, and the end of the lock would not wake the service.
-        parents = [gate for gate in lines if gate.startswith((JOB, BATCH))]
+        parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
         is_unsettled = parents and find_unsettled(connection, parents)
         return replace(report, is_partial=bool(self._after), max_sleep=0 if is_unsettled else inf)
 
-    def _next_lines(self, connection: psycopg.Connection[Any]) -> list[str]:
+    def _next_gates(self, connection: psycopg.Connection[Any]) -> list[str]:
         # The names of limits sort after those of all other gates.
-        lines = list_blocked_gates(connection, after=self._after, limit=GATES_AT_MOST)
-        others = [gate for gate in lines if gate < LIMIT]
+        gates = list_blocked_gates(connection, after=self._after, limit=GATES_AT_MOST)
+        others = [gate for gate in gates if gate < LIMIT]
         self._after = others[-1] if len(others) >= GATES_AT_MOST else ""
         limits = list_blocked_gates(connection, after=self._after_limit, limit=GATES_AT_MOST)
         self._after_limit = limits[-1] if len(limits) >= GATES_AT_MOST else LIMIT
         return others + limits
 
-    def _recall_stalled(self, connection: psycopg.Connection[Any], batch_size: int) -> list[str]:
+    def _unblock_stalled_limits(
+        self, connection: psycopg.Connection[Any], batch_size: int
+    ) -> list[str]:
         """Unblock a whole batch at each limit where the job unblocked last time is still pending.
 
         That job's queue is paused or has no worker, or its tenant is at its cap. Thousands like it
         may be next in line, and would keep other jobs from using the limit's free capacity. The
         tenant's turn ends too, in case a batch isn't enough.
         """
-        gates, self._last_unblocked = self._last_unblocked, {}
+        gates = self._last_unblocked
+        self._last_unblocked = {}
         unclaimed = find_unclaimed(connection, gates) if gates else []
         if not unclaimed:
             return []

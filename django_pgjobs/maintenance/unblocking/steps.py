@@ -52,11 +52,11 @@ class WaitSweeper:
 
 
 def _resume(connection: psycopg.Connection[Any], reviews: list[Review], *, listen: bool) -> Report:
-    over = [(one.job_id, one.name) for one in reviews if one.is_awaited]
-    queues = Counter(resume_jobs(connection, over) if over else [])
+    ended_waits = [(review.job_id, review.name) for review in reviews if review.is_awaited]
+    queues = Counter(resume_jobs(connection, ended_waits) if ended_waits else [])
     if listen:
         for queue, count in queues.items():
             wake_workers(connection, queue=queue, count=count)
     notes = {"resumed": queues.total()} if queues else None
     # A locked job was skipped, and the end of the lock would not wake the service.
-    return Report(notes=notes, max_sleep=0 if queues.total() < len(over) else inf)
+    return Report(notes=notes, max_sleep=0 if queues.total() < len(ended_waits) else inf)
