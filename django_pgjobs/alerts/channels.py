@@ -36,12 +36,12 @@ def channels_of(settings: PgJobsSettings) -> dict[str, Channel]:
     emails: Sequence[str] = settings.alert_emails
     if settings.alert_admins and not (emails or settings.alert_webhook_url or has_receivers):
         emails = _admins()
-    every = (
+    candidates = (
         ("signal", _send_signal, has_receivers),
         ("email", partial(_send_email, emails), emails),
         ("webhook", _post_webhook, settings.alert_webhook_url),
     )
-    return {name: channel for name, channel, is_used in every if is_used}
+    return {name: channel for name, channel, is_used in candidates if is_used}
 
 
 def reporters_among(channels: Iterable[str]) -> list[str]:
@@ -56,7 +56,7 @@ def _admins() -> list[str]:
         return []
     # Before Django 6.0, each is a pair of a name and an address.
     admins: Sequence[str | Sequence[str]] = project.ADMINS
-    addresses = [one[-1] if isinstance(one, list | tuple) else one for one in admins]
+    addresses = [admin[-1] if isinstance(admin, list | tuple) else admin for admin in admins]
     return [str(address) for address in addresses if address]
 
 
@@ -67,7 +67,7 @@ def _send_signal(alert: Alert) -> bool:
 
 
 def _send_email(recipients: Sequence[str], alert: Alert) -> bool:
-    title, body = _wording(alert)
+    title, body = _compose_message(alert)
     # shorten() also removes line breaks, which a header must not have.
     subject = shorten(title, _LONGEST_SUBJECT, placeholder=" …")
     message = EmailMessage(
@@ -82,14 +82,14 @@ def _send_email(recipients: Sequence[str], alert: Alert) -> bool:
 
 
 def _post_webhook(alert: Alert) -> bool:
-    title, body = _wording(alert)
+    title, body = _compose_message(alert)
     # Slack reads <…> as a link or a mention.
     text = escape(f"{title} ({alert.site})\n{body}\n{alert.url}".rstrip(), quote=False)
     request(str(get_settings().alert_webhook_url), json.dumps({"text": text}).encode())
     return True
 
 
-def _wording(alert: Alert) -> tuple[str, str]:
+def _compose_message(alert: Alert) -> tuple[str, str]:
     """Return the title and the body of a message."""
     text = f"{alert.database}: {alert.text}" if get_settings().shards else alert.text
     if alert.ended_at:

@@ -28,7 +28,7 @@ from ..observability.status.problems import Kind, Problem, Subject
 from ..translation import gettext as _
 from .alert import Alert
 
-#: The times of the diagram, in intervals. The first one outlasts a deploy or a switchover.
+#: The times in the diagram above, in intervals. The first is longer than a deploy or a switchover.
 BEGIN_AFTER: Final = 3
 _END_AFTER: Final = 6
 _RELAPSE_WITHIN: Final = 360
@@ -38,14 +38,14 @@ _QUIET_SPELL: Final = 360
 #: A symptom may show before its cause does. For this many intervals, its alert covers both.
 _CAUSE_WITHIN: Final = 12
 
-#: Undelivered alerts are dropped when they are this old, and the oldest when there are more.
+#: An undelivered alert is dropped at this age. Beyond this many, the oldest are dropped.
 _DELIVER_WITHIN: Final = timedelta(days=1)
 _MOST_UNDELIVERED: Final = 200
 
 #: The heartbeat stops when no channel has delivered an alert for this many intervals.
 _UNHEARD_FOR: Final = 30
 
-#: Jobs that were held up are late for a while after the cause is fixed, under any of these.
+#: The kinds of problem that last for a while after their cause is fixed, as a backlog drains.
 _BACKLOGS: Final = frozenset({Kind.LATE_QUEUE, Kind.BLOCKED, Kind.STALLED_BATCH})
 
 
@@ -92,8 +92,8 @@ class Ledger:
         recovered: when each recent problem ended.
         deliveries: oldest first.
         outage_id: the id that the lease's holder would give an outage's alert; see outages.py.
-        checked_at: when it last checked.
-        unheard_at: since when an alert has been waiting. Any delivery on any channel resets it.
+        checked_at: when the lease's holder last checked for problems.
+        unheard_at: since when an alert has been undelivered. A delivery on any channel resets it.
         unheard_channels: the channels that were configured at that time.
     """
 
@@ -108,7 +108,7 @@ class Ledger:
     @property
     def is_open(self) -> bool:
         """Whether anything is being watched, or is undelivered."""
-        return bool(self.incidents) or any(one.channels for one in self.deliveries)
+        return bool(self.incidents) or any(delivery.channels for delivery in self.deliveries)
 
     def note(
         self,
@@ -125,21 +125,23 @@ class Ledger:
 
         Args:
             problems: the causes that are not muted. Only these begin an alert.
-            ongoing: the keys of everything that is still wrong. These don't end.
+            ongoing: the keys of everything that is still wrong. Their incidents don't end.
             is_urgent: whether to alert without waiting to see if the problems last.
             alert_id: the id for the alert of a single problem. Defaults to a random one.
         """
         causes = {key: group[0] for key, group in _by_key(problems).items()}
         present = {*causes, *map(_hashed, ongoing)}
-        for one in self.incidents.values():
-            if one.alert and (sequels := present.intersection(one.sequels)):
-                one.seen_at = now
+        for incident in self.incidents.values():
+            if incident.alert and (sequels := present.intersection(incident.sequels)):
+                incident.seen_at = now
                 causes = {key: causes[key] for key in causes if key not in sequels}
         self.recovered = {
             key: at for key, at in self.recovered.items() if now - at < _RELAPSE_WITHIN * interval
         }
         self.incidents = {
-            key: one for key, one in self.incidents.items() if one.alert or key in causes
+            key: incident
+            for key, incident in self.incidents.items()
+            if incident.alert or key in causes
         }
         for key, problem in causes.items():
             self._watch(key, problem, now, interval)
@@ -149,30 +151,31 @@ class Ledger:
         for key, problem in causes.items():
             incident = self.incidents[key]
             if not incident.alert and (is_urgent or self._is_due(key, problem, now, interval)):
-                alerts.append(_alert_of(problem, incident, database, alert_id or uuid4().hex))
+                alerts.append(_build_alert(problem, incident, database, alert_id or uuid4().hex))
                 incident.alert = dataclasses.replace(alerts[-1], detail="")
         return alerts + self._escalate(problems, now, interval)
 
     def resume(self, now: datetime, interval: timedelta) -> None:
-        """Forget the problems without an alert from before an outage, which may have ended."""
-        for key, one in list(self.incidents.items()):
-            if not one.alert and now - one.seen_at > BEGIN_AFTER * interval:
+        """After an outage, forget the older problems that have no alert. They may have ended."""
+        for key, incident in list(self.incidents.items()):
+            if not incident.alert and now - incident.seen_at > BEGIN_AFTER * interval:
                 del self.incidents[key]
 
     def _watch(self, key: str, problem: Problem, now: datetime, interval: timedelta) -> None:
         incident = self.incidents.setdefault(
             key, Incident(started_at=now, seen_at=now, is_relapse=key in self.recovered)
         )
-        symptoms = [_key_of(one) for one in problem.consequences]
+        symptoms = [_incident_key(consequence) for consequence in problem.consequences]
         for symptom in symptoms:
-            told = self.incidents.get(symptom)
-            is_recent = told is not None and now - told.started_at < _CAUSE_WITHIN * interval
+            earlier = self.incidents.get(symptom)
+            is_recent = earlier is not None and now - earlier.started_at < _CAUSE_WITHIN * interval
             if is_recent and not incident.alert:
+                # The cause takes over the incident of a symptom that showed first.
                 incident = self.incidents[key] = self.incidents.pop(symptom)
         incident.symptoms = sorted({*incident.symptoms, *symptoms})
         # Once the problem is a symptom of another, only its own key is among the ongoing ones.
-        own = [problem.key] if problem.alert_key else []
-        incident.sequels = sorted(map(_hashed, [*problem.sequels, *own]))
+        own_keys = [problem.key] if problem.alert_key else []
+        incident.sequels = sorted(map(_hashed, [*problem.sequels, *own_keys]))
 
     def _is_due(self, key: str, problem: Problem, now: datetime, interval: timedelta) -> bool:
         age = now - self.incidents[key].started_at
@@ -183,29 +186,35 @@ class Ledger:
         if problem.kind is Kind.UNRESPONSIVE_WORKER:
             # It has already missed two heartbeats, and is only reported until its leases expire.
             return True
+        # It follows a problem that has just ended, so it gets more time to end by itself.
         is_aftermath = any(
-            one.seen_at < now and (key in one.symptoms or problem.kind in _BACKLOGS)
-            for one in self.incidents.values()
+            incident.seen_at < now and (key in incident.symptoms or problem.kind in _BACKLOGS)
+            for incident in self.incidents.values()
         )
         return age >= (BEGIN_AFTER + (_END_AFTER if is_aftermath else 0)) * interval
 
     def _escalate(
         self, problems: Sequence[Problem], now: datetime, interval: timedelta
     ) -> list[Alert]:
-        alerts, alike = [], _by_key(problems)
+        alerts = []
+        problems_by_key = _by_key(problems)
         for key, incident in self.incidents.items():
-            own = [one for part in (key, *incident.sequels) for one in alike.pop(part, ())]
+            incident_problems = [
+                problem
+                for part in (key, *incident.sequels)
+                for problem in problems_by_key.pop(part, ())
+            ]
             # The size of a problem that is muted, or has become a symptom, is unknown, not zero.
-            if own or incident.seen_at < now:
-                alerts += _follow(incident, own, now, interval)
+            if incident_problems or incident.seen_at < now:
+                alerts += _track_growth(incident, incident_problems, now, interval)
         return alerts
 
     def _end(self, now: datetime, interval: timedelta) -> list[Alert]:
         recoveries = []
-        for key, one in list(self.incidents.items()):
-            quiet = (_END_RELAPSE_AFTER if one.is_relapse else _END_AFTER) * interval
-            if one.alert and now - one.seen_at >= quiet:
-                recoveries.append(_recovery_of(one, one.alert))
+        for key, incident in list(self.incidents.items()):
+            quiet = (_END_RELAPSE_AFTER if incident.is_relapse else _END_AFTER) * interval
+            if incident.alert and now - incident.seen_at >= quiet:
+                recoveries.append(_build_recovery(incident, incident.alert))
                 self.recovered[key] = now
                 del self.incidents[key]
         return recoveries
@@ -216,25 +225,26 @@ class Ledger:
             Delivery(alert=alert, channels=list(channels), queued_at=now) for alert in alerts
         ]
         self.deliveries = [
-            one
-            for one in self.deliveries
-            if one.channels
-            and now - (one.queued_at or one.alert.ended_at or one.alert.started_at)
+            delivery
+            for delivery in self.deliveries
+            if delivery.channels
+            and now - (delivery.queued_at or delivery.alert.ended_at or delivery.alert.started_at)
             < _DELIVER_WITHIN
         ][-_MOST_UNDELIVERED:]
 
     def expect_delivery(
         self, alerts: Sequence[Alert], channels: Collection[str], *, now: datetime
     ) -> None:
-        """Set ``unheard_at`` for a new problem's alert, and reset it once waiting is pointless."""
+        """Set ``unheard_at`` when a problem is alerted, and reset it if no delivery can follow."""
         if self.unheard_at is not None:
             # Keep waiting while a recovery is recent, so that a short problem is noticed too.
-            is_over = not self.recovered and not any(one.alert for one in self.incidents.values())
+            has_alerts = any(incident.alert for incident in self.incidents.values())
+            is_over = not self.recovered and not has_alerts
             is_given_up = not self.deliveries and now - self.unheard_at >= _DELIVER_WITHIN
             # New channels don't get old alerts, so they couldn't end the wait.
             if is_over or is_given_up or sorted(channels) != self.unheard_channels:
                 self.unheard_at = None
-        if self.unheard_at is None and channels and any(not one.ended_at for one in alerts):
+        if self.unheard_at is None and channels and any(not alert.ended_at for alert in alerts):
             self.unheard_at = now
             self.unheard_channels = sorted(channels)
 
@@ -257,12 +267,13 @@ class Ledger:
         state = json.loads(text)
         return cls(
             incidents={
-                key: _build(Incident, one) for key, one in state.get("incidents", {}).items()
+                key: _build(Incident, incident)
+                for key, incident in state.get("incidents", {}).items()
             },
             recovered={
                 key: datetime.fromisoformat(at) for key, at in state.get("recovered", {}).items()
             },
-            deliveries=[_build(Delivery, one) for one in state.get("deliveries", [])],
+            deliveries=[_build(Delivery, delivery) for delivery in state.get("deliveries", [])],
             outage_id=state.get("outage_id"),
             checked_at=state.get("checked_at") and datetime.fromisoformat(state["checked_at"]),
             unheard_at=state.get("unheard_at") and datetime.fromisoformat(state["unheard_at"]),
@@ -272,9 +283,8 @@ class Ledger:
 
 def _build(record: Any, stored: dict[str, Any]) -> Any:
     """Build a dataclass from JSON, ignoring the fields that a newer release may have stored."""
-    values = {
-        one.name: stored[one.name] for one in dataclasses.fields(record) if one.name in stored
-    }
+    names = [record_field.name for record_field in dataclasses.fields(record)]
+    values = {name: stored[name] for name in names if name in stored}
     for name, value in values.items():
         if value and name == "alert":
             values[name] = _build(Alert, value)
@@ -289,19 +299,19 @@ def _hashed(key: str) -> str:
     return sha256(key.encode()).hexdigest()[:16]
 
 
-def _key_of(problem: Problem) -> str:
+def _incident_key(problem: Problem) -> str:
     return _hashed(problem.alert_key or problem.key)
 
 
 def _by_key(problems: Sequence[Problem]) -> dict[str, list[Problem]]:
     """Group the problems that share an alert, the shortest grace first."""
-    alike: dict[str, list[Problem]] = {}
-    for problem in sorted(problems, key=lambda one: one.grace):
-        alike.setdefault(_key_of(problem), []).append(problem)
-    return alike
+    groups: dict[str, list[Problem]] = {}
+    for problem in sorted(problems, key=lambda problem: problem.grace):
+        groups.setdefault(_incident_key(problem), []).append(problem)
+    return groups
 
 
-def _follow(
+def _track_growth(
     incident: Incident, problems: Sequence[Problem], now: datetime, interval: timedelta
 ) -> list[Alert]:
     """Record the size of an alerted incident, and return its escalation if one is due."""
@@ -314,12 +324,13 @@ def _follow(
         growth.note_alert(now)
     if not problems:
         return []
-    keys = {one.key for one in problems}
-    largest_first = sorted(parts_of(problems), key=lambda one: -one.size)
-    main = next(one for one in largest_first if one.key in keys)
+    keys = {problem.key for problem in problems}
+    largest_first = sorted(parts_of(problems), key=lambda part: -part.size)
+    main = next(part for part in largest_first if part.key in keys)
     text, detail = _redacted(main)
     if main.size > incident.peak:
-        incident.peak, incident.alert = main.size, dataclasses.replace(incident.alert, text=text)
+        incident.peak = main.size
+        incident.alert = dataclasses.replace(incident.alert, text=text)
     if growth.worse_at is None or now - growth.worse_at < BEGIN_AFTER * interval:
         return []
     sentences = [_("This problem has worsened since the last alert.")]
@@ -332,13 +343,13 @@ def _follow(
         incident.alert,
         text=text,
         detail=" ".join([*sentences, detail]),
-        is_error=any(one.is_error for one in problems),
+        is_error=any(problem.is_error for problem in problems),
         escalated_at=now,
     )
     return [escalation]
 
 
-def _recovery_of(incident: Incident, alert: Alert) -> Alert:
+def _build_recovery(incident: Incident, alert: Alert) -> Alert:
     total = incident.growth.total_lost if incident.growth else 0
     detail = _("Jobs affected in total: %(jobs)s.") % {"jobs": grouped(total)}
     return dataclasses.replace(
@@ -348,26 +359,31 @@ def _recovery_of(incident: Incident, alert: Alert) -> Alert:
 
 def _redacted(problem: Problem) -> tuple[str, str]:
     """Return a problem's text and detail without the parts that come from arguments."""
-    text, detail = problem.text, problem.detail
+    text = problem.text
+    detail = problem.detail
     for value in sorted(filter(None, problem.private), key=len, reverse=True):
         if value.endswith("."):
             # A whole sentence is left out.
             detail = detail.replace(f". {value}", ".", 1)
         # Whole words only, or a key such as "e" would garble the sentence.
         pattern = rf"(?<!\w){re.escape(value)}(?!\w)"
-        text, detail = re.sub(pattern, "…", text), re.sub(pattern, "…", detail)
+        text = re.sub(pattern, "…", text)
+        detail = re.sub(pattern, "…", detail)
     return text, detail
 
 
 def _redacted_effects(problem: Problem) -> str:
     """Return what a problem affects, without the parts that come from arguments."""
-    public = [dataclasses.replace(one, text=_redacted(one)[0]) for one in problem.consequences]
+    public = [
+        dataclasses.replace(consequence, text=_redacted(consequence)[0])
+        for consequence in problem.consequences
+    ]
     return dataclasses.replace(problem, consequences=tuple(public)).effects
 
 
-def _alert_of(problem: Problem, incident: Incident, database: str, alert_id: str) -> Alert:
+def _build_alert(problem: Problem, incident: Incident, database: str, alert_id: str) -> Alert:
     text, detail = _redacted(problem)
-    # Most problems are only seen once they have outlasted a target.
+    # Most problems are seen only after they have lasted for some time, so backdate the start.
     age = problem.age or timedelta(0)
     return Alert(
         id=alert_id,
@@ -392,12 +408,13 @@ class Growth:
         worse_at: since when it has deserved another alert; None if it doesn't.
         size: the sum of its problems and their consequences, at the last check.
         threshold: the size that deserves another alert.
-        earlier: its size before it returned; None unless that return awaits its alert.
+        earlier: its size before it lost jobs again after a quiet spell. None unless the alert
+            about that is still to be sent.
         lost: how many of its jobs were dead, expired or cancelled at the last check.
-        total_lost: all that ever were, including those that were redriven or are too old to count.
-        was_capped: whether tenants' caps have explained it since the last alert.
-        has_spread: whether they no longer did at the last check.
-        spread_at: when an alert last reported that.
+        total_lost: how many ever were, including those that were redriven or are too old to count.
+        was_capped: whether tenants' caps have explained it at any time since the last alert.
+        has_spread: whether the caps no longer explained it at the last check.
+        spread_at: when an alert last reported that it had spread.
     """
 
     alerted_at: datetime
@@ -415,24 +432,30 @@ class Growth:
     def measure(self, problems: Sequence[Problem], now: datetime, quiet: timedelta) -> None:
         """Record the incident's problems at a check. ``quiet`` is the length of a quiet spell."""
         parts = parts_of(problems)
-        size = sum(one.size for one in parts)
-        keys = {one.key for one in problems}
-        losses = [one for one in parts if one.kind in _LOSSES]
-        lost = sum(one.size for one in losses if one.key in keys)
+        size = sum(part.size for part in parts)
+        keys = {problem.key for problem in problems}
+        losses = [part for part in parts if part.kind in _LOSSES]
+        lost = sum(loss.size for loss in losses if loss.key in keys)
         # The size alone misses a daily job that dies just as yesterday's stops counting.
-        times = [now - one.last_age for one in losses if one.last_age is not None]
+        times = [now - loss.last_age for loss in losses if loss.last_age is not None]
         active_at = now if size > self.size else max([self.active_at, *times])
         has_returned = lost > 0 and active_at - self.active_at >= quiet
         if has_returned:
             self.earlier = min(self.size, size)
-        self.total_lost += max(lost - self.lost, int(has_returned and size <= self.size))
-        # Follow a shrinking problem down, but not at once for a backlog, which may rise and fall.
+        newly_lost = lost - self.lost
+        # A new loss that has replaced an old one in the size still counts as one job.
+        at_least = 1 if has_returned and size <= self.size else 0
+        self.total_lost += max(newly_lost, at_least)
+        # Lower the threshold as the problem shrinks. For a backlog, which may rise and fall, do so
+        # only after a quiet spell.
         if self.lost or now - self.alerted_at >= quiet:
             self.threshold = min(self.threshold, escalation_threshold(size))
         self._watch_caps(problems, now, quiet)
         is_worse = size >= self.threshold or self.earlier is not None or self.has_spread
         self.worse_at = (self.worse_at or now) if is_worse else None
-        self.size, self.lost, self.active_at = size, lost, active_at
+        self.size = size
+        self.lost = lost
+        self.active_at = active_at
 
     def _watch_caps(self, problems: Sequence[Problem], now: datetime, quiet: timedelta) -> None:
         """Keep a backlog that the operator expects from masking an outage of its queue."""
@@ -450,9 +473,11 @@ class Growth:
         # The jobs of this morning's outage must not raise the threshold for this evening's.
         earlier = self.earlier or 0
         self.threshold = earlier + escalation_threshold(self.size - earlier)
-        self.alerted_at, self.worse_at, self.earlier = now, None, None
+        self.alerted_at = now
+        self.worse_at = None
+        self.earlier = None
 
 
 def parts_of(problems: Sequence[Problem]) -> list[Problem]:
     """Return the problems and their consequences."""
-    return [part for one in problems for part in (one, *one.consequences)]
+    return [part for problem in problems for part in (problem, *problem.consequences)]

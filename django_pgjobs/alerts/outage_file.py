@@ -22,7 +22,7 @@ class OutageFile:
     """The file of one database. It exists from an alert until its recovery is delivered."""
 
     def __init__(self, settings: PgJobsSettings) -> None:
-        self._path = _path_of(settings)
+        self._path = _outage_file_path(settings)
         self._descriptor: int | None = None
 
     def adopt(self) -> Ledger | None:
@@ -77,7 +77,7 @@ class OutageFile:
         return self._descriptor
 
 
-def _path_of(settings: PgJobsSettings) -> Path | None:
+def _outage_file_path(settings: PgJobsSettings) -> Path | None:
     server = [connections.settings[settings.database][key] for key in ("HOST", "PORT", "NAME")]
     site = repr([server, settings.database, settings.alert_emails, settings.alert_webhook_url])
     if hasattr(os, "getuid"):

@@ -46,10 +46,10 @@ class Outages:
         self._file = OutageFile(settings)
         self._reports_at_startup = maintains
         self._next_id = uuid4().hex
-        #: An outage whose alert was another process's to send, and when it ended.
+        #: An outage whose alert another process had to send, and when it ended.
         self._witnessed: Problem | None = None
         self._ended_at: float | None = None
-        #: An outage whose alert is this process's to send, if it lasts.
+        #: An outage whose alert this process has to send, if it lasts.
         self._pending: Problem | None = None
 
     @property
@@ -60,8 +60,8 @@ class Outages:
 
     def note_failure(self, problem: Problem, failures: int, *, is_holder: bool) -> list[Alert]:
         """Record that several checks in a row have failed."""
-        is_heir = self._adopt()
-        if is_holder or is_heir:
+        has_adopted = self._adopt()
+        if is_holder or has_adopted:
             self._witnessed = None
         elif not self.ledger.incidents:
             self._witnessed = problem
@@ -75,7 +75,8 @@ class Outages:
 
     def report_pending(self) -> list[Alert]:
         """As the lease's holder, stop waiting to see if the current outage lasts."""
-        problem, self._pending = self._pending, None
+        problem = self._pending
+        self._pending = None
         if problem is None:
             return []
         # The holder reports even if the file is taken, as it may be by a hung process.
@@ -84,7 +85,8 @@ class Outages:
 
     def note_success(self, term: timedelta) -> list[Alert]:
         """Record that a check has reached the database, whose lease lasts for ``term``."""
-        self._reports_at_startup, self._pending = False, None
+        self._reports_at_startup = False
+        self._pending = None
         self._ended_at = self._ended_at or monotonic()
         # By then, a process that died in the outage has lost the lease.
         if self._adopt() or self._since_end() > 3 * term:
@@ -93,7 +95,9 @@ class Outages:
 
     def take_over(self, stored: Ledger, now: datetime) -> list[Alert]:
         """As the lease's holder, resolve a lost holder's alert, and store the next alert's id."""
-        problem, lost_id, recoveries = self._witnessed, stored.outage_id, []
+        problem = self._witnessed
+        lost_id = stored.outage_id
+        recoveries = []
         ended_at = now - self._since_end()
         if problem and lost_id and stored.checked_at and stored.checked_at < ended_at:
             recovery = Alert(
@@ -108,7 +112,9 @@ class Outages:
             )
             recoveries.append(recovery)
         stored.add(recoveries, self._channels, now=now)
-        stored.outage_id, stored.checked_at, self._witnessed = self._next_id, now, None
+        stored.outage_id = self._next_id
+        stored.checked_at = now
+        self._witnessed = None
         return recoveries
 
     def save(self) -> None:
@@ -123,9 +129,9 @@ class Outages:
         return timedelta(seconds=monotonic() - self._ended_at if self._ended_at else 0)
 
     def _adopt(self) -> bool:
-        left = None if self.ledger.is_open else self._file.adopt()
-        self.ledger = left or self.ledger
-        return left is not None
+        adopted = None if self.ledger.is_open else self._file.adopt()
+        self.ledger = adopted or self.ledger
+        return adopted is not None
 
     def _note(self, problems: Sequence[Problem]) -> list[Alert]:
         now = datetime.now(UTC)
@@ -138,7 +144,7 @@ class Outages:
             is_urgent=True,
             alert_id=self._next_id,
         )
-        if any(one.id == self._next_id for one in alerts):
+        if any(alert.id == self._next_id for alert in alerts):
             self._next_id = uuid4().hex
         self.ledger.add(alerts, self._channels, now=now)
         return alerts

@@ -95,8 +95,8 @@ class Sender:
                 return
             self._conclude(self.call)
         delivered = list(self._delivered)
-        waiting = (one.alert for one in deliveries if self._name in one.channels)
-        alert = next((one for one in waiting if one not in delivered), None)
+        waiting = (delivery.alert for delivery in deliveries if self._name in delivery.channels)
+        alert = next((alert for alert in waiting if alert not in delivered), None)
         if alert is not None and monotonic() >= self._busy_until:
             self._busy_until = monotonic() + self._deadline
             self.call = start_call(partial(self._send, alert), alert.database)
@@ -108,14 +108,15 @@ class Sender:
             self._delivered.append(alert)
         if self._channel(alert):
             self.delivered_at = monotonic()
-        # Also after the deadline, which saves the retry.
+        # Record it even after the deadline, which makes the retry unnecessary.
         self._delivered.append(alert)
 
     def _conclude(self, call: Future[None]) -> None:
         self.call = None
         error = call.exception() if call.done() else TimeoutError("It took too long.")
         if error is None:
-            self._failures, self._busy_until = 0, 0.0
+            self._failures = 0
+            self._busy_until = 0.0
             return
         logger.error(
             "An alert was not delivered: channel=%s error=%s: %s",

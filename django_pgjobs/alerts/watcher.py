@@ -7,8 +7,8 @@ again when the lease expires, and keep no connection in between.
 An alert is stored before it is sent, in a write that is fenced by the lease, and is removed once
 it has been delivered. So it is sent once, or twice if its process dies between those two steps.
 
-If no channel can deliver, the heartbeat stops, so that the outside monitor calls instead.
-That wait is stored too, so it continues after a restart.
+If no channel can deliver, the heartbeat stops, so that the outside monitor raises the alarm
+instead. How long an alert has been undelivered is stored too, so a restart doesn't reset that.
 
 A process that is refused new connections, as after a password rotation, checks on a session that
 its worker already has. So the alert doesn't depend on which process holds the lease.
@@ -103,8 +103,8 @@ class Watcher:
         self._clocks: tuple[datetime, float] | None = None
         #: None while another process holds the lease.
         self._ledger: Ledger | None = None
-        #: The expiry of that process's lease, and when to give up waiting for it to change.
-        self._other: tuple[datetime | None, float] = (None, 0.0)
+        #: The expiry of the other process's lease, and when to give up waiting for its renewal.
+        self._other_lease: tuple[datetime | None, float] = (None, 0.0)
         self._outages = Outages(settings, self._senders, maintains=maintains)
         self._failures = 0
         self._check_at = self._heartbeat_at = self._failed_at = 0.0
@@ -154,7 +154,7 @@ class Watcher:
             _log(alerts)
             for sender in self._senders.values():
                 sender.deliver(self._outages.ledger.deliveries)
-        wait([one.call for one in self._senders.values() if one.call], _LAST_DELIVERY)
+        wait([sender.call for sender in self._senders.values() if sender.call], _LAST_DELIVERY)
         self._save_outages()
         self._outages.close()
         if self._ledger is not None:
@@ -175,7 +175,8 @@ class Watcher:
     def _check(self, connection: psycopg.Connection[Any]) -> None:
         lease = self._take_lease(connection)
         self._reconnected_at = self._reconnected_at or monotonic() + self._reconnect_within
-        pause, is_settling = self._interval, monotonic() < self._reconnected_at
+        pause = self._interval
+        is_settling = monotonic() < self._reconnected_at
         if lease is None or lease.state is None:
             self._ledger = None
             self._session.close()
@@ -189,14 +190,16 @@ class Watcher:
             if is_settling:
                 self._ledger.resume(lease.now, self._interval)
             with expecting_no_rows(connection, self._empty_statements):
-                symptoms = read_health_data(connection, self._settings)
-            problems = problems_to_alert(symptoms)
+                health_data = read_health_data(connection, self._settings)
+            problems = problems_to_alert(health_data)
             if is_settling:
-                problems = [one for one in problems if one.kind is not Kind.UNRESPONSIVE_WORKER]
-            tenants = find_hashed_tenants(problems, symptoms)
-            label = partial(_label, connection, tenants)
-            self._note(self._ledger, problems, ongoing_keys(symptoms), lease.now, label)
-            if symptoms.vitals.leader_id is not None:
+                problems = [
+                    problem for problem in problems if problem.kind is not Kind.UNRESPONSIVE_WORKER
+                ]
+            tenants = find_hashed_tenants(problems, health_data)
+            label = partial(_label_tenants, connection, tenants)
+            self._note(self._ledger, problems, ongoing_keys(health_data), lease.now, label)
+            if health_data.vitals.leader_id is not None:
                 self._send_heartbeat(self._ledger, lease.now)
         self._check_at = monotonic() + pause.total_seconds()
         self._failures = 0
@@ -208,7 +211,7 @@ class Watcher:
             # This only proves that the database accepts writes again.
             take_alerts(connection, watcher_id=self._id, term=timedelta(0))
             return None
-        expiry, give_up_at = self._other
+        expiry, give_up_at = self._other_lease
         lease = take_alerts(
             connection,
             watcher_id=self._id,
@@ -216,7 +219,7 @@ class Watcher:
             abandoned=expiry if monotonic() >= give_up_at else None,
         )
         if lease is not None and lease.expires_at != expiry:
-            self._other = (lease.expires_at, monotonic() + 3 * self._term.total_seconds())
+            self._other_lease = (lease.expires_at, monotonic() + 3 * self._term.total_seconds())
         return lease
 
     def _save(self, term: timedelta) -> bool:
@@ -235,7 +238,7 @@ class Watcher:
         return self._ledger is not None
 
     def _note_deliveries(self, ledger: Ledger) -> None:
-        times = [one.delivered_at for one in self._senders.values() if one.delivered_at]
+        times = [sender.delivered_at for sender in self._senders.values() if sender.delivered_at]
         if times and self._clocks:
             now, checked_at = self._clocks
             ledger.note_delivery(now + timedelta(seconds=max(times) - checked_at))
@@ -300,7 +303,8 @@ class Watcher:
         _log(alerts)
 
     def _send_heartbeat(self, ledger: Ledger, now: datetime) -> None:
-        url, database = self._settings.alert_heartbeat_url, self._settings.database
+        url = self._settings.alert_heartbeat_url
+        database = self._settings.database
         # Only for the first database, or one shard's heartbeats would hide another's silence.
         if not url or get_shards()[database].number or monotonic() < self._heartbeat_at:
             return
@@ -314,7 +318,7 @@ class Watcher:
             start_call(partial(request, url), database).add_done_callback(_log_heartbeat)
 
 
-def _label(
+def _label_tenants(
     connection: psycopg.Connection[Any], tenants: Collection[int], alerts: list[Alert]
 ) -> list[Alert]:
     """Put these tenants' names or keys in place of their hashed ids."""
@@ -326,8 +330,10 @@ def _label(
         # The ledger already counts the alerts as sent, so they must go out as they are.
         return alerts
     return [
-        replace(one, text=with_labels(one.text, names), detail=with_labels(one.detail, names))
-        for one in alerts
+        replace(
+            alert, text=with_labels(alert.text, names), detail=with_labels(alert.detail, names)
+        )
+        for alert in alerts
     ]
 
 
@@ -345,9 +351,9 @@ def _log_heartbeat(call: Future[None]) -> None:
 def watchers_of(shards: Iterable[PgJobsSettings], *, maintains: bool = False) -> list[Watcher]:
     """Return a watcher for each database, or none if the project doesn't use alerts."""
     return [
-        Watcher(one, maintains=maintains)
-        for one in shards
-        if channels_of(one) or one.alert_heartbeat_url
+        Watcher(shard, maintains=maintains)
+        for shard in shards
+        if channels_of(shard) or shard.alert_heartbeat_url
     ]
 
 
@@ -356,7 +362,8 @@ def alert_threads(shards: Iterable[PgJobsSettings], *, maintains: bool = False) 
     """Run the watchers of these databases during a block."""
     watchers = watchers_of(shards, maintains=maintains)
     threads = [
-        threading.Thread(target=one.run, name="pgjobs-alerts", daemon=True) for one in watchers
+        threading.Thread(target=watcher.run, name="pgjobs-alerts", daemon=True)
+        for watcher in watchers
     ]
     for thread in threads:
         thread.start()
@@ -385,28 +392,31 @@ def alerts_on_demand(
         yield start
 
 
-def problems_to_alert(symptoms: HealthData) -> list[Problem]:
-    """Return the causes. Each one continues while its kind can't be read completely.
+def problems_to_alert(health_data: HealthData) -> list[Problem]:
+    """Return the problems that are causes, as opposed to symptoms.
 
-    Otherwise a bound on the check could cause a false recovery.
+    Each one counts as ongoing while there are too many of its kind to read them all. Otherwise
+    the check's row limit could cause a false recovery.
     """
     return [
-        replace(one, sequels=(*one.sequels, key_of("unread", one.kind)))
-        for one in capped(symptoms.causes, _ALERTS_AT_MOST)
+        replace(cause, sequels=(*cause.sequels, key_of("unread", cause.kind)))
+        for cause in capped(health_data.causes, _ALERTS_AT_MOST)
     ]
 
 
-def ongoing_keys(symptoms: HealthData) -> frozenset[str]:
-    """Return the keys of what is still wrong, and of the kinds whose reading reached its bound."""
-    losses = symptoms.losses
-    unexpected = (one.jobs for one in losses.expired if one.job_name not in losses.expected)
+def ongoing_keys(health_data: HealthData) -> frozenset[str]:
+    """Return the keys of what is still wrong, and of the kinds that reached their row limit."""
+    losses = health_data.losses
+    unexpected = (group.jobs for group in losses.expired if group.job_name not in losses.expected)
     is_cut_off = {
-        Kind.DEAD_JOBS: sum(one.jobs for one in symptoms.dead) >= COUNT_AT_MOST,
+        Kind.DEAD_JOBS: sum(group.jobs for group in health_data.dead) >= COUNT_AT_MOST,
         Kind.EXPIRED_JOBS: sum(unexpected) >= COUNT_AT_MOST,
-        Kind.UNKNOWN_JOB: len(symptoms.refused) >= READ_AT_MOST,
-        Kind.UNRESPONSIVE_WORKER: len(symptoms.silent) >= READ_AT_MOST,
-        Kind.LATE_SCHEDULE: len(symptoms.late) >= READ_AT_MOST,
-        Kind.FAILING: len(symptoms.backlog.failures) >= GATES_EACH,
-        Kind.SKIPPED_SCHEDULE: len(symptoms.backlog.skipped) >= GATES_EACH,
+        Kind.UNKNOWN_JOB: len(health_data.refused) >= READ_AT_MOST,
+        Kind.UNRESPONSIVE_WORKER: len(health_data.silent) >= READ_AT_MOST,
+        Kind.LATE_SCHEDULE: len(health_data.late) >= READ_AT_MOST,
+        Kind.FAILING: len(health_data.backlog.failures) >= GATES_EACH,
+        Kind.SKIPPED_SCHEDULE: len(health_data.backlog.skipped) >= GATES_EACH,
     }
-    return symptoms.ongoing | {key_of("unread", kind) for kind in is_cut_off if is_cut_off[kind]}
+    return health_data.ongoing | {
+        key_of("unread", kind) for kind in is_cut_off if is_cut_off[kind]
+    }
