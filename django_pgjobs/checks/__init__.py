@@ -46,7 +46,7 @@ def check_settings(**kwargs: Any) -> list[CheckMessage]:
         settings = get_settings()
     except ImproperlyConfigured as error:
         return [Error(str(error), id="pgjobs.E001")]
-    problems = _problems_of_paths(find_factory, settings.middleware)
+    problems = _check_paths(find_factory, settings.middleware)
     for key, paths in (
         ("META_PROCESSORS", settings.meta_processors),
         ("OPERATOR_TENANTS", [settings.operator_tenants]),
@@ -54,9 +54,9 @@ def check_settings(**kwargs: Any) -> list[CheckMessage]:
         ("CURRENT_TENANT", [settings.current_tenant]),
     ):
         named = [path for path in paths if path is not None]
-        problems += _problems_of_paths(partial(find_function, key), named)
+        problems += _check_paths(partial(find_function, key), named)
     if settings.tenant_names is not None:
-        problems += _problems_of_paths(find_name_source, [settings.tenant_names])
+        problems += _check_paths(find_name_source, [settings.tenant_names])
     if settings.tracing is not None and find_spec("opentelemetry") is None:
         problems.append(
             Error(
@@ -68,23 +68,29 @@ def check_settings(**kwargs: Any) -> list[CheckMessage]:
     problem = key_problem(settings.encryption_keys)
     if problem is not None:
         problems.append(Error(f"PGJOBS['ENCRYPTION_KEYS']: {problem}", id="pgjobs.E008"))
-    problems += _problems_of_outbox(settings.outbox)
-    problems += _problems_of_storage(settings.payload_storage)
-    problems += _problems_of_celery(settings.celery_app)
-    problems += _problems_of_retention(settings.history_retention)
-    problems += _problems_of_shards()
+    problems += _check_outbox(settings.outbox)
+    problems += _check_storage(settings.payload_storage)
+    problems += _check_celery_app(settings.celery_app)
+    problems += _check_retention(settings.history_retention)
+    problems += _check_shards()
     if any(problem.is_serious() for problem in problems):
         return problems
-    return problems + [one for alias in get_shards() for one in _problems_of_routers(alias)]
+    return problems + [problem for alias in get_shards() for problem in _check_routers(alias)]
 
 
 @register()
 def check_replicas(**kwargs: Any) -> list[CheckMessage]:
     """Warn if another router decides where a handler reads, despite READ_FROM_PRIMARY."""
-    first = next((one for one in router.routers if hasattr(one, "db_for_read")), None)
+    first_router = next(
+        (candidate for candidate in router.routers if hasattr(candidate, "db_for_read")), None
+    )
     with suppress(ImproperlyConfigured):
-        if first and not isinstance(first, PgJobsRouter) and get_settings().read_from_primary:
-            message = f"PGJOBS['READ_FROM_PRIMARY'] can't overrule {type(first).__name__}."
+        if (
+            first_router
+            and not isinstance(first_router, PgJobsRouter)
+            and get_settings().read_from_primary
+        ):
+            message = f"PGJOBS['READ_FROM_PRIMARY'] can't overrule {type(first_router).__name__}."
             return [Warning(message, hint=_ROUTER_HINT, id="pgjobs.W019")]
     return []
 
@@ -112,7 +118,8 @@ def check_decorators(**kwargs: Any) -> list[CheckMessage]:
             obj=f"Job {definition.name!r}",
             id="pgjobs.W007",
         )
-        # Without a schedule, the mistake shows at the first enqueue, so it isn't worth an import.
+        # Import the tasks modules only if they have a schedule. Otherwise the mistake shows at the
+        # first enqueue.
         for definition in (
             registry if has_cron_in_tasks_modules() else registry.peek_definitions()
         )
@@ -132,7 +139,10 @@ def check_schemas(**kwargs: Any) -> list[CheckMessage]:
         for job in (registry if has_cron_in_tasks_modules() else registry.peek_definitions())
         if hasattr(job.schema, "model_dump") and not job.chunk
         for name in job.signature.parameters
-        if any(not issubclass(one, Enum) for one in classes_in(annotation_of(job.function, name)))
+        if any(
+            not issubclass(annotated, Enum)
+            for annotated in classes_in(annotation_of(job.function, name))
+        )
     ]
 
 
@@ -163,11 +173,11 @@ def check_celery_settings(**kwargs: Any) -> list[CheckMessage]:
 
 @register(celery_checks.TASKS_TAG, deploy=True)
 def check_celery_tasks(**kwargs: Any) -> list[CheckMessage]:
-    """Check its tasks. Not in every command: they may need libraries that only workers have."""
+    """Check the Celery app's tasks, but only on deploy: they may need the workers' libraries."""
     return celery_checks.list_task_problems()
 
 
-def _problems_of_retention(retention: timedelta | None) -> list[CheckMessage]:
+def _check_retention(retention: timedelta | None) -> list[CheckMessage]:
     if retention == timedelta(0) and _is_bare_zero(
         django_settings.PGJOBS.get("HISTORY_RETENTION")
     ):
@@ -191,17 +201,17 @@ def _problems_of_retention(retention: timedelta | None) -> list[CheckMessage]:
     ]
 
 
-def _is_bare_zero(given: object) -> bool:
+def _is_bare_zero(value: object) -> bool:
     """Return whether a duration is a zero without a unit, which means "forever" in other tools."""
-    return str(given).strip() in {"0", "0.0"}
+    return str(value).strip() in {"0", "0.0"}
 
 
-def _problems_of_shards() -> list[CheckMessage]:
+def _check_shards() -> list[CheckMessage]:
     problems: list[CheckMessage] = []
     for alias, shard in get_shards().items():
-        problems += _problems_of_database("SHARDS" if shard.number else "DATABASE", alias)
+        problems += _check_database("SHARDS" if shard.number else "DATABASE", alias)
         if shard.settings.listen_database is not None:
-            problems += _problems_of_database("LISTEN_DATABASE", shard.settings.listen_database)
+            problems += _check_database("LISTEN_DATABASE", shard.settings.listen_database)
     return problems
 
 
@@ -266,10 +276,12 @@ def check_schedules(**kwargs: Any) -> list[CheckMessage]:
     # Every command runs the checks, so they import the tasks modules only if there is a reason.
     declared = registry.schedules if has_cron_in_tasks_modules() else registry.peek_schedules()
     return [
-        Warning(text, obj=f"Schedule {one.name!r} ({one.options.cron})", id="pgjobs.W030")
-        for one in declared
-        if one.options.cron
-        for text in find_mistakes(one.options.cron)
+        Warning(
+            text, obj=f"Schedule {schedule.name!r} ({schedule.options.cron})", id="pgjobs.W030"
+        )
+        for schedule in declared
+        if schedule.options.cron
+        for text in find_mistakes(schedule.options.cron)
     ]
 
 
@@ -286,14 +298,17 @@ def check_stored_schedules(
     except ImproperlyConfigured:
         # check_settings reports this.
         return []
-    unopened: list[Any] = [connections[one] for one in aliases if not connections[one].connection]
+    unopened: list[Any] = [
+        connections[alias] for alias in aliases if not connections[alias].connection
+    ]
     warnings: list[CheckMessage] = [
         Warning(text, obj=subject, id="pgjobs.W031")
         for alias in aliases
         for subject, text in find_warnings(alias)
     ]
     for connection in unopened:
-        # The forks of "test --parallel" would share the pool instead of using their own databases.
+        # Close a pool that this check has opened. The forks of "test --parallel" would share it
+        # instead of using their own databases.
         if is_test_run() and getattr(connection, "pool", None):
             connection.close()
             connection.close_pool()
@@ -350,7 +365,7 @@ def check_statement_timeout(
     ]
 
 
-def _problems_of_outbox(targets: Mapping[str, Any] | None) -> list[CheckMessage]:
+def _check_outbox(targets: Mapping[str, Any] | None) -> list[CheckMessage]:
     problems: list[CheckMessage] = []
     if not targets:
         return problems
@@ -359,13 +374,13 @@ def _problems_of_outbox(targets: Mapping[str, Any] | None) -> list[CheckMessage]
 
     for name in targets:
         try:
-            problems += [Warning(one, id="pgjobs.W011") for one in warnings_of(get_target(name))]
+            problems += [Warning(text, id="pgjobs.W011") for text in warnings_of(get_target(name))]
         except ImproperlyConfigured as error:
             problems.append(Error(str(error), id="pgjobs.E009"))
     return problems
 
 
-def _problems_of_storage(alias: str | None) -> list[CheckMessage]:
+def _check_storage(alias: str | None) -> list[CheckMessage]:
     try:
         if alias is not None:
             storages[alias]
@@ -374,7 +389,7 @@ def _problems_of_storage(alias: str | None) -> list[CheckMessage]:
     return []
 
 
-def _problems_of_celery(path: str | None) -> list[CheckMessage]:
+def _check_celery_app(path: str | None) -> list[CheckMessage]:
     try:
         if path is None or hasattr(import_string(path), "send_task"):
             return []
@@ -385,7 +400,7 @@ def _problems_of_celery(path: str | None) -> list[CheckMessage]:
     return [Error(message, id="pgjobs.E011")]
 
 
-def _problems_of_paths(find: Callable[[str], object], paths: Sequence[str]) -> list[CheckMessage]:
+def _check_paths(find: Callable[[str], object], paths: Sequence[str]) -> list[CheckMessage]:
     problems: list[CheckMessage] = []
     for path in paths:
         try:
@@ -395,7 +410,7 @@ def _problems_of_paths(find: Callable[[str], object], paths: Sequence[str]) -> l
     return problems
 
 
-def _problems_of_database(key: str, alias: str) -> list[CheckMessage]:
+def _check_database(key: str, alias: str) -> list[CheckMessage]:
     if alias not in connections:
         return [
             Error(
@@ -418,7 +433,7 @@ def _problems_of_database(key: str, alias: str) -> list[CheckMessage]:
     return []
 
 
-def _problems_of_routers(alias: str) -> list[CheckMessage]:
+def _check_routers(alias: str) -> list[CheckMessage]:
     # The app registry is not ready when this module is imported.
     models = apps.get_app_config("django_pgjobs").get_models()
     with on_shard(alias):

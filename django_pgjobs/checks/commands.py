@@ -25,9 +25,13 @@ _OPTION: Final = re.compile(r"(--[A-Za-z][\w-]*|-[A-Za-z])(?:=(.*))?")
 
 @register()
 def check_commands(**kwargs: Any) -> list[CheckMessage]:
-    """Check each scheduled command's name and line. Importing it could have side effects."""
+    """Check each scheduled command's name and command line.
+
+    The command isn't imported, because that could have side effects.
+    """
     errors: list[CheckMessage] = []
-    for definition in registry if has_cron_in_tasks_modules() else registry.peek_definitions():
+    definitions = registry if has_cron_in_tasks_modules() else registry.peek_definitions()
+    for definition in definitions:
         command = getattr(definition.function, "pgjobs_command", None)
         if isinstance(command, str) and command not in get_commands():
             close = nearest(command, list(get_commands()))
@@ -42,22 +46,22 @@ def check_commands(**kwargs: Any) -> list[CheckMessage]:
                 )
             )
         line = getattr(definition.function, "pgjobs_command_line", None)
-        if isinstance(line, str) and (found := _SHELL_SYNTAX.search(_QUOTED.sub(" ", line))):
+        if isinstance(line, str) and (match := _SHELL_SYNTAX.search(_QUOTED.sub(" ", line))):
             errors.append(
                 Warning(
-                    f"There is no shell, so the command gets {found[0]!r} as plain text.",
+                    f"There is no shell, so the command gets {match[0]!r} as plain text.",
                     hint="Do that part in Python. If you mean the text, put it in single quotes.",
                     obj=f"Job {definition.name!r}",
                     id="pgjobs.W032",
                 )
             )
-        errors += _problems_of_settings(definition)
+        errors += _check_settings_option(definition)
     return errors
 
 
 @register(deploy=True)
 def check_command_options(**kwargs: Any) -> list[CheckMessage]:
-    """Warn of options that a command lacks. Not in every process, because this imports it."""
+    """Warn of options that a command lacks. Only on deploy, because this imports the command."""
     return [
         Warning(
             f"The command has no option {option}, so each run will fail.",
@@ -70,7 +74,7 @@ def check_command_options(**kwargs: Any) -> list[CheckMessage]:
     ]
 
 
-def _problems_of_settings(definition: JobDefinition) -> list[CheckMessage]:
+def _check_settings_option(definition: JobDefinition) -> list[CheckMessage]:
     return [
         Warning(
             f"--settings={value} has no effect: the command runs with its worker's settings.",
@@ -78,26 +82,26 @@ def _problems_of_settings(definition: JobDefinition) -> list[CheckMessage]:
             obj=f"Job {definition.name!r}",
             id="pgjobs.W033",
         )
-        for option, value in _options_of(definition)
+        for option, value in _parse_options(definition)
         if option == "--settings" and value != settings.SETTINGS_MODULE
     ]
 
 
-def _options_of(definition: JobDefinition) -> Iterator[tuple[str, str]]:
+def _parse_options(definition: JobDefinition) -> Iterator[tuple[str, str]]:
     """Yield each option of a scheduled command, with what may be its value."""
     arguments = getattr(definition.function, "pgjobs_command_arguments", None)
     if not isinstance(arguments, tuple):
         return
     words = takewhile(lambda word: word != "--", arguments)
     for word, following in pairwise([*words, ""]):
-        if found := _OPTION.fullmatch(word):
-            yield found[1], found[2] or following
+        if match := _OPTION.fullmatch(word):
+            yield match[1], match[2] or following
 
 
 def _find_unknown_options(definition: JobDefinition) -> list[str]:
     """Compare only names: parsing the line would run converters, which may open files."""
-    given = [option for option, _value in _options_of(definition)]
-    if not given:
+    passed = [option for option, _value in _parse_options(definition)]
+    if not passed:
         return []
     name = vars(definition.function)["pgjobs_command"]
     try:
@@ -108,6 +112,6 @@ def _find_unknown_options(definition: JobDefinition) -> list[str]:
         return []
     if any(action.nargs in {PARSER, REMAINDER} for action in actions):
         return []
-    known = [option for action in actions for option in action.option_strings]
+    accepted = [option for action in actions for option in action.option_strings]
     # An option may be abbreviated.
-    return [option for option in given if not any(full.startswith(option) for full in known)]
+    return [option for option in passed if not any(full.startswith(option) for full in accepted)]

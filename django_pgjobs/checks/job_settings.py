@@ -46,12 +46,12 @@ def check_unique_periods(**kwargs: Any) -> list[CheckMessage]:
         )
         for job in (registry if has_unique_for_in_tasks_modules() else registry.peek_definitions())
         if job.unique_for
-        for setting, retention in _retentions_of(job, settings).items()
+        for setting, retention in _list_retentions(job, settings).items()
         if retention is not None and retention < job.unique_for
     ]
 
 
-def _retentions_of(job: JobDefinition, settings: PgJobsSettings) -> dict[str, timedelta | None]:
+def _list_retentions(job: JobDefinition, settings: PgJobsSettings) -> dict[str, timedelta | None]:
     """Return the retentions of a job's successes, by the setting that has each."""
     queue = job.queue or settings.default_queue
     successes = settings.success_retention
@@ -67,13 +67,16 @@ def _retentions_of(job: JobDefinition, settings: PgJobsSettings) -> dict[str, ti
 
 @register()
 def check_names(**kwargs: Any) -> list[CheckMessage]:
-    """Warn of a name in a setting that applies to no job, as far as that needs no tasks."""
+    """Warn of a name in a setting that matches no job, if that shows without importing tasks."""
     return _list_problems(imports_tasks=False)
 
 
 @register(deploy=True)
 def check_names_of_tasks(**kwargs: Any) -> list[CheckMessage]:
-    """Check the other names. Not in every command: tasks may need libraries of the workers."""
+    """Like ``check_names``, for the names that can only be checked by importing tasks.
+
+    Only on deploy, because tasks may need libraries that only workers have.
+    """
     return _list_problems(imports_tasks=True)
 
 
@@ -136,24 +139,25 @@ def _find_mistakes(entry: _Entry, settings: PgJobsSettings) -> Iterator[tuple[st
 
 
 def _is_surely_unknown(name: str) -> bool:
-    """Return whether a worker wouldn't know a name either, which this process can't load."""
+    """Return whether a name that this process can't load would be unknown to workers too."""
     if name in EVENT_JOBS:
         return False
     failed = registry.failed_imports
-    if any(name.startswith(f"{one.module}.") for one in failed):
+    if any(name.startswith(f"{failure.module}.") for failure in failed):
         return False
     if registry.worker_discoverer is None and not failed:
         return True
-    # Some tasks are unknown here, and may have any name. So only a name that shortens a job's,
-    # or is in the module of one, is likely to be a mistake.
+    # Some tasks are unknown here, and may have any name. So a name is likely to be a mistake only
+    # if it is a shortened job name, or is in the module of a known job.
     module = name.rpartition(".")[0]
     return any(
-        job.name.endswith(f".{name}") or (module and _module_of(job) == module) for job in registry
+        job.name.endswith(f".{name}") or (module and _job_module(job) == module)
+        for job in registry
     )
 
 
-def _module_of(job: JobDefinition) -> str:
-    # The names of Celery tasks are often chosen, so they say nothing about modules.
+def _job_module(job: JobDefinition) -> str:
+    # Celery tasks often have custom names, which say nothing about their modules.
     return job.function.__module__ if job.is_foreign else job.name.rpartition(".")[0]
 
 

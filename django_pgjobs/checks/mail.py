@@ -45,7 +45,7 @@ def check_mail_shards(**kwargs: Any) -> list[CheckMessage]:
             "shard takes down every page.",
             id="pgjobs.W050",
         )
-        for alias in _shards_of_mail()
+        for alias in _list_mail_shards()
         if alias not in atomic and _queues_mail()
     ]
 
@@ -77,7 +77,7 @@ def check_mail_tenant(databases: Sequence[str] | None = None, **kwargs: Any) -> 
     ]
 
 
-def _shards_of_mail() -> list[str]:
+def _list_mail_shards() -> list[str]:
     """Return the shards that can get an email whose sender passes no options."""
     conf = get_settings()
     shards = get_shards()
