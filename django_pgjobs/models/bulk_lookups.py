@@ -1,4 +1,4 @@
-"""Look up many jobs by id, with a number of queries that doesn't grow with them."""
+"""Look up many jobs by id, with a fixed number of queries."""
 
 from __future__ import annotations
 
@@ -13,22 +13,22 @@ from .jobs import ActiveJob, BaseJob, CompletedJob
 def find_many(
     tables: Mapping[Any, QuerySet[Any]], ids: Iterable[int]
 ) -> list[ActiveJob | CompletedJob]:
-    """Like ``find_among``, for many ids. It keeps locks only on partitions near the jobs."""
+    """Like ``find_among``, for many ids. Avoids locking partitions that have none of the jobs."""
     jobs: list[ActiveJob | CompletedJob] = []
     missing = set(ids)
 
-    def read(model: type[BaseJob], among: set[int], **bounds: object) -> None:
+    def read(model: type[BaseJob], candidate_ids: set[int], **bounds: object) -> None:
         # Django runs no query for an empty set.
-        jobs.extend(tables[model].filter(pk__in=among & missing, **bounds))
+        jobs.extend(tables[model].filter(pk__in=candidate_ids & missing, **bounds))
         missing.difference_update(job.id for job in jobs)
 
     read(ActiveJob, missing)
     if missing:
         search = "SELECT id, completed_at FROM pgjobs_find_finished(%s::bigint[])"
         finished = CompletedJob.objects.raw(search, [list(missing)])
-        times = {job.id: job.completed_at for job in finished}
-        read(CompletedJob, set(times), completed_at__in=set(times.values()))
+        end_times = {job.id: job.completed_at for job in finished}
+        read(CompletedJob, set(end_times), completed_at__in=set(end_times.values()))
         # A job may have been redriven between the queries, and may even have finished again.
         read(ActiveJob, missing)
-        read(CompletedJob, set(times))
+        read(CompletedJob, set(end_times))
     return jobs

@@ -81,8 +81,9 @@ class JobQuerySet(models.QuerySet[Any]):
         if job is None and not attempts:
             return None
         if job is not None and job.status in _ATTEMPTS_WITHOUT_ROW:
-            recorded = {attempt.claim for attempt in attempts}
-            attempts += [] if job.claims in recorded else [_last_attempt(job)]
+            recorded_claims = {attempt.claim for attempt in attempts}
+            if job.claims not in recorded_claims:
+                attempts.append(_last_attempt(job))
         return JobHistory(job, attempts)
 
 
@@ -206,7 +207,7 @@ class CompletedJob(BaseJob):
 
 
 def completed_by(job: models.Model) -> int | None:
-    """Return the id of the job that did the work of a successor that completed without running."""
+    """Return the id of the job that did this job's work, if this one completed without running."""
     if isinstance(job, CompletedJob) and job.status == JobStatus.COMPLETED:
         return job.cause_id if job.end_reason == EndReason.UNNEEDED else None
     return None
@@ -283,12 +284,12 @@ def find_among(
     tables: Mapping[Any, models.QuerySet[Any]], job_id: int
 ) -> ActiveJob | CompletedJob | None:
     """Look up a job by id in querysets of the two tables, keyed by model; None if absent."""
-    found = (
+    matches = (
         tables[model].filter(pk=job_id, **bounds).first()
         for model, bounds in _places_to_look(job_id)
         if model in tables
     )
-    return next(filter(None, found), None)
+    return next(filter(None, matches), None)
 
 
 def _places_to_look(job_id: int) -> Iterator[tuple[type[BaseJob], dict[str, datetime]]]:
@@ -298,17 +299,21 @@ def _places_to_look(job_id: int) -> Iterator[tuple[type[BaseJob], dict[str, date
     today = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
     yield CompletedJob, {"completed_at__gte": today, "completed_at__lt": today + timedelta(1)}
     search = "SELECT id, completed_at FROM pgjobs_find_finished(ARRAY[%s::bigint])"
-    is_possible = abs(int(job_id)) <= models.BigIntegerField.MAX_BIGINT
-    for job in CompletedJob.objects.raw(search, [job_id]) if is_possible else ():
-        yield CompletedJob, {"completed_at": job.completed_at}
-        # Its row has moved to another partition meanwhile.
-        yield CompletedJob, {}
+    fits_bigint = abs(int(job_id)) <= models.BigIntegerField.MAX_BIGINT
+    if fits_bigint:
+        for job in CompletedJob.objects.raw(search, [job_id]):
+            yield CompletedJob, {"completed_at": job.completed_at}
+            # If that missed, the row has moved to another partition meanwhile.
+            yield CompletedJob, {}
     # The job may have been redriven between the queries.
     yield ActiveJob, {}
 
 
 def _recorded_attempts(*jobs: ActiveJob | CompletedJob) -> models.QuerySet[JobAttempt]:
-    """Return the jobs' attempts, from the partitions of their lifetimes if all are there."""
+    """Return the jobs' rows in ``job_attempts``.
+
+    Only the partitions of the jobs' lifetimes are read, unless some attempts are missing there.
+    """
     anywhere = JobAttempt.objects.filter(job_id__in=[job.id for job in jobs])
     nearby = anywhere.filter(finished_at__gte=min(job.created_at for job in jobs))
     ends = [job.completed_at for job in jobs if isinstance(job, CompletedJob)]
@@ -320,7 +325,8 @@ def _recorded_attempts(*jobs: ActiveJob | CompletedJob) -> models.QuerySet[JobAt
 
 
 def _count_recorded(job: ActiveJob | CompletedJob) -> int:
-    return job.claims - (job.status in _ATTEMPTS_WITHOUT_ROW)
+    """Return how many rows the job should have in ``job_attempts``."""
+    return job.claims - 1 if job.status in _ATTEMPTS_WITHOUT_ROW else job.claims
 
 
 def find_errors(*jobs: ActiveJob | CompletedJob) -> dict[int, str | None]:
@@ -331,10 +337,12 @@ def find_errors(*jobs: ActiveJob | CompletedJob) -> dict[int, str | None]:
     if tried := {job.id: job for job in jobs if job.id not in sources and _count_recorded(job)}:
         failures = _recorded_attempts(*tried.values()).filter(error_class__isnull=False)
         latest = failures.order_by("job_id", "-claim").distinct("job_id")
-        for last in latest.only("job_id", "generation", "error_message", "error_class"):
-            if last.generation == tried[last.job_id].generation:
-                sources[last.job_id] = last
-    return {job_id: one.error_message or one.error_class for job_id, one in sources.items()}
+        for attempt in latest.only("job_id", "generation", "error_message", "error_class"):
+            if attempt.generation == tried[attempt.job_id].generation:
+                sources[attempt.job_id] = attempt
+    return {
+        job_id: source.error_message or source.error_class for job_id, source in sources.items()
+    }
 
 
 def _last_attempt(job: Any) -> JobAttempt:

@@ -14,7 +14,7 @@ class MaintainedModel(models.Model):
     Maintenance writes the fields that aren't editable. One that the caller has changed is saved.
     """
 
-    #: The values of those fields when they were last read or saved.
+    #: The values of the non-editable fields when they were last read or saved.
     _as_read: tuple[tuple[str, Any], ...] = ()
 
     class Meta:
@@ -25,15 +25,15 @@ class MaintainedModel(models.Model):
         untouched = [name for name, value in self._as_read if vars(self).get(name) == value]
         with transaction.atomic(using=using):
             if self.pk is None:
-                # A copy starts without the original's past.
+                # A copy must not inherit what maintenance has recorded about the original.
                 blank = type(self)()
                 vars(self).update({name: vars(blank)[name] for name in untouched})
             elif untouched:
                 row = self._meta.base_manager.using(using).filter(pk=self.pk)
                 vars(self).update(row.select_for_update().values(*untouched).first() or {})
             super().save(*args, **kwargs)
-        saved = kwargs.get("update_fields")
-        self._remember(None if saved is None else [*saved, *untouched])
+        update_fields = kwargs.get("update_fields")
+        self._remember(None if update_fields is None else [*update_fields, *untouched])
 
     @classmethod
     def from_db(cls, *args: Any, **kwargs: Any) -> Self:
@@ -48,7 +48,10 @@ class MaintainedModel(models.Model):
         self._remember(fields)
 
     def _remember(self, names: Iterable[str] | None = None) -> None:
-        own = {field.name for field in self._meta.fields if not field.editable} & vars(self).keys()
-        read = own if names is None else own.intersection(names)
-        values = dict(self._as_read) | {name: vars(self)[name] for name in read}
+        """Note the current values of the non-editable fields, or only of those in ``names``."""
+        maintained = {field.name for field in self._meta.fields if not field.editable} & vars(
+            self
+        ).keys()
+        refreshed = maintained if names is None else maintained.intersection(names)
+        values = dict(self._as_read) | {name: vars(self)[name] for name in refreshed}
         self._as_read = tuple(values.items())

@@ -23,26 +23,29 @@ from .manager import AliasManager
 
 
 class _ScheduleQuerySet(models.QuerySet[Any]):
-    """Writes no null to a column that an older schema lacks, as in a project's data migration."""
+    """Leaves a ``LaterField`` that is None out of writes, because its column may not exist yet.
+
+    A project's data migration can write schedules before our newer migrations have run.
+    """
 
     def _insert(self, objs: Any, fields: Any, *args: Any, **kwargs: Any) -> Any:
-        named = [
+        written_fields = [
             field
             for field in fields
             if not isinstance(field, LaterField)
             or any(getattr(row, field.attname) is not None for row in objs)
         ]
-        return super()._insert(objs, named, *args, **kwargs)  # type: ignore[misc]
+        return super()._insert(objs, written_fields, *args, **kwargs)  # type: ignore[misc]
 
     def _update(self, values: Any, *args: Any, **kwargs: Any) -> Any:
-        nulls = {
+        null_columns = {
             field.column
             for field, _model, value in values
             if isinstance(field, LaterField) and value is None
         }
-        missing = nulls - self._read_columns() if nulls else nulls
-        named = [value for value in values if value[0].column not in missing]
-        return super()._update(named, *args, **kwargs)  # type: ignore[misc]
+        missing_columns = null_columns - self._read_columns() if null_columns else set()
+        written_values = [value for value in values if value[0].column not in missing_columns]
+        return super()._update(written_values, *args, **kwargs)  # type: ignore[misc]
 
     def _read_columns(self) -> set[str]:
         connection = connections[self.db]

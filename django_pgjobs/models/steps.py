@@ -102,7 +102,7 @@ def current_waits(**lookups: Any) -> QuerySet[JobStep]:
 
 
 def is_unfinished() -> Q:
-    """Return the condition that the next attempt would call a step's function."""
+    """Return a filter for the steps whose function the next attempt would call."""
     return Q(kind="step") & (Q(result__isnull=True) | Q(stopped_early=True))
 
 
@@ -113,7 +113,7 @@ def unreached_steps() -> QuerySet[JobStep]:
 
 
 def is_waiting() -> Q:
-    """Return the condition that a job is suspended at a wait."""
+    """Return a filter for the jobs that are suspended at a wait."""
     # Unlike EXISTS, this is never planned as a scan of all steps.
     wait = Subquery(current_waits(job_id=OuterRef("pk")).values("job_id")[:1])
     return Q(IsNull(wait, False))

@@ -54,7 +54,7 @@ class JobWorker(models.Model):
 
 
 def is_unresponsive() -> models.Q:
-    """Return the condition that a worker has stopped sending heartbeats, by the server's clock."""
+    """Return a filter for the workers that have stopped sending heartbeats, by server time."""
     return models.Q(heartbeat_at__lt=Now() - get_settings().unresponsive_after)
 
 
