@@ -23,7 +23,7 @@ GROUP: Final = "group "
 #: Followed by the name of the circuit breaker and, if it has keys, ``/KEY``.
 BREAKER: Final = "breaker "
 
-#: The name of a webhook URL's breaker is that of its host's, this, the URL's digest, and a quote.
+#: Joins the name of a host's breaker to a URL's digest, in the name of a webhook URL's breaker.
 URL_KEY: Final = ',"url '
 
 #: Followed by the name of a paused job.
@@ -72,17 +72,17 @@ def url_breaker_of(host_breaker: str, digest: str) -> str:
 
 
 def host_breaker_of(name: str) -> str:
-    """Return the name of the host's breaker for that of a URL's. Any other name is unchanged."""
+    """Given the name of a URL's breaker, return its host's. Return any other name unchanged."""
     return name.partition(URL_KEY)[0]
 
 
 def gate_label(name: str | None) -> str:
-    """Write a gate or a breaker for people: ``api/"shop","a.com"`` is ``api (shop, a.com)``."""
+    """Format a gate or breaker for display: ``api/"shop","a.com"`` is ``api (shop, a.com)``."""
     if name and name.startswith(SCHEDULE):
         return f"schedule {name.rpartition(',')[2]}"
     declared, _slash, key = (name or "").partition("/")
     if key == "null" and not declared.startswith(GROUP):
         return declared
-    shown = key.removesuffix(",null").replace('"', "").replace(",", ", ")
+    key_label = key.removesuffix(",null").replace('"', "").replace(",", ", ")
     is_json = '"' in key and not declared.startswith(GROUP)
-    return f"{declared} ({shown})" if is_json else name or ""
+    return f"{declared} ({key_label})" if is_json else name or ""

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 
 class Path(Flag):
-    """A way for a value to get from one place to another unchanged."""
+    """A step in a job's life that copies some of its columns unchanged."""
 
     #: From ``using()``, or else from ``@job``, to the ``NewJob``.
     DECLARED = auto()
@@ -45,7 +45,7 @@ DECLARED, ENQUEUED, LINKED, FIRED, CLAIMED, CONTEXT, KEPT, REDRIVEN, MOVED, CLON
 
 #: The job has the same value wherever its row is.
 LASTING: Final = KEPT | REDRIVEN | MOVED
-#: A value that the producer gives to the worker.
+#: The producer sets the value, and the worker reads it.
 GIVEN: Final = ENQUEUED | CLAIMED | LASTING
 #: An option of both ``@job`` and ``using()``. It is also either ``ENQUEUED`` or ``LINKED``.
 OPTION: Final = DECLARED | FIRED | CLAIMED | CONTEXT | LASTING
@@ -55,8 +55,9 @@ class Column(NamedTuple):
     """A column of one or both job tables.
 
     Attributes:
-        option: the argument of ``using()`` that is stored in it as it is.
-        is_name: it holds text that the code chooses, never personal data.
+        paths: the paths that copy the column.
+        option: the argument of ``using()`` that is stored in the column unchanged.
+        is_name: the column holds text that the code chooses, never personal data.
     """
 
     name: str
@@ -90,7 +91,7 @@ COLUMNS: Final = (
     Column("claims", "integer", CLAIMED | CONTEXT | LASTING),
     Column("payload", "jsonb", GIVEN),
     Column("payload_version", "smallint", GIVEN | CONTEXT),
-    # A redrive, a clone and a hook each take some of its keys.
+    # A redrive, a clone and a hook each copy only some keys of meta.
     Column("meta", "jsonb", ENQUEUED | FIRED | CLAIMED | KEPT | MOVED),
     Column("losses", "smallint", CLAIMED | MOVED),
     Column("group_key", "text", GIVEN | FIRED | CLONED, option="group"),

@@ -46,8 +46,8 @@ class Place(NamedTuple):
     """A table's columns that may hold personal data.
 
     Attributes:
-        plain: those that are never encrypted.
-        sealed: those that may be, which a key rotation rewrites.
+        plain: the columns that are never encrypted.
+        sealed: the columns that may be encrypted, which a key rotation rewrites.
     """
 
     table: str
@@ -58,18 +58,19 @@ class Place(NamedTuple):
     @property
     def model(self) -> type[Any]:
         """The model of the table."""
-        metas = (one._meta for one in apps.get_app_config("django_pgjobs").get_models())
-        return next(one.model for one in metas if one.db_table == self.table and not one.proxy)
+        metas = (model._meta for model in apps.get_app_config("django_pgjobs").get_models())
+        return next(meta.model for meta in metas if meta.db_table == self.table and not meta.proxy)
 
     @property
     def columns(self) -> tuple[str, ...]:
-        """All of them."""
+        """All columns that may hold personal data, whether encrypted or not."""
         return self.plain + self.sealed
 
 
 _LABELS: Final = ("meta", "idempotency_key", "group_key")
 
-#: Values move down this list, so a key rotation in this order misses none that is on its way.
+#: Values are copied only from earlier tables in this list to later ones. So a key rotation that
+#: follows this order misses no value that moves while it runs.
 PLACES: Final = (
     Place("cron_schedules", OWNER, ("name",), sealed=("payload",)),
     Place(
@@ -115,7 +116,7 @@ PLACES: Final = (
 
 
 def places_of(*kinds: TableRelation) -> list[Place]:
-    """Return the places of some kinds."""
+    """Return the places whose tables relate to jobs in one of these ways."""
     return [place for place in PLACES if place.kind in kinds]
 
 

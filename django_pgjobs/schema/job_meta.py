@@ -12,7 +12,7 @@ from typing import Any, Final
 
 #: The job's own metadata, which the handler reads as ``context.meta``.
 DATA: Final = "data"
-#: The language of the enqueue.
+#: The language that was active when the job was enqueued.
 LANGUAGE: Final = "language"
 #: The job's tags.
 TAGS: Final = "tags"
@@ -35,16 +35,16 @@ SCHEDULE: Final = "schedule"
 SLOT: Final = "slot"
 #: The schedule's time zone.
 TIMEZONE: Final = "timezone"
-#: The missed times that it stands for.
+#: The missed scheduled times that this run makes up for.
 MISSED: Final = "missed"
-#: The id of its schedule, if it must not run beside another run of that.
+#: The id of its schedule, if the runs of that schedule must not overlap.
 EXCLUSIVE: Final = "exclusive"
 #: The claim after which this run of a schedule, or this job with a key, got the default backoff.
 DEFAULT_BACKOFF: Final = "default_backoff"
 #: The seconds that were left of that backoff, if a scheduled time has interrupted it.
 BACKOFF_LEFT: Final = "backoff_left"
 
-#: A key that isn't in the unique index.
+#: The job's unique key, if that isn't in the unique index because other jobs may share it.
 SHARED_KEY: Final = "shared_key"
 #: The gate of a key that the unique index alone can't enforce.
 KEY_GATE: Final = "key_gate"
@@ -56,7 +56,7 @@ FORMER_KEY: Final = "former_key"
 EXPIRED_KEY: Final = "expired_key"
 #: The job whose handler enqueued it as its next run.
 PREVIOUS_RUN: Final = "previous_run"
-#: The job with its key that was being cancelled at its enqueue. It runs unless that completes.
+#: The job with the same key that was being cancelled. The new job runs unless that one completes.
 PREDECESSOR: Final = "predecessor"
 #: How often in a row it has enqueued itself through ``save()``, and for which time.
 RERUNS: Final = "reruns"
@@ -74,9 +74,9 @@ OUTAGES: Final = "outages"
 SPLIT: Final = "split"
 #: The retry after this claim must start by ``expires_at``.
 EXPIRING_CLAIM: Final = "expiring_claim"
-#: It continues work that its rate limits have counted.
+#: It continues earlier work, so its rate limits don't charge it again.
 PREPAID: Final = "prepaid"
-#: Its ``max_attempts`` gives way to a declaration of 1 when it starts.
+#: Its ``max_attempts`` is replaced when it starts, if the worker's code declares 1.
 PROVISIONAL_ATTEMPTS: Final = "provisional_attempts"
 
 #: The OpenTelemetry context of the enqueue.
