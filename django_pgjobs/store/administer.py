@@ -34,7 +34,7 @@ class CancelledJob:
     """A job that was cancelled, or a running one whose cancellation was requested.
 
     Attributes:
-        had_ended: it was cancelled before, because of its parents.
+        had_ended: the job had already been cancelled because of its parents.
     """
 
     id: JobId
@@ -139,12 +139,12 @@ def cancel_jobs(
 ) -> list[CancelledJob]:
     """Cancel jobs, with one reason for all or one for each."""
     reasons = reason if isinstance(reason, list) else [reason] * len(ids)
-    ordered = [causes[job_id] if causes else Cause() for job_id in ids]
+    ordered_causes = [causes[job_id] if causes else Cause() for job_id in ids]
     params = {
         "ids": list(ids),
         "reasons": reasons,
-        "end_reasons": [cause.end_reason.value for cause in ordered],
-        "cause_ids": [cause.id for cause in ordered],
+        "end_reasons": [cause.end_reason.value for cause in ordered_causes],
+        "cause_ids": [cause.id for cause in ordered_causes],
         "error_class": error_class,
         "unneeded": list(unneeded),
     }
@@ -154,7 +154,7 @@ def cancel_jobs(
 def keep_cancelled(
     connection: Executor, ids: Sequence[JobId], *, reason: str
 ) -> list[CancelledJob]:
-    """Keep jobs from coming back with their parents."""
+    """Turn cancellations for a failed parent into manual ones, which its redrive won't undo."""
     params = {"ids": list(ids), "reason": reason, "since": read_first_end(connection, ids)}
     return fetch_rows(connection, "administer/keep_cancelled", params, CancelledJob)
 
@@ -231,18 +231,18 @@ def find_unfinished_jobs(
     after_id: int,
     until_id: int,
     limit: int,
-    **wanted: Unpack[FilterParams],
+    **filters: Unpack[FilterParams],
 ) -> FoundJobs:
     """Search one batch of unfinished jobs."""
-    params = {"after_id": after_id, "until_id": until_id, "limit": limit, **wanted}
+    params = {"after_id": after_id, "until_id": until_id, "limit": limit, **filters}
     return fetch_row(connection, "administer/find_unfinished_jobs", params, FoundJobs)
 
 
 def count_unfinished_jobs(
-    connection: Executor, *, limit: int, samples: int, **wanted: Unpack[FilterParams]
+    connection: Executor, *, limit: int, samples: int, **filters: Unpack[FilterParams]
 ) -> CountedJobs:
     """Count the unfinished jobs that match."""
-    params = {"limit": limit, "samples": samples, **wanted}
+    params = {"limit": limit, "samples": samples, **filters}
     return fetch_row(connection, "administer/count_unfinished_jobs", params, CountedJobs)
 
 
@@ -259,7 +259,7 @@ def find_unsuccessful_jobs(
     fingerprint: str | None,
     error_classes: list[str] | None = None,
     own_only: bool = False,
-    **wanted: Unpack[FilterParams],
+    **filters: Unpack[FilterParams],
 ) -> FoundJobs:
     """Search a batch of dead or cancelled jobs."""
     batch = {"after_id": after_id, "until_id": until_id, "limit": limit}
@@ -269,7 +269,7 @@ def find_unsuccessful_jobs(
         "fingerprint": fingerprint,
         "classes": classes,
         "own_only": own_only,
-        **wanted,
+        **filters,
     }
     return fetch_row(connection, "administer/find_unsuccessful_jobs", params, FoundJobs)
 

@@ -20,7 +20,7 @@ class AlertLease:
 def take_alerts(
     connection: Executor, *, watcher_id: str, term: timedelta, abandoned: datetime | None = None
 ) -> AlertLease | None:
-    """Acquire or renew the lease."""
+    """Acquire or renew the lease. Return None if another process has just created it."""
     params = {"watcher_id": watcher_id, "term": term, "abandoned": abandoned}
     return next(iter(fetch_rows(connection, "alerts/take_alerts", params, AlertLease)), None)
 

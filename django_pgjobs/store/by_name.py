@@ -15,7 +15,9 @@ from .job_rows import ClaimedJob
 class NextJob:
     """The first pending job of a queue, tenant and name.
 
-    ``weight`` is the tenant's, and so is the ``room`` under its cap, if it has one.
+    Attributes:
+        weight: the tenant's fair-share weight.
+        room: how many more jobs the tenant's concurrency cap allows; None without a cap.
     """
 
     queue: str

@@ -22,11 +22,11 @@ class BusMessage(NamedTuple):
 def write_bus(connection: Executor, messages: Sequence[BusMessage], *, after: int = 0) -> None:
     """Publish messages."""
     params = {
-        "exchanges": [one.exchange for one in messages],
-        "routing_keys": [one.routing_key for one in messages],
-        "payloads": [one.payload for one in messages],
+        "exchanges": [message.exchange for message in messages],
+        "routing_keys": [message.routing_key for message in messages],
+        "payloads": [message.payload for message in messages],
         "after": after,
-        "channel": CHANNEL if any(one.is_urgent for one in messages) else None,
+        "channel": CHANNEL if any(message.is_urgent for message in messages) else None,
     }
     execute(connection, "celery_bus/write_bus", params)
 
@@ -34,7 +34,7 @@ def write_bus(connection: Executor, messages: Sequence[BusMessage], *, after: in
 def read_bus(
     connection: Executor, exchange: str, pattern: str, since: str | None
 ) -> tuple[str, list[str]]:
-    """Return the next ``since``, and the new payloads."""
+    """Return the current snapshot, and the payloads committed after the snapshot ``since``."""
     params = {"exchange": exchange, "pattern": pattern, "since": since}
     ((snapshot, payloads),) = run(connection, "celery_bus/read_bus", params)
     return snapshot, payloads
@@ -46,5 +46,5 @@ def prune_bus(connection: Executor, *, limit: int) -> int:
 
 
 def may_command(connection: Executor) -> bool:
-    """Return whether Celery's workers obey this role."""
+    """Return whether Celery's workers accept remote control commands from this database role."""
     return any(fetch_values(connection, "celery_bus/may_command", {}))

@@ -71,7 +71,7 @@ def locked_chord(
 
 
 def count_chord_part(connection: Executor, part: ChordPart) -> tuple[bool, bool]:
-    """Return ``is_complete`` and ``is_repeat``."""
+    """Store a member's result. Return whether all have returned, and whether this is a repeat."""
     return run(connection, "celery_results/count_chord_part", asdict(part))[0]
 
 

@@ -14,7 +14,7 @@ REVOCATION_LIFETIME: Final = timedelta(days=7)
 
 
 class ClaimedTask(NamedTuple):
-    """An attempt of a task's job. ``stamps`` are their keys, or None if the task has none."""
+    """An attempt of a task's job. ``stamps`` has the keys of the task's stamps, if it has any."""
 
     id: int
     fence_token: int
@@ -32,17 +32,17 @@ class TaskState(NamedTuple):
 
 def check_task(connection: Executor, task: ClaimedTask) -> TaskState | None:
     """Return a task's state, or None if the lease is lost."""
-    rows = run(connection, "celery_tasks/check_task", _params_of(task))
+    rows = run(connection, "celery_tasks/check_task", _task_params(task))
     return TaskState(*rows[0]) if rows else None
 
 
 def acknowledge_task(connection: Executor, task: ClaimedTask) -> TaskState | None:
-    """Like ``check_task``, and allow no rerun."""
-    rows = run(connection, "celery_tasks/acknowledge_task", _params_of(task))
+    """Like ``check_task``, and make this attempt the job's only one."""
+    rows = run(connection, "celery_tasks/acknowledge_task", _task_params(task))
     return TaskState(*rows[0]) if rows else None
 
 
-def _params_of(task: ClaimedTask) -> dict[str, Any]:
+def _task_params(task: ClaimedTask) -> dict[str, Any]:
     return {**task._asdict(), "lifetime": REVOCATION_LIFETIME}
 
 
@@ -75,16 +75,16 @@ def prune_revocations(connection: Executor, *, limit: int) -> None:
 def find_sent_task(
     connection: Executor, task_id: str, job: NewJob, *, after_id: int, within: timedelta
 ) -> bool:
-    """Return whether a send was committed."""
+    """Return whether a task's job was committed, for a send whose response was lost."""
     task = {"task_id": task_id, "job_name": job.job_name, "queue": job.queue}
     params = {**task, "after_id": after_id, "within": within}
     return bool(run(connection, "celery_tasks/find_sent_task", params))
 
 
 def read_transaction_id(connection: Executor) -> str | None:
-    """Identify the open transaction."""
-    found: str | None = fetch_value(connection, "celery_tasks/read_transaction_id", {})
-    return found
+    """Return the id of the open transaction, or None if it has written nothing."""
+    transaction_id: str | None = fetch_value(connection, "celery_tasks/read_transaction_id", {})
+    return transaction_id
 
 
 def find_task_jobs(connection: Executor, task_ids: Iterable[str]) -> list[JobId]:
@@ -98,6 +98,6 @@ def was_cancelled_by_erasure(connection: Executor, job_id: JobId) -> bool:
 
 
 def is_task_next(connection: Executor, queue: str) -> bool | None:
-    """Return whether a task is at the front of a queue."""
-    found: bool | None = fetch_value(connection, "celery_tasks/is_task_next", {"queue": queue})
-    return found
+    """Return whether a task is at the front of a queue; None if the queue is empty or paused."""
+    is_next: bool | None = fetch_value(connection, "celery_tasks/is_task_next", {"queue": queue})
+    return is_next

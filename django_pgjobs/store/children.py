@@ -22,7 +22,7 @@ class CancellationToForward:
 def request_cancellation(
     connection: Executor, ids: Iterable[int], *, token: str, tenants: Collection[int] | None
 ) -> None:
-    """Store a request for these workflows."""
+    """Store a request to cancel the children of these workflows, including later ones."""
     params = {
         "ids": bigints(ids),
         "token": token,
@@ -35,7 +35,7 @@ def request_cancellation(
 def add_forwards(
     connection: Executor, ids: Iterable[JobId], *, token: str, successor_id: JobId
 ) -> None:
-    """Note that other shards need a request."""
+    """Record that a cancellation request has to be forwarded to the other shards."""
     params = {"ids": bigints(ids), "token": token, "successor_id": successor_id}
     execute(connection, "children/add_forwards", params | {"period": redrivable_for()})
 
@@ -43,29 +43,32 @@ def add_forwards(
 def list_forwards(
     connection: Executor, *, limit: int, successor_id: int | None = None
 ) -> list[CancellationToForward]:
-    """Return the requests that other shards need."""
+    """Return the cancellation requests that have yet to be forwarded to the other shards."""
     params = {"successor_id": successor_id, "limit": limit}
     return fetch_rows(connection, "children/list_forwards", params, CancellationToForward)
 
 
 def deliver_forwards(target: Executor, forwards: Iterable[CancellationToForward]) -> None:
     """Store requests on another shard. This is safe to repeat."""
-    for one in forwards:
-        request_cancellation(target, [one.workflow_id], token=one.token, tenants=None)
+    for forward in forwards:
+        request_cancellation(target, [forward.workflow_id], token=forward.token, tenants=None)
     schedule_sweeps(target)
 
 
 def delete_forwards(connection: Executor, forwards: Sequence[CancellationToForward]) -> None:
-    """Note that every shard has these requests."""
-    keys = [f"{one.workflow_id} {one.token}" for one in forwards]
+    """Delete the forwards whose requests have reached every shard."""
+    keys = [f"{forward.workflow_id} {forward.token}" for forward in forwards]
     execute(connection, "children/delete_forwards", {"keys": keys, "limit": len(keys)})
 
 
-def record_needs(connection: Executor, found: Sequence[tuple[JobId, str | None]]) -> None:
-    """Record jobs that stand in for new ones with a meta."""
+def record_needs(connection: Executor, duplicates: Sequence[tuple[JobId, str | None]]) -> None:
+    """Record the enqueues that returned an existing child of a workflow instead of a new job.
+
+    Each of ``duplicates`` is the existing job's id, and the meta that the new job would have had.
+    """
     params = {
-        "ids": bigints(job_id for job_id, _ in found),
-        "metas": [meta for _, meta in found],
+        "ids": bigints(job_id for job_id, _ in duplicates),
+        "metas": [meta for _, meta in duplicates],
         "period": redrivable_for(),
     }
     execute(connection, "children/record_needs", params)
@@ -77,7 +80,7 @@ def list_children(connection: Executor, ids: list[int] | None) -> list[JobId]:
 
 
 def check_children(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
-    """Map the jobs to cancel to their workflows."""
+    """Map each of these jobs that must be cancelled with a workflow to that workflow."""
     return dict(run(connection, "children/check_children", {"ids": bigints(ids)}))
 
 
@@ -94,10 +97,10 @@ def is_withdrawn(connection: Executor, job_id: int) -> bool:
 def schedule_sweeps(
     connection: Executor, ids: Iterable[JobId] = (), *, delay: timedelta = timedelta(0)
 ) -> None:
-    """Have maintenance look for late children."""
+    """Have maintenance look for children that were enqueued after a workflow was cancelled."""
     execute(connection, "children/schedule_sweeps", {"ids": bigints(ids), "delay": delay})
 
 
 def take_sweeps(connection: Executor, *, limit: int) -> bool:
-    """Return whether a sweep was due."""
+    """Delete the due reminders of ``schedule_sweeps``; return whether there were any."""
     return bool(fetch_values(connection, "children/take_sweeps", {"limit": limit}))

@@ -21,10 +21,10 @@ from .execute import (
 )
 from .job_rows import ClaimedJob as ClaimedJob  # noqa: PLC0414
 
-#: More tenants than this are a crowd, which no small claim sees at once.
+#: How many tenants a small claim scans. More waiting tenants than this are called a crowd.
 CROWD: Final = 16
 
-#: With ``PROTECT_SHARES``, the jobs without a tenant that start for each job of a crowd.
+#: With ``PROTECT_SHARES``, how many jobs without a tenant start for each job of a crowd.
 SITE_SHARE: Final = 1 / 8
 
 
@@ -41,7 +41,7 @@ class Claim:
         is_truncated: There may be more tenants than were walked.
         capped: The walked tenants that have a cap.
         is_drained: The claim is known to have left no pending job in its queue.
-        next_due: If so, the time until the first waiting job of any queue is due, if there is one.
+        next_due: If drained, the time until the first waiting job of any queue is due, or None.
     """
 
     jobs: list[ClaimedJob]
@@ -133,8 +133,8 @@ def claim_jobs(
         "first_takes_all": first_takes_all,
         "now": now,
     }
-    jobs, seen = _read(run(connection, "claim/claim_jobs", params, binary=True))
-    claim = Claim(jobs, *seen)
+    jobs, summary = _split_claim_rows(run(connection, "claim/claim_jobs", params, binary=True))
+    claim = Claim(jobs, *summary)
     note_caps(jobs, set(claim.capped))
     return claim
 
@@ -160,18 +160,18 @@ def claim_jobs_of_tenant(
         "lease": lease,
         "now": now,
     }
-    jobs, (served, is_alone, is_capped, is_drained, next_due) = _read(
+    jobs, (served_tenant, is_alone, is_capped, is_drained, next_due) = _split_claim_rows(
         run(connection, "claim/claim_jobs_of_tenant", params, binary=True)
     )
     return Claim(
-        jobs=note_caps(jobs, [served] if is_capped else []),
-        last_tenant=served,
+        jobs=note_caps(jobs, [served_tenant] if is_capped else []),
+        last_tenant=served_tenant,
         carry=0,
         reach=0.0,
         mean_weight=None,
-        sole_tenant=served if is_alone else None,
+        sole_tenant=served_tenant if is_alone else None,
         is_truncated=not is_alone,
-        capped=[served] if is_capped else [],
+        capped=[served_tenant] if is_capped else [],
         is_drained=is_drained,
         next_due=next_due,
     )
@@ -190,7 +190,7 @@ def claim_chunk(
     reach: int,
     lease: timedelta,
 ) -> list[ClaimedJob]:
-    """Start attempts on more jobs of one kind."""
+    """Claim more jobs that can share one handler call with a job that is already claimed."""
     params = {
         "queue": queue,
         "tenant_id": tenant_id,
@@ -206,7 +206,7 @@ def claim_chunk(
 
 
 def check_samples(connection: Executor, ids: Collection[JobId]) -> list[str]:
-    """Return how each sample of a failed chunk has fared."""
+    """Return the verdict on each sample job of a failed chunk: untried, failed or passed."""
     return fetch_values(connection, "claim/check_samples", {"ids": list(ids)})
 
 
@@ -242,7 +242,7 @@ def read_next_priorities(connection: Executor, queues: list[str]) -> dict[str, i
 def poll_queues(
     connection: Executor, *, limit: int | None
 ) -> tuple[list[str], list[str], timedelta | None]:
-    """Return what there is to claim and to stage."""
+    """Return the queues with pending jobs, the unpaused ones, and the time until a job is due."""
     return run(connection, "claim/poll_queues", {"limit": limit})[0]
 
 
@@ -275,27 +275,29 @@ def stage_jobs(connection: Executor, *, limit: int, now: datetime | None = None)
     return fetch_row(connection, "claim/stage_jobs", {"limit": limit, "now": now}, Staged)
 
 
-def _read(rows: Iterable[tuple[Any, ...]]) -> tuple[list[ClaimedJob], tuple[Any, ...]]:
+def _split_claim_rows(rows: Iterable[tuple[Any, ...]]) -> tuple[list[ClaimedJob], tuple[Any, ...]]:
     """Split a claim's rows into its jobs and the summary of its walk."""
-    jobs, seen = [], ()
+    jobs = []
+    summary: tuple[Any, ...] = ()
     width = len(ClaimedJob.__match_args__)
     for row in rows:
         if row[0] is None:
-            seen = row[width:]
+            summary = row[width:]
         else:
             jobs.append(ClaimedJob(*row[:width]))
     # RETURNING has no order.
     jobs.sort(key=_urgency)
-    return jobs, seen
+    return jobs, summary
 
 
 _urgency: Final = attrgetter("claim_order", "id")
 
 
 def note_caps(jobs: list[ClaimedJob], capped: Collection[int]) -> list[ClaimedJob]:
-    """Mark the jobs of the ``capped`` tenants, and return all."""
-    for job in jobs if capped else ():
-        job.is_capped = job.tenant_id in capped
+    """Set ``is_capped`` on the jobs of the ``capped`` tenants, and return all the jobs."""
+    if capped:
+        for job in jobs:
+            job.is_capped = job.tenant_id in capped
     return jobs
 
 

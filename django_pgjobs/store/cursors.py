@@ -15,10 +15,12 @@ def take_cursor(connection: Executor, job_id: int, fence_token: int) -> list[str
 def save_cursor(connection: Executor, job_id: int, fence_token: int, cursor: str) -> bool:
     """Save the cursor; return False if the write is rejected."""
     params = {"job_id": job_id, "fence_token": fence_token, "cursor": cursor}
-    found = fetch_values(connection, "finish/save_cursor", params)
-    if any(found) and has_transaction(connection):
-        found = recheck_job(connection, job_id, fence_token)
-    return bool(found)
+    rows = fetch_values(connection, "finish/save_cursor", params)
+    keeps_snapshot = any(rows)
+    if keeps_snapshot and has_transaction(connection):
+        # The transaction's snapshot may be too old to show that the lease is lost.
+        return bool(recheck_job(connection, job_id, fence_token))
+    return bool(rows)
 
 
 def prune_cursors(connection: Executor, *, limit: int) -> int:

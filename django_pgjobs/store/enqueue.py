@@ -34,7 +34,7 @@ _COPY: Final = (
     "/* pgjobs copy_jobs */ COPY jobs_active (id, epoch, created_at, scheduled_at, expires_at, "
     f"status, priority_worth, {', '.join(column.name for column in _COPIED)}, payload) FROM STDIN"
 )
-_timed_by: Final = attrgetter("queue", "scheduled_at", "delay", "expires_at", "expires_in")
+_timing_fields: Final = attrgetter("queue", "scheduled_at", "delay", "expires_at", "expires_in")
 
 #: Lines per write. The server processes them while the next ones are built.
 _LINES_AT_ONCE: Final = 100
@@ -55,7 +55,7 @@ class InsertedJob:
 
 @dataclass(frozen=True, slots=True)
 class WrittenJob:
-    """The job at ``position`` (from 1) of a call has this id."""
+    """The id of a job that was written, and its ``position`` (from 1) among the call's jobs."""
 
     position: int
     id: JobId
@@ -76,9 +76,9 @@ class ReservedIds:
 
     Attributes:
         ids: in ascending order.
-        epoch: of pending rows.
-        microseconds: of the server's clock, since 1970.
-        aging_queues: whose priorities age; None for none.
+        epoch: the epoch that new pending rows are written into.
+        microseconds: the server's clock, in microseconds since 1970.
+        aging_queues: the queues that have priority aging; None if there are none.
         priority_worth: milliseconds of waiting that one priority step is worth in each of them.
         has_row_security: row-level security applies to this role, which rules out COPY.
     """
@@ -95,8 +95,8 @@ class ReservedIds:
         """The server's clock."""
         return _UNIX_EPOCH + timedelta(microseconds=self.microseconds)
 
-    def worth_of(self, queue: str) -> int:
-        """Return the worth of one priority step in a queue."""
+    def worth_in_queue(self, queue: str) -> int:
+        """Return how many milliseconds of waiting one priority step is worth in a queue."""
         if self.aging_queues and self.priority_worth and queue in self.aging_queues:
             return self.priority_worth[self.aging_queues.index(queue)]
         return STRICT
@@ -127,7 +127,11 @@ def enqueue_plain_job(connection: Executor, job: NewJob) -> InsertedJob:
 def enqueue_job_and_wake(
     connection: Executor, job: NewJob, *, count: int = 1
 ) -> tuple[InsertedJob | None, int | None]:
-    """Return the new job and the number notified."""
+    """Write one job, and notify idle workers.
+
+    Return the job, or None if its key is taken, and how many workers were notified, or None if the
+    statement didn't look for any.
+    """
     params = params_of(job) | {"count": count}
     ((job_id, created_at, notified),) = run(connection, "enqueue/enqueue_job_and_wake", params)
     return None if job_id is None else InsertedJob(job_id, created_at), notified
@@ -154,7 +158,7 @@ def enqueue_jobs(
 def find_unfinished(
     connection: Executor, jobs: Sequence[NewJob], *, unless_gate: str | None = None
 ) -> list[IndexedJob]:
-    """Return the holders of the keys of ``jobs``."""
+    """Return the unfinished jobs that hold the keys of ``jobs`` in the unique index."""
     params = {
         "tenant_ids": [job.tenant_id for job in jobs],
         "job_names": [job.job_name for job in jobs],
@@ -192,26 +196,27 @@ def copy_jobs(connection: Executor, jobs: Sequence[NewJob]) -> list[JobId]:
             part = slice(start, start + _ROWS_AT_ONCE)
             enqueue_jobs(connection, jobs[part], reserved.ids[part])
         return reserved.ids
-    lines = _lines(jobs, reserved)
+    lines = _copy_lines(jobs, reserved)
     with details_hidden(), connection.cursor() as cursor, cursor.copy(_COPY) as copy:
-        while some := "\n".join(islice(lines, _LINES_AT_ONCE)):
-            copy.write(f"{some}\n")
+        while block := "\n".join(islice(lines, _LINES_AT_ONCE)):
+            copy.write(f"{block}\n")
     return reserved.ids
 
 
-def _lines(jobs: Sequence[NewJob], reserved: ReservedIds) -> Iterator[str]:
+def _copy_lines(jobs: Sequence[NewJob], reserved: ReservedIds) -> Iterator[str]:
     """Return the rows in COPY's text format. A value that jobs share is formatted only once."""
-    text, timing = cache(_text), cache(partial(_timing, reserved))
+    format_value = cache(_format_value)
+    format_timing = cache(partial(_format_timing, reserved))
     columns = (
         map(str, reserved.ids),
-        starmap(timing, map(_timed_by, jobs)),
-        *(map(text, map(attrgetter(column.field), jobs)) for column in _COPIED),
+        starmap(format_timing, map(_timing_fields, jobs)),
+        *(map(format_value, map(attrgetter(column.field), jobs)) for column in _COPIED),
         map(_escaped, map(attrgetter("payload"), jobs)),
     )
     return map("\t".join, zip(*columns, strict=True))
 
 
-def _timing(  # noqa: PLR0917 - the values of _timed_by
+def _format_timing(  # noqa: PLR0917 - the values of _timing_fields
     reserved: ReservedIds,
     queue: str,
     scheduled_at: datetime | None,
@@ -225,13 +230,15 @@ def _timing(  # noqa: PLR0917 - the values of _timed_by
     due = scheduled_at or (now + delay if delay else now)
     expires_at = expires_at or (due + expires_in if expires_in else None)
     status = JobStatus.SCHEDULED if due > now else JobStatus.PENDING
-    columns = (reserved.epoch, now, due, expires_at, status.value, reserved.worth_of(queue))
-    return "\t".join(map(_text, columns))
+    columns = (reserved.epoch, now, due, expires_at, status.value, reserved.worth_in_queue(queue))
+    return "\t".join(map(_format_value, columns))
 
 
-def _text(value: object) -> str:
+def _format_value(value: object) -> str:
+    if value is None:
+        return r"\N"
     # Strings stay as they are: str() of an enum member would be its name.
-    return r"\N" if value is None else _escaped(value) if isinstance(value, str) else str(value)
+    return _escaped(value) if isinstance(value, str) else str(value)
 
 
 def _escaped(text: str) -> str:
@@ -268,7 +275,10 @@ class Declaration:
 
 def store_declarations(connection: Executor, declarations: Iterable[Declaration]) -> None:
     """Store what the code declares."""
-    rows = [asdict(one) | {"key_defaults": json.loads(one.key_defaults)} for one in declarations]
+    rows = [
+        asdict(declaration) | {"key_defaults": json.loads(declaration.key_defaults)}
+        for declaration in declarations
+    ]
     execute(connection, "enqueue/store_declarations", {"declarations": json.dumps(rows)})
 
 

@@ -69,10 +69,10 @@ def run(
     An executor with a ``statement`` method chooses the text itself.
     """
     if type(connection) is BoundedConnection:
-        kept = connection.idle_cursors.pop(name, None) or NumberedCursor(connection)
-        found = kept.execute(statement(name), params, binary=binary).fetchall()
-        connection.idle_cursors[name] = kept
-        return found
+        reused_cursor = connection.idle_cursors.pop(name, None) or NumberedCursor(connection)
+        result = reused_cursor.execute(statement(name), params, binary=binary).fetchall()
+        connection.idle_cursors[name] = reused_cursor
+        return result
     with noting_failure(connection), cursor_of(connection) as cursor:
         _send(cursor, getattr(connection, "statement", statement)(name), params)
         rows: list[tuple[Any, ...]] = cursor.fetchall()
@@ -106,16 +106,18 @@ def fetch_rows(
     Raises:
         TypeError: the columns are not the fields of ``row_type``.
     """
-    empty = connection.empty_statements if isinstance(connection, BoundedConnection) else None
+    empty_statements = (
+        connection.empty_statements if isinstance(connection, BoundedConnection) else None
+    )
     with noting_failure(connection), cursor_of(connection) as cursor:
-        if empty is not None and name in empty:
+        if empty_statements is not None and name in empty_statements:
             _send(cursor, without_columns(statement(name)), params)
             if cursor.rowcount == 0:
                 return []
-            empty.remove(name)
+            empty_statements.remove(name)
         _send(cursor, statement(name), params)
-        if empty is not None and cursor.rowcount == 0:
-            empty.add(name)
+        if empty_statements is not None and cursor.rowcount == 0:
+            empty_statements.add(name)
         names = tuple(column[0] for column in cursor.description)
         if names == _fields(row_type):
             return [row_type(*row) for row in cursor.fetchall()]
@@ -124,17 +126,18 @@ def fetch_rows(
 
 @contextmanager
 def expecting_no_rows(connection: psycopg.Connection[Any], empty: set[str]) -> Iterator[None]:
-    """Save egress in a block that only reads, and that is repeated with the same set ``empty``.
+    """Save network traffic in a read-only block that runs repeatedly.
 
-    If a statement had no rows last time, ``fetch_rows`` first runs it without its columns. So it
-    runs twice only when it begins to have rows.
+    ``empty`` collects the names of the statements that returned no rows. Pass the same set each
+    time. ``fetch_rows`` first runs those statements without their columns, which shortens the
+    response. So a statement runs twice only when it begins to have rows.
     """
-    own = cast(BoundedConnection, connection)
-    own.empty_statements = empty
+    bounded = cast(BoundedConnection, connection)
+    bounded.empty_statements = empty
     try:
         yield
     finally:
-        own.empty_statements = None
+        bounded.empty_statements = None
 
 
 def poll(connection: Executor, name: str, last: LastResult) -> list[tuple[Any, ...]]:

@@ -1,4 +1,4 @@
-"""The expiry of retries. Without ``PGJOBS["RETRY_AFTER_EXPIRY"] = False``, they have none."""
+"""The expiry of retries, which applies only if ``PGJOBS["RETRY_AFTER_EXPIRY"]`` is False."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ def find_late_retries(connection: Executor, ids: Collection[JobId]) -> list[JobI
 
 
 def mark_retries(connection: Executor, ids: Collection[JobId]) -> None:
-    """Show producers which retries can expire."""
+    """Mark the jobs whose retry must start by their expiry, so that producers can tell."""
     if ids and _retries_expire():
         execute(connection, "finish/mark_retries", {"ids": list(ids)})
 
 
 def expire_retries(connection: Executor, *, limit: int, events: bool = False) -> list[JobId]:
-    """Cancel jobs that were not retried in time. Or make the ``events`` dead that are too old."""
+    """Cancel jobs that were not retried in time. With ``events``, make old outbox events dead."""
     if not (events or _retries_expire()):
         return []
     return fetch_values(connection, "maintain/expire_retries", {"limit": limit, "events": events})

@@ -34,11 +34,11 @@ def noting_failure(connection: object) -> Iterator[None]:
         yield
     except BaseException as error:
         if isinstance(connection, BaseDatabaseWrapper):
-            _note(connection, error)
+            _mark_and_explain(connection, error)
         raise
 
 
-def _note(connection: BaseDatabaseWrapper, error: BaseException) -> None:
+def _mark_and_explain(connection: BaseDatabaseWrapper, error: BaseException) -> None:
     session = connection.connection
     if connection.in_atomic_block and session and session.info.transaction_status in _BROKEN:
         connection.needs_rollback = True

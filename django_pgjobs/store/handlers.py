@@ -26,12 +26,13 @@ from .sql.plans import function_calls
 
 _SAVEPOINT: Final = "pgjobs_record"
 
-#: A worker that freezes before its commit must not keep our rows locked. At SERIALIZABLE, scanning
-#: a small table would conflict with every other job. Before PostgreSQL 18, a scan that can't be
-#: avoided then looks costly enough to be compiled.
+#: The commands that precede our writes in a handler's transaction.
 _BEGIN_RECORD: Final = (
+    # A worker that freezes before its commit must not keep our rows locked.
     f"SET LOCAL idle_in_transaction_session_timeout = '{IDLE_IN_TRANSACTION}'",
+    # At SERIALIZABLE, scanning a small table would conflict with every other job.
     "SET LOCAL enable_seqscan = off",
+    # Before PostgreSQL 18, a scan that can't be avoided then looks costly enough to be compiled.
     "SET LOCAL jit = off",
     f"SAVEPOINT {_SAVEPOINT}",
 )
@@ -42,7 +43,7 @@ _without_functions: Final[set[str]] = set()
 
 def begin_record(connection: BaseDatabaseWrapper) -> None:
     """Prepare the rest of a handler's transaction for our writes, and set a savepoint."""
-    # In a test, the settings would last until the end of the test's own transaction.
+    # A test gets only the savepoint, because the settings would last until its transaction ends.
     commands = _BEGIN_RECORD if _is_in_worker(connection) else _BEGIN_RECORD[-1:]
     with cursors_of(connection, ClientCursor), connection.cursor() as cursor:
         cursor.execute("; ".join(commands))
@@ -54,9 +55,12 @@ def _is_in_worker(connection: BaseDatabaseWrapper) -> bool:
 
 def _keeps_plans(connection: BaseDatabaseWrapper) -> bool:
     """Return whether a function's plan would serve later jobs. If not, it only adds work."""
-    alias, is_persistent = connection.alias, connection.settings_dict["CONN_MAX_AGE"] != 0
-    lasts = is_persistent or bool(getattr(connection, "pool", None)) or is_behind_pooler(alias)
-    return lasts and _is_in_worker(connection) and alias not in _without_functions
+    alias = connection.alias
+    is_persistent = connection.settings_dict["CONN_MAX_AGE"] != 0
+    session_lasts = (
+        is_persistent or bool(getattr(connection, "pool", None)) or is_behind_pooler(alias)
+    )
+    return session_lasts and _is_in_worker(connection) and alias not in _without_functions
 
 
 class _FirstCursor(PrefacedCursor):
@@ -112,7 +116,8 @@ class Recorder:
         self.connection.savepoint_rollback(_SAVEPOINT)
 
     def _can_pipeline(self) -> bool:
-        wrapper, raw = self.connection, self.connection.connection
+        wrapper = self.connection
+        raw = wrapper.connection
         # Django's query log can't show a pipeline.
         if not (_is_in_worker(wrapper) and can_pipeline()) or wrapper.queries_logged:
             return False
@@ -132,7 +137,7 @@ def unless_changed(connection: BaseDatabaseWrapper) -> Iterator[None]:
 
 
 def hold_job(connection: Executor, job_id: int, fence_token: int) -> list[bool]:
-    """Return ``[cancel_requested]``, or ``[]`` if it is lost."""
+    """Run the fencing check. Return ``[cancel_requested]``, or ``[]`` if the lease is lost."""
     params = {"job_id": job_id, "fence_token": fence_token}
     return fetch_values(connection, "handlers/hold_job", params)
 
@@ -140,9 +145,9 @@ def hold_job(connection: Executor, job_id: int, fence_token: int) -> list[bool]:
 def recheck_job(connection: BaseDatabaseWrapper, job_id: int, fence_token: int) -> list[bool]:
     """Like ``hold_job``, but keep no lock, and answer even if the snapshot is out of date."""
     with unless_changed(connection):
-        found = hold_job(connection, job_id, fence_token)
+        rows = hold_job(connection, job_id, fence_token)
         transaction.set_rollback(True, using=connection.alias)
-        return found
+        return rows
     with connection.wrap_database_errors, connect_beside(connection.alias) as other:
         return hold_job(other, job_id, fence_token)
 
@@ -158,7 +163,7 @@ def save_receipt(connection: Executor, success: Success) -> None:
 
 
 def read_receipt(connection: Executor, job_id: JobId, fence_token: FenceToken) -> Success | None:
-    """Return a committed success, as this attempt's."""
+    """Return the success that any attempt of a job has committed, with this ``fence_token``."""
     (receipt,) = fetch_values(connection, "handlers/read_receipt", {"job_id": job_id})
     return Success(job_id, fence_token, *json.loads(receipt)) if receipt else None
 
@@ -178,7 +183,7 @@ def complete_committed_jobs(connection: Executor, *, limit: int) -> None:
 def is_session_working(
     connection: Executor, pid: int | None, comment: str | None, *, age: timedelta
 ) -> bool:
-    """Return whether an answer may still come."""
+    """Return whether the server may still answer a handler's statement."""
     params = {"pid": pid, "comment": comment, "age": age}
     return any(fetch_values(connection, "handlers/is_session_working", params))
 
@@ -186,7 +191,7 @@ def is_session_working(
 def cancel_orphaned_query(
     connection: Executor, pid: int | None, comment: str | None, opened: timedelta, lost: timedelta
 ) -> bool:
-    """Return whether the session still exists."""
+    """Cancel the query of a handler's lost connection; return whether its session still exists."""
     params = {"pid": pid, "comment": comment, "opened": opened, "lost": lost}
     return bool(fetch_values(connection, "handlers/cancel_orphaned_query", params))
 
@@ -194,6 +199,6 @@ def cancel_orphaned_query(
 def end_orphaned_session(
     connection: Executor, pid: int | None, comment: str | None, opened: timedelta, lost: timedelta
 ) -> None:
-    """Release the locks of a lost connection."""
+    """Terminate the session of a handler's lost connection, to release its locks."""
     params = {"pid": pid, "comment": comment, "opened": opened, "lost": lost}
     execute(connection, "handlers/end_orphaned_session", params)

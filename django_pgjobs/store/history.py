@@ -21,11 +21,11 @@ CLOCK_SKEW: Final = timedelta(days=1)
 
 
 def read_lifetimes(connection: Executor, ids: Sequence[JobId]) -> dict[str, datetime | None]:
-    """Return the parameters of ``@is_in_lifetimes``."""
+    """Return the period in which these jobs have history rows, for ``@is_in_lifetimes``."""
     params = {"ids": list(ids)}
     ((since, until, now, attempts),) = run(connection, "partitions/read_lifetimes", params)
     if attempts and count_attempts_between(connection, ids, since, until) != attempts:
-        # The clock may have been set back, so the others can be anywhere.
+        # The clock may have been set back, so the missing attempts can be in any partition.
         since = until = None
     return {"since": since, "until": until, "recent": now - CLOCK_SKEW}
 

@@ -16,7 +16,10 @@ from .monitoring.jobs import comment_of
 def request_inspection(
     connection: Executor, job_id: int, *, duration: timedelta
 ) -> datetime | None:
-    """Ask for a job's stack and log."""
+    """Ask a job's worker for its stack and log.
+
+    Return the time of the request, or None if the job isn't running or its row is locked.
+    """
     params = {"job_id": job_id, "duration": duration}
     return next(iter(fetch_values(connection, "administer/request_inspection", params)), None)
 
@@ -63,5 +66,5 @@ def end_sessions(connection: Executor, job_id: int, pids: list[int]) -> None:
 
 
 def refresh_activity(connection: Executor) -> None:
-    """Forget what was read from pg_stat_activity."""
+    """Let this transaction see the current ``pg_stat_activity``, not what it first read."""
     execute(connection, "administer/refresh_activity", {})

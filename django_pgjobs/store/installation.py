@@ -20,7 +20,7 @@ from .execute import Executor, fetch_values
 
 ROUTE_DIGITS: Final = 12
 
-#: Few, because a file's name has 32 digits, and the rest must make it unique.
+#: This id is short because it is part of a file's 32-digit name, whose rest must be unique.
 _SERVER_DIGITS: Final = 7
 
 
@@ -28,8 +28,8 @@ class Installation(NamedTuple):
     """A shard's ids, in hexadecimal digits. Each also covers the server's ids of our tables.
 
     Attributes:
-        routes: one for each configured address, in their order, which a failover doesn't change.
-        server: the same through any route, until the server restarts. A copy has another.
+        routes: an id for each configured address, in their order. A failover doesn't change them.
+        server: an id that is the same at any address, until the server restarts. A copy's differs.
     """
 
     routes: list[str]
@@ -42,25 +42,29 @@ def read_installation(alias: str, *, fresh: bool = False) -> Installation:
     Raises:
         psycopg.Error: the server can't be reached, or has no job tables.
     """
-    entry = connections[alias].settings_dict
+    database = connections[alias].settings_dict
     hosts, ports = (
-        entry[key] or entry["OPTIONS"].get(key.lower()) or os.environ.get(f"PG{key}")
+        database[key] or database["OPTIONS"].get(key.lower()) or os.environ.get(f"PG{key}")
         for key in ("HOST", "PORT")
     )
     read = _read.__wrapped__ if fresh else _read
-    return read(alias, hosts or "", str(ports or ""), entry["NAME"], datetime.now(UTC).date())
+    return read(alias, hosts or "", str(ports or ""), database["NAME"], datetime.now(UTC).date())
 
 
 @lru_cache
 def _read(alias: str, hosts: str, ports: str, *cache_key: object) -> Installation:
     with connect_beside(alias) as connection:
         tables, _, started = identify_tables(connection).rpartition("/")
-        host, port = connection.info.host, str(connection.info.port)
+        host = connection.info.host
+        port = str(connection.info.port)
         # Only libpq knows the addresses in a service file.
-        known = connection.info.get_parameters()
-    hosts, ports = hosts or known.get("host", ""), ports or known.get("port", "")
+        libpq_params = connection.info.get_parameters()
+    hosts = hosts or libpq_params.get("host", "")
+    ports = ports or libpq_params.get("port", "")
     listed = zip(hosts.split(","), cycle(ports.split(",")))
-    addresses = [f"{one or host}:{number or port}" for one, number in listed]
+    addresses = [
+        f"{listed_host or host}:{listed_port or port}" for listed_host, listed_port in listed
+    ]
     if f"{host}:{port}" not in addresses:
         # A custom backend has chosen the address, so a copy may have the same settings.
         addresses = [f"{host}:{port}"]

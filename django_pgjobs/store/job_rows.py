@@ -1,4 +1,4 @@
-"""A job on its way into its row or out of it, with a field for each column of that path."""
+"""The forms in which a job is written to its row and read from it; see schema/job_columns.py."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from .gates.dependencies import Dependency
 #: The fields of a ``NewJob`` that its row is made from.
 WRITTEN: Final = (*fields_of(ENQUEUED), "scheduled_at", "delay", "expires_at", "expires_in")
 
-#: Those that ``enqueue_plain_job`` writes.
+#: The fields that ``enqueue_plain_job`` writes.
 _PLAIN: Final = {
     "job_name",
     "queue",
@@ -36,8 +36,8 @@ class KeyPolicy:
     Attributes:
         period: how long after its enqueue a job holds its key, even if it has finished.
         replaces: a job that hasn't started gets the new job's arguments.
-        postpones: it gets the new job's start time too.
-        at_most: the longest that it can be postponed, counted from its enqueue.
+        postpones: the replaced job gets the new job's start time too.
+        at_most: the longest that a job can be postponed, counted from its enqueue.
         is_until_begun: a job releases its key when it starts.
         if_started: what ``replaces`` does about a job that has started: enqueue, skip or raise.
         may_create: False if the job is never inserted.
@@ -83,9 +83,10 @@ class NewJob:
     key_policy: KeyPolicy | None = None
     #: Its key, if other unfinished jobs may have it too, so that it isn't in the unique index.
     shared_key: str | None = None
-    #: From ``reserve_ids``; None for the next one.
+    #: An id from ``reserve_ids``; None to take the next id from the sequence.
     id: JobId | None = None
-    #: A batch that the same call creates: its own, or a parent that has members, all of them new.
+    #: A batch that the same call creates. It is the job's own batch, or one that the job depends
+    #: on and whose members are all new.
     new_batch_id: int | None = None
     #: Only its ``unique_for`` key is taken. The same call inserts the job later.
     is_reservation: bool = False
@@ -93,7 +94,7 @@ class NewJob:
     may_be_next_run: bool = False
     #: It is a side effect of a running job, and isn't inserted if that job has its key.
     may_repeat_caller: bool = False
-    #: With a key, the options to warn about if they aren't applied.
+    #: For a job with a key, the options to warn about if an existing job is returned without them.
     given: Mapping[str, Any] | None = field(default=None, repr=False)
 
     @property
@@ -103,12 +104,12 @@ class NewJob:
 
     @property
     def sets_time(self) -> bool:
-        """True if a job that gets its arguments also gets its start time."""
+        """True if an existing job that this one replaces also gets its start time."""
         return (policy := self.key_policy) is not None and (policy.postpones or policy.sets_time)
 
     @property
     def sets_expiry(self) -> bool:
-        """True if a job that gets its arguments also gets its expiry."""
+        """True if an existing job that this one replaces also gets its expiry."""
         return (policy := self.key_policy) is not None and (policy.postpones or policy.sets_expiry)
 
     @property
@@ -124,20 +125,20 @@ class NewJob:
 
     @property
     def is_linked(self) -> bool:
-        """True if other statements have to follow that of the job itself."""
-        return bool(_links_of(self) != _NO_LINKS)
+        """True if the job has a batch or dependencies, which further statements must write."""
+        return bool(_get_links(self) != _NO_LINKS)
 
     @property
     def is_plain(self) -> bool:
         """True if ``enqueue_plain_job`` can insert it."""
-        return bool(_options_of(self) == _NO_OPTIONS)
+        return bool(_get_options(self) == _NO_OPTIONS)
 
 
-_options_of: Final = attrgetter(*(name for name in WRITTEN if name not in _PLAIN))
-_links_of: Final = attrgetter(*fields_of(LINKED), "dependencies")
+_get_options: Final = attrgetter(*(name for name in WRITTEN if name not in _PLAIN))
+_get_links: Final = attrgetter(*fields_of(LINKED), "dependencies")
 _BARE: Final = NewJob("", "", 0, 0, "", 1, 1)
-_NO_OPTIONS: Final = _options_of(_BARE)
-_NO_LINKS: Final = _links_of(_BARE)
+_NO_OPTIONS: Final = _get_options(_BARE)
+_NO_LINKS: Final = _get_links(_BARE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

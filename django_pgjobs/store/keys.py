@@ -16,11 +16,12 @@ from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
 
 @dataclass(frozen=True, slots=True)
 class KeyHolder:
-    """The holder of the key at ``position`` (from 1). Without a job, the caller now holds it.
+    """The job that holds the key at ``position`` (from 1) of a call.
 
     Attributes:
+        job_id: None if the key was free, and the caller now holds it.
         taken_at: when that job was enqueued, if it has finished.
-        is_child: it is an unfinished child of a workflow, and may be cancelled with that.
+        is_child: it is an unfinished child of a workflow, and may be cancelled with the workflow.
         may_be_outgoing: see ``read_outgoing``.
     """
 
@@ -82,7 +83,7 @@ class StoredOptions:
 
 @dataclass(frozen=True, slots=True)
 class OwnJob:
-    """A job whose handler enqueues its key.
+    """A job whose handler enqueues another job with the same key.
 
     Attributes:
         is_cancelled: its cancellation was requested, or it was force stopped.
@@ -115,32 +116,34 @@ def share_keys(
 
 
 def list_marker_slots(connection: Executor) -> list[int]:
-    """Return the slots that ``probe_sharers`` must check."""
+    """Return the slots in which ``share_keys`` may have left a marker for ``probe_sharers``."""
     return fetch_values(connection, "keys/list_marker_slots", {})
 
 
 def probe_sharers(connection: Executor, jobs: Sequence[NewJob], slots: Sequence[int]) -> None:
-    """Fail if the snapshot misses a job that shares a key."""
-    gates = [replace(job, idempotency_key=key_gate(job)) for job in jobs]
-    execute(connection, "keys/probe_sharers", _keys(gates) | {"slots": list(slots)})
+    """Raise a serialization failure if one of these keys was shared after this snapshot."""
+    jobs_keyed_by_gate = [replace(job, idempotency_key=key_gate(job)) for job in jobs]
+    execute(
+        connection, "keys/probe_sharers", _key_params(jobs_keyed_by_gate) | {"slots": list(slots)}
+    )
 
 
 def find_sharers(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId | None]:
-    """Return the holders of shared keys by position."""
+    """Map the position of each job to a duplicate that the unique index would not show."""
     parent_keys = [job.idempotency_key if job.shared_key else None for job in jobs]
-    params = {**_keys_and_gates(jobs), "parent_keys": parent_keys}
+    params = {**_key_and_gate_params(jobs), "parent_keys": parent_keys}
     return dict(run(connection, "keys/find_sharers", params))
 
 
 def find_holders(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId | None]:
-    """Return the holders of keys by position."""
-    params = _indexed_keys(jobs) | {"are_throttled": [bool(job.key_policy) for job in jobs]}
+    """Map the position of each job to the existing job that its enqueue would return."""
+    params = _indexed_key_params(jobs) | {"are_throttled": [bool(job.key_policy) for job in jobs]}
     return dict(run(connection, "keys/find_holders", params))
 
 
 def find_expired(connection: Executor, jobs: Sequence[NewJob]) -> list[JobId]:
     """Return the expired jobs that have these keys."""
-    return fetch_values(connection, "keys/find_expired", _indexed_keys(jobs))
+    return fetch_values(connection, "keys/find_expired", _indexed_key_params(jobs))
 
 
 def release_keys(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
@@ -161,13 +164,13 @@ def find_duplicates(
     own_id: int | None,
 ) -> list[Duplicate]:
     """Return the unfinished jobs with the keys of ``jobs``."""
-    params = {**_keys_and_gates(jobs), "starts_within": starts_within, "own_id": own_id}
+    params = {**_key_and_gate_params(jobs), "starts_within": starts_within, "own_id": own_id}
     return fetch_rows(connection, "keys/find_duplicates", params, Duplicate)
 
 
 def match_keys(connection: Executor, jobs: Sequence[NewJob], ids: list[int]) -> dict[int, JobId]:
     """Return which of ``ids`` has each job's key, by position."""
-    params = {**_keys_and_gates(jobs), "ids": bigints(ids)}
+    params = {**_key_and_gate_params(jobs), "ids": bigints(ids)}
     del params["job_names"]
     return dict(run(connection, "keys/match_keys", params))
 
@@ -180,7 +183,7 @@ def read_own_jobs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, Own
 
 def lock_debounced(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId]:
     """Lock a job for each key; return the ids by position."""
-    return dict(run(connection, "keys/lock_debounced", _keys_and_gates(jobs)))
+    return dict(run(connection, "keys/lock_debounced", _key_and_gate_params(jobs)))
 
 
 def lock_outdated(connection: Executor, ids: Iterable[JobId]) -> list[Outdated]:
@@ -204,8 +207,8 @@ def take_keys(
     *,
     released: Sequence[JobId],
 ) -> list[KeyHolder]:
-    """Take the free keys for their periods."""
-    params = {**_keys(jobs), "periods": _periods(jobs), "released": bigints(released)}
+    """Take each free key for its ``unique_for`` period; return the holder of each key."""
+    params = {**_key_params(jobs), "periods": _periods(jobs), "released": bigints(released)}
     return fetch_rows(connection, "keys/take_keys", params, KeyHolder)
 
 
@@ -217,7 +220,7 @@ def keep_keys(
     gates: list[str] | None = None,
 ) -> None:
     """Record which jobs hold these keys."""
-    params = {**_keys(jobs), "job_ids": bigints(ids), "periods": _periods(jobs)}
+    params = {**_key_params(jobs), "job_ids": bigints(ids), "periods": _periods(jobs)}
     execute(connection, "keys/keep_keys", params | {"key_gates": gates})
 
 
@@ -235,10 +238,11 @@ def keep_latest(
     policy = KeyPolicy(period=redrivable_for())
     records: dict[str, tuple[NewJob, JobId]] = {}
     for job, job_id in zip(jobs, ids, strict=True):
-        kept, gate = replace(job, key_policy=policy), key_gate(job)
-        others = peers[job_id] if peers else ()
-        records[f"{gate} all" if others else gate] = kept, job_id
-        records |= {f"{gate} {other}": (kept, other) for other in others}
+        kept_job = replace(job, key_policy=policy)
+        gate = key_gate(job)
+        peer_ids = peers[job_id] if peers else ()
+        records[f"{gate} all" if peer_ids else gate] = kept_job, job_id
+        records |= {f"{gate} {peer_id}": (kept_job, peer_id) for peer_id in peer_ids}
     if records:
         rows, holders = zip(*records.values(), strict=True)
         keep_keys(connection, rows, holders, gates=list(records))
@@ -258,8 +262,8 @@ def find_successes(connection: Executor, ids: Sequence[JobId], *, since: datetim
 def find_by_key(connection: Executor, job: NewJob) -> JobId | None:
     """Return the id of the job with this one's key, if any."""
     params = {name: getattr(job, name) for name in ("tenant_id", "job_name", "idempotency_key")}
-    (found,) = fetch_values(connection, "keys/find_by_key", params | {"key_gate": key_gate(job)})
-    return None if found is None else JobId(found)
+    (job_id,) = fetch_values(connection, "keys/find_by_key", params | {"key_gate": key_gate(job)})
+    return None if job_id is None else JobId(job_id)
 
 
 def prune_keys(connection: Executor, *, limit: int) -> int:
@@ -282,15 +286,15 @@ def _periods(jobs: Sequence[NewJob]) -> list[timedelta]:
     return [policy.period for policy in key_policies(jobs)]
 
 
-def _keys_and_gates(jobs: Sequence[NewJob]) -> dict[str, Any]:
-    return {**_keys(jobs), "key_gates": [key_gate(job) for job in jobs]}
+def _key_and_gate_params(jobs: Sequence[NewJob]) -> dict[str, Any]:
+    return {**_key_params(jobs), "key_gates": [key_gate(job) for job in jobs]}
 
 
-def _indexed_keys(jobs: Sequence[NewJob]) -> dict[str, Any]:
-    return {**_keys(jobs), "idempotency_keys": [job.idempotency_key for job in jobs]}
+def _indexed_key_params(jobs: Sequence[NewJob]) -> dict[str, Any]:
+    return {**_key_params(jobs), "idempotency_keys": [job.idempotency_key for job in jobs]}
 
 
-def _keys(jobs: Sequence[NewJob]) -> dict[str, Any]:
+def _key_params(jobs: Sequence[NewJob]) -> dict[str, Any]:
     return {
         "tenant_ids": bigints(job.tenant_id for job in jobs),
         "job_names": [job.job_name for job in jobs],

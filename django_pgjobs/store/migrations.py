@@ -33,13 +33,16 @@ def awaited_migration(chain: Iterable[BaseException]) -> str | None:
 
 
 def list_applied_migrations(connection: Executor) -> set[tuple[str, str]]:
-    """Return the app and name of each."""
+    """Return the app label and name of each applied migration."""
     return set(run(connection, "handlers/list_applied_migrations", {}))
 
 
 @lru_cache(maxsize=16)
 def _find_unapplied(alias: str, _second: int) -> str | None:
-    """Ask the database. A whole backlog fails at once, so an answer serves for its second."""
+    """Return the first migration that a database lacks, if any.
+
+    A whole backlog fails at once, so the answer is cached. ``_second`` makes the cache expire.
+    """
     try:
         # The handler's own connection may be in a failed transaction, or in another thread.
         with connect(alias, "pgjobs inquiry", SessionOptions(keeps_state=False)) as connection:
@@ -72,8 +75,6 @@ def _may_migrate(alias: str, app: str) -> bool:
 
 @cache
 def _load_migrations() -> dict[tuple[str, str], Migration]:
-    # A process that only enqueues shouldn't pay for this import.
-
     nodes = ThreadSafeLoader(None).graph.nodes
     return {key: migration for key in sorted(nodes) if (migration := nodes[key])}
 
@@ -85,6 +86,6 @@ class ThreadSafeLoader(MigrationLoader):
     """Django's loader reloads each package of migrations, which breaks another thread's import."""
 
     def load_disk(self) -> None:
-        # Not around the query of the applied migrations, which hangs while a shard is down.
+        # The lock doesn't cover the query for applied migrations, which hangs if a shard is down.
         with _importing:
             super().load_disk()

@@ -10,13 +10,13 @@ from typing import Final
 from .execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_rows, fetch_values
 from .finish import fence_params
 
-#: For each statement. With hundreds, its estimated cost would make the server compile it.
-_READERS: Final = 100
+#: Readers per statement. With hundreds, the estimated cost would make the server compile it.
+_READERS_AT_ONCE: Final = 100
 
 
 @dataclass(repr=False)
 class NewPiece:
-    """A row to insert. See schema/tables/steps.sql."""
+    """A piece of a handler's output to insert. See schema/tables/steps.sql for the fields."""
 
     id: int
     fence_token: int
@@ -46,7 +46,7 @@ class KeptOutput:
 
 @dataclass(frozen=True, slots=True)
 class StoredPiece:
-    """A row for one reader. Readers are numbered from 1."""
+    """A piece of output for one of the readers of ``read_output``, which are numbered from 1."""
 
     reader: int
     claim: int
@@ -75,7 +75,7 @@ def discard_output(connection: Executor, pieces: list[NewPiece], *, worker_id: W
 def resume_output(
     connection: Executor, attempts: Sequence[tuple[JobId, FenceToken]], *, worker_id: WorkerId
 ) -> list[KeptOutput]:
-    """Prepare for the first text of later attempts."""
+    """Delete the output of earlier attempts that isn't kept, and describe the rest."""
     params = fence_params(attempts, worker_id)
     return fetch_rows(connection, "output/resume_output", params, KeptOutput)
 
@@ -83,14 +83,20 @@ def resume_output(
 def read_output(
     connection: Executor, readers: Sequence[tuple[int, int, int | None]]
 ) -> list[list[StoredPiece]]:
-    """Return the rows for each job id, claim and number."""
-    found: list[list[StoredPiece]] = [[] for _ in readers]
-    for start in range(0, len(readers), _READERS):
-        ids, claims, numbers = map(list, zip(*readers[start : start + _READERS], strict=True))
+    """Return the new pieces of output for each reader.
+
+    A reader is a job's id, its latest claim, and the number of the last piece that the reader has
+    from that claim, or None to read the whole output.
+    """
+    pieces_by_reader: list[list[StoredPiece]] = [[] for _ in readers]
+    for start in range(0, len(readers), _READERS_AT_ONCE):
+        ids, claims, numbers = map(
+            list, zip(*readers[start : start + _READERS_AT_ONCE], strict=True)
+        )
         params = {"ids": ids, "claims": claims, "numbers": numbers}
         for piece in fetch_rows(connection, "output/read_output", params, StoredPiece):
-            found[start + piece.reader - 1].append(piece)
-    return found
+            pieces_by_reader[start + piece.reader - 1].append(piece)
+    return pieces_by_reader
 
 
 def search_output(

@@ -32,5 +32,5 @@ def end_job_pauses(connection: Executor) -> list[str]:
 
 
 def release_resumed_jobs(connection: Executor, *, limit: int) -> list[str]:
-    """Unblock jobs; return their queues."""
+    """Unblock the jobs whose pause has ended; return their queues."""
     return fetch_values(connection, "job_names/release_resumed_jobs", {"limit": limit})

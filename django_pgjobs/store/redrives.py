@@ -85,8 +85,12 @@ def find_expiring_jobs(
 def find_taken_keys(
     connection: Executor, jobs: Sequence[RenamedJob], *, name: str, aliases: str
 ) -> dict[JobId, bool]:
-    """Return whether each refused job is superseded."""
-    ids, keys = [job.id for job in jobs], [job.idempotency_key for job in jobs]
+    """Return the jobs that can't have their keys under a new job name.
+
+    Each maps to True if its key has newer arguments, and to False if another job holds the key.
+    """
+    ids = [job.id for job in jobs]
+    keys = [job.idempotency_key for job in jobs]
     params = {"ids": ids, "keys": keys, "job_name": name, "aliases": aliases}
     return dict(run(connection, "administer/find_taken_keys", params))
 

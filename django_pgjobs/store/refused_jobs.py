@@ -1,4 +1,4 @@
-"""The statements with which an idle worker takes over the jobs that others couldn't run."""
+"""The statements with which an idle worker stages the jobs that other workers have refused."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .sql import statement
 
 @dataclass(frozen=True, slots=True)
 class RefusedJob:
-    """A waiting job, with the end and the fingerprint of the attempt that a worker refused."""
+    """A waiting job that a worker couldn't run, with that attempt's end time and fingerprint."""
 
     id: JobId
     queue_name: str

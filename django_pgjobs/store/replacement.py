@@ -43,7 +43,7 @@ def list_parent_ids(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
 def inherit_parents(
     connection: Executor, job_id: JobId, old_ids: Iterable[JobId], parent_ids: Iterable[JobId]
 ) -> list[str]:
-    """Copy dependencies to a new job; return its gate."""
+    """Make a new job wait for the parents of the jobs that it supersedes; return its gate."""
     params = {"id": job_id, "old_ids": bigints(old_ids), "parent_ids": bigints(parent_ids)}
     return fetch_values(connection, "keys/inherit_parents", params)
 
@@ -51,7 +51,7 @@ def inherit_parents(
 def find_followers(
     connection: Executor, ids: Iterable[JobId], parent_ids: Iterable[JobId]
 ) -> list[JobId]:
-    """Return the jobs that wait for any of the others."""
+    """Return those of ``ids`` that wait for any of ``parent_ids``, directly or not."""
     params = {"ids": bigints(ids), "parent_ids": bigints(parent_ids)}
     return fetch_values(connection, "keys/find_followers", params)
 
@@ -68,8 +68,8 @@ def wait_for_duplicates(connection: Executor, ids: Iterable[JobId]) -> list[JobI
 
 def find_started(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
     """Return the jobs that have just finished after starting."""
-    wanted = list(ids)
-    params = {"ids": bigints(wanted), "since": read_first_end(connection, wanted)}
+    job_ids = list(ids)
+    params = {"ids": bigints(job_ids), "since": read_first_end(connection, job_ids)}
     return fetch_values(connection, "keys/find_started", params)
 
 
@@ -111,7 +111,7 @@ def find_superseded(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
 def hand_over_dependents(
     connection: Executor, ids: list[JobId] | None, *, has_succeeded: bool = False
 ) -> list[Superseded]:
-    """Prepare superseded jobs for their end."""
+    """Make the jobs and batches that wait for superseded jobs wait for their successors."""
     params = {"ids": ids, "has_succeeded": has_succeeded}
     return fetch_rows(connection, "keys/hand_over_dependents", params, Superseded)
 

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from .execute import Executor, execute, fetch_values, run
 
-#: Where ``may_call_insert`` has held, by alias and database name. Not by connection, because many
-#: sites open one for each request.
+#: The alias and name of each database in which ``may_call_insert`` was true. This isn't cached per
+#: connection, because many sites open one for each request.
 with_insert_functions: set[tuple[str, str]] = set()
 
 
@@ -59,7 +59,7 @@ class Privilege(NamedTuple):
 
 
 def list_process_roles(connection: Executor, *, is_worker: bool) -> list[tuple[str, str]]:
-    """Return the name and process of each role."""
+    """Return each role that ``pgjobs_roles`` has set up, with the kind of process it is for."""
     return list(run(connection, "roles/list_process_roles", {"is_worker": is_worker}))
 
 
@@ -69,16 +69,16 @@ def list_missing_privileges(
     """Return the objects that a role can't use."""
     params = {
         "role": role,
-        "relations": [one.relation for one in needed],
-        "privileges": [one.name for one in needed],
-        "columns": [one.column for one in needed],
+        "relations": [privilege.relation for privilege in needed],
+        "privileges": [privilege.name for privilege in needed],
+        "columns": [privilege.column for privilege in needed],
         "functions": list(functions),
     }
     return fetch_values(connection, "roles/list_missing_privileges", params)
 
 
 def list_unprotected_tables(connection: Executor, tables: Iterable[str]) -> list[str]:
-    """Return those without our policies."""
+    """Return the tables that lack our row-level security policies."""
     return fetch_values(connection, "roles/list_unprotected_tables", {"tables": list(tables)})
 
 

@@ -22,7 +22,7 @@ class DueSchedule:
         handled_until: scheduled times at or before this time never fire.
         queued_slot_at: the scheduled time that is waiting for the previous job to finish.
         now: the server's clock.
-        missed_slots: JSON text with the missed times that no job has got yet.
+        missed_slots: JSON text with the missed times that haven't been passed to a job yet.
         active_since: when it was created, resumed or given other times.
     """
 
@@ -139,16 +139,16 @@ def find_held_slots(
     connection: Executor, firings: Sequence[Firing], aliases: str
 ) -> list[HeldSlot]:
     """Return the times whose unique key is taken."""
-    params = _keys(firings) | {"aliases": aliases}
+    params = _key_params(firings) | {"aliases": aliases}
     return fetch_rows(connection, "schedules/find_held_slots", params, HeldSlot)
 
 
 def find_expired_slots(connection: Executor, firings: Sequence[Firing]) -> list[JobId]:
     """Return the expired jobs with these keys."""
-    return fetch_values(connection, "schedules/find_expired_slots", _keys(firings))
+    return fetch_values(connection, "schedules/find_expired_slots", _key_params(firings))
 
 
-def _keys(firings: Sequence[Firing]) -> dict[str, Any]:
+def _key_params(firings: Sequence[Firing]) -> dict[str, Any]:
     return {
         "schedule_ids": [firing.schedule_id for firing in firings],
         "idempotency_keys": [firing.idempotency_key for firing in firings],
@@ -163,12 +163,14 @@ def fire_slots(
         "schedule_ids": [firing.schedule_id for firing in firings],
         "slots": [firing.slot_at for firing in firings],
         "jitters": [firing.jitter for firing in firings],
-        **{f"{name}_array": [getattr(one, name) for one in firings] for name in fields_of(FIRED)},
+        **{
+            f"{name}_array": [getattr(firing, name) for firing in firings]
+            for name in fields_of(FIRED)
+        },
         "now": now,
     }
-    if any(params["idempotency_key_array"]) and (
-        expired := find_expired_slots(connection, firings)
-    ):
+    has_keys = any(params["idempotency_key_array"])
+    if has_keys and (expired := find_expired_slots(connection, firings)):
         release_keys(connection, expired)
     fired = fetch_rows(connection, "schedules/fire_slots", params, FiredSlot)
     if any(params["group_key_array"]):
@@ -227,7 +229,7 @@ def may_set_tenant_key(connection: Executor) -> bool:
 
 
 def has_one_at_a_time(connection: Executor) -> bool:
-    """Return whether the column of that name has been migrated."""
+    """Return whether the column ``one_at_a_time`` has been migrated."""
     return any(fetch_values(connection, "schedules/has_one_at_a_time", {}))
 
 

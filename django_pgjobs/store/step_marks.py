@@ -37,6 +37,6 @@ def mark_fatal(connection: Executor, job_id: int, fence_token: int, names: list[
 def mark_replayed(
     connection: Executor, job_id: int, fence_token: int, name: str, replayed_as: str | None
 ) -> None:
-    """Record which class stands in for that of a step's error."""
+    """Record the base class that a replay raises in place of a step's missing exception class."""
     params = {"job_id": job_id, "fence_token": fence_token, "name": name}
     execute(connection, "steps/mark_replayed", params | {"replayed_as": replayed_as})

@@ -48,12 +48,13 @@ class Step:
 
     @property
     def given_id(self) -> int | None:
-        """The id that the handler waits for, even if the wait has followed a successor."""
+        """The id that the handler asked to wait for, even if the wait has moved to a successor."""
         return int(self.message) if self.kind == "job" and self.message else self.awaited_id
 
     def follow(self, successor_id: int) -> None:
         """Wait for the job that has superseded the awaited one. ``message`` keeps the given id."""
-        self.message, self.awaited_id = str(self.given_id), successor_id
+        self.message = str(self.given_id)
+        self.awaited_id = successor_id
 
     @property
     def size(self) -> int:
@@ -122,7 +123,7 @@ def save_step(
     connection: Executor, job_id: int, fence_token: int, step: Step, duration: timedelta
 ) -> SavedStep | None:
     """Record a finished step; return None if the lease is lost."""
-    params = _params_of(job_id, fence_token, step) | {
+    params = _step_params(job_id, fence_token, step) | {
         "duration": duration,
         "timed_out": step.timed_out,
         "result": step.result,
@@ -136,8 +137,8 @@ def save_step(
         return None
     ((cancel_requested, has_failures, keeps_snapshot),) = rows
     if keeps_snapshot and has_transaction(connection):
-        found = recheck_job(connection, job_id, fence_token)
-        return SavedStep(found[0], has_failures) if found else None
+        rechecked = recheck_job(connection, job_id, fence_token)
+        return SavedStep(rechecked[0], has_failures) if rechecked else None
     return SavedStep(cancel_requested, has_failures)
 
 
@@ -151,7 +152,7 @@ def begin_wait(
     is_watched: bool,
 ) -> Wait | None:
     """Record a wait; return None if the lease is lost."""
-    params = _params_of(job_id, fence_token, step) | {
+    params = _step_params(job_id, fence_token, step) | {
         "timeout": _seconds(timeout),
         "until": timeout if isinstance(timeout, datetime) else None,
         "topics": step.topics and json.dumps(step.topics),
@@ -167,7 +168,7 @@ def _seconds(delay: object) -> str | None:
     return f"{delay.total_seconds():f} seconds" if isinstance(delay, timedelta) else None
 
 
-def _params_of(job_id: int, fence_token: int, step: Step) -> dict[str, object]:
+def _step_params(job_id: int, fence_token: int, step: Step) -> dict[str, object]:
     return {
         "job_id": job_id,
         "fence_token": fence_token,
@@ -184,33 +185,36 @@ def reset_attempts(connection: Executor, job_id: int, fence_token: int) -> bool:
 
 
 def is_breaker_open(connection: Executor, job_id: int, breaker: str | None) -> bool:
-    """Return whether a failed step keeps its try."""
+    """Return whether an open circuit breaker keeps a step's failure from being counted."""
     params = {"job_id": job_id, "breaker": breaker}
     return any(fetch_values(connection, "steps/is_breaker_open", params))
 
 
 def wait_for_streams(connection: Executor, job_id: int, topics: list[str]) -> None:
-    """Wait for the uncommitted messages of streams."""
+    """Wait for the open transactions that have sent a job further messages on these topics."""
     execute(connection, "steps/wait_for_streams", {"job_id": job_id, "topics": topics})
 
 
 def close_message(
     connection: Executor, job_id: int, fence_token: int, name: str
 ) -> list[str | None]:
-    """Return ``[message]``, or ``[]`` if the lease is lost."""
+    """Refuse a message from now on, because its wait has timed out.
+
+    Return ``[message]``, or ``[]`` if the lease is lost.
+    """
     params = {"job_id": job_id, "fence_token": fence_token, "name": name}
     return fetch_values(connection, "steps/close_message", params)
 
 
 def check_awaited(connection: Executor, job_id: int, step: Step) -> Awaited | None:
-    """Return what a step waits for, if unfinished."""
+    """Return the state of the job or batch that a step waits for, or None if it has finished."""
     params = {"job_id": job_id, "awaited_id": step.awaited_id, "kind": step.kind}
     (is_circular,) = fetch_values(connection, "steps/check_awaited", params)
     return None if is_circular is None else Awaited(is_circular=is_circular)
 
 
 def read_awaited(connection: Executor, step: Step, *, max_bytes: int) -> Awaited:
-    """Return the state of what a step waits for."""
+    """Return the outcomes of the job, or of the batch's members, that a step waits for."""
     params = {"awaited_id": step.awaited_id, "kind": step.kind, "max_bytes": max_bytes}
     return fetch_rows(connection, "steps/read_awaited", params, Awaited)[0]
 
@@ -230,17 +234,20 @@ def insert_message(
     *,
     topic: str | None = None,
 ) -> bool | None:
-    """Return whether it was accepted; None without the job."""
+    """Store a message. Return whether it was accepted, or None if the job isn't unfinished."""
     params = {"job_id": job_id, "name": name, "topic": topic or name, "key": key}
     rows = run(
         connection, "steps/insert_message", params | {"payload": payload, "limit": MAX_UNREAD}
     )
-    if rows and rows[0][1]:
+    if not rows:
+        return None
+    is_accepted, is_full = rows[0]
+    if is_full:
         raise EnqueueError(
             f"Job {job_id} already has {MAX_UNREAD} unread messages. Send this one again after "
             "the job has received some."
         )
-    return rows[0][0] if rows else None
+    return bool(is_accepted)
 
 
 def resume_jobs(connection: Executor, waits: Sequence[tuple[int, str]]) -> list[str]:
@@ -250,12 +257,12 @@ def resume_jobs(connection: Executor, waits: Sequence[tuple[int, str]]) -> list[
 
 
 def review_messages(connection: Executor, *, limit: int) -> list[Review]:
-    """Examine new messages."""
+    """Examine new messages, to find those whose job is still suspended."""
     return fetch_rows(connection, "steps/review_messages", {"limit": limit}, Review)
 
 
 def review_waits(connection: Executor, *, after: int, limit: int) -> list[Review]:
-    """Examine the waits for jobs and batches."""
+    """Examine the waits for jobs and batches, to find those that are over."""
     return fetch_rows(connection, "steps/review_waits", {"after": after, "limit": limit}, Review)
 
 

@@ -62,8 +62,8 @@ def _open(settings: dict[str, Any], alias: str, name: str, defaults: Mapping[str
     options = {key: value for key, value in settings["OPTIONS"].items() if key != "pool"}
     wrapper = load_backend(engine).DatabaseWrapper(settings | {"OPTIONS": options}, alias)
     # A statement that the backend prepared would take a name that psycopg then gives to ours.
-    own = {"application_name": name, "prepare_threshold": None}
-    params = {**defaults, **wrapper.get_connection_params(), **own}
+    overrides = {"application_name": name, "prepare_threshold": None}
+    params = {**defaults, **wrapper.get_connection_params(), **overrides}
     if engine not in _pooling_engines and not getattr(wrapper, "pool", None):
         opened = wrapper.get_new_connection(dict(params))
         if isinstance(opened, psycopg.Connection) and not is_pooled(opened):
@@ -75,7 +75,7 @@ def _open(settings: dict[str, Any], alias: str, name: str, defaults: Mapping[str
 
 
 def _take_over(connection: psycopg.Connection[Any]) -> PGconn:
-    # The backend may have run statements.
+    # The backend may have run statements, and left their transaction open.
     connection.commit()
     return take_libpq(connection)
 
@@ -93,6 +93,8 @@ def read_pool_sizes() -> dict[str, int]:
     sizes = {}
     for alias, settings in connections.settings.items():
         if pool := settings["OPTIONS"].get("pool"):
-            given = pool if isinstance(pool, Mapping) else {}
-            sizes[alias] = given.get("max_size") or given.get("min_size", _DEFAULT_POOL_SIZE)
+            pool_options = pool if isinstance(pool, Mapping) else {}
+            sizes[alias] = pool_options.get("max_size") or pool_options.get(
+                "min_size", _DEFAULT_POOL_SIZE
+            )
     return sizes

@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 def read_blocking(read: Callable[[], T]) -> T:
-    """Call ``read``. An event loop is blocked while another thread and connection do so."""
+    """Call ``read``. In an event loop, call it in another thread, and block until it returns."""
     try:
         return read()
     except SynchronousOnlyOperation:

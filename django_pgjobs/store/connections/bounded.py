@@ -36,10 +36,14 @@ class BoundedConnection(TimedConnection):
 
 def wait_for_notifications(connection: psycopg.Connection[Any], seconds: float) -> list[str]:
     """Return the payloads that a session has received, or wait up to ``seconds`` for the first."""
-    own = cast(BoundedConnection, connection)
+    bounded = cast(BoundedConnection, connection)
     # No response is due, so a process that is suspended here must not blame the server.
-    usual, own.response_timeout = own.response_timeout, inf
+    usual_timeout = bounded.response_timeout
+    bounded.response_timeout = inf
     try:
-        return [one.payload for one in own.notifies(timeout=seconds, stop_after=1)]
+        return [
+            notification.payload
+            for notification in bounded.notifies(timeout=seconds, stop_after=1)
+        ]
     finally:
-        own.response_timeout = usual
+        bounded.response_timeout = usual_timeout

@@ -15,7 +15,7 @@ from typing import Any
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import ClientCursor
 
-#: Takes the SQL, its parameters, ``many`` and the context. A wrapper takes one of these first.
+#: Takes the SQL, its parameters, ``many`` and the context. A wrapper takes an ``Execute`` first.
 Execute = Callable[..., Any]
 
 
@@ -26,14 +26,16 @@ def single_statements(
     """Keep wrappers from adding statements to the queries whose SQL ``is_ours`` accepts."""
 
     def supervise(execute: Execute, sql: Any, *rest: Any) -> Any:
-        return (_with_checked_edits(execute) if is_ours(sql) else execute)(sql, *rest)
+        if is_ours(sql):
+            execute = _with_checked_edits(execute)
+        return execute(sql, *rest)
 
     wrappers = connection.execute_wrappers
     try:
         wrappers.insert(0, supervise)
         yield
     finally:
-        wrappers[:] = [one for one in wrappers if one is not supervise]
+        wrappers[:] = [wrapper for wrapper in wrappers if wrapper is not supervise]
 
 
 def with_last_edit(execute: Execute, edit: Callable[[str], str]) -> Execute:
@@ -68,17 +70,17 @@ def _call_checked(wrapper: Execute, execute: Execute, sql: Any, params: Any, *re
 
 
 def _check_edit(  # noqa: PLR0917 - Django sets the last five
-    given: tuple[Any, Any], execute: Execute, sql: Any, params: Any, many: bool, context: Any
+    original: tuple[Any, Any], execute: Execute, sql: Any, params: Any, many: bool, context: Any
 ) -> Any:
-    """Execute what a wrapper has made of the ``given`` query, or else that query itself."""
-    given_sql, given_params = given
+    """Execute a wrapper's edit of a query, or the ``original`` if the edit can't be bound."""
+    original_sql, original_params = original
     text = as_text(context["connection"].connection, sql)
-    before, found, after = text.partition(given_sql.strip("; \n"))
+    before, has_original, after = text.partition(original_sql.strip("; \n"))
     adds_statement = ";" in before or ";" in after.rstrip("; \n")
-    loses_names = isinstance(given_params, Mapping) and not isinstance(params, Mapping)
-    # A text without the given query is a separate statement of the wrapper's own.
-    if found and (adds_statement or loses_names):
-        text, params = given
+    loses_names = isinstance(original_params, Mapping) and not isinstance(params, Mapping)
+    # A text without the original query is a separate statement of the wrapper's own.
+    if has_original and (adds_statement or loses_names):
+        text, params = original
     return execute(text, params, many, context)
 
 

@@ -59,7 +59,9 @@ def bound_on_server(wrapper: BaseDatabaseWrapper) -> Iterator[None]:
 
 def _uses_our_models(query: Any) -> bool:
     models = apps.get_app_config("django_pgjobs").get_models()
-    return isinstance(query, str) and any(f' "{one._meta.db_table}"' in query for one in models)
+    return isinstance(query, str) and any(
+        f' "{model._meta.db_table}"' in query for model in models
+    )
 
 
 @contextmanager
@@ -69,11 +71,12 @@ def cursors_of(wrapper: BaseDatabaseWrapper, factory: type[Any]) -> Iterator[Non
     wrapper.close_if_health_check_failed()
     wrapper.ensure_connection()
     connection = wrapper.connection
-    own, connection.cursor_factory = connection.cursor_factory, factory
+    previous_factory = connection.cursor_factory
+    connection.cursor_factory = factory
     try:
         yield
     finally:
-        connection.cursor_factory = own
+        connection.cursor_factory = previous_factory
 
 
 @contextmanager
@@ -88,6 +91,6 @@ def details_hidden() -> Iterator[None]:
 
 def hide_details(error: psycopg.Error) -> None:
     """Reduce a server error to its primary message, because the details quote rows."""
-    sentence = error.diag.message_primary
-    if sentence:
-        error.args = (sentence,)
+    message = error.diag.message_primary
+    if message:
+        error.args = (message,)

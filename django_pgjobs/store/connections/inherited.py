@@ -21,11 +21,11 @@ def track(connection: psycopg.Connection[Any]) -> None:
 def tracked() -> list[psycopg.Connection[Any]]:
     """Return the tracked connections of all threads."""
     # valuerefs() copies in one step. Iterating would fail if another thread connected meanwhile.
-    return [one for ref in _tracked.valuerefs() if (one := ref()) is not None]
+    return [connection for ref in _tracked.valuerefs() if (connection := ref()) is not None]
 
 
 def detach(connections: Iterable[psycopg.Connection[Any]]) -> None:
-    """Release this process's copies of the sockets, without sending anything to the server.
+    """Drop this process's copies of the sockets, without sending anything to the server.
 
     ``close()`` would end the parent's session. Closing only the descriptor would free its number
     for another file, to which libpq might then write. So it is pointed at the null device.

@@ -16,11 +16,13 @@ from psycopg.adapt import Loader
 #: The seconds in a year, month, day, hour, minute and second, as psycopg counts them.
 _SECONDS: Final = (365 * 86400, 30 * 86400, 86400, 3600, 60, 1)
 
+#: A number, which may have a sign and a fraction.
 _N: Final = r"([-+]?[\d.]+)"
 _CLOCK: Final = rf"(?:{_N}:(\d+):([\d.]+))?"
 _DATE: Final = rf"(?:{_N} years? ?)?(?:{_N} mons? ?)?(?:{_N} days? ?)?"
 
-#: Each style's six fields, and whether a field without a sign has that of the field before it.
+#: For each style, a pattern for the six fields, and whether an unsigned field inherits the sign
+#: of the field before it.
 _STYLES: Final = (
     (re.compile(_DATE + _CLOCK), True),  # postgres
     (re.compile(rf"(?:{_N}-(\d+) ?)?(?:{_N} )?{_CLOCK}|0"), True),  # sql_standard
@@ -36,14 +38,15 @@ class IntervalLoader(Loader):
         """As in psycopg."""
         text = bytes(data).decode()
         for pattern, carries_sign in _STYLES:
-            if found := pattern.fullmatch(text.removesuffix(" ago")):
-                total = _add(found.groups(), carries_sign=carries_sign)
+            if match := pattern.fullmatch(text.removesuffix(" ago")):
+                total = _sum_fields(match.groups(), carries_sign=carries_sign)
                 return -total if text.endswith(" ago") else total
         raise DataError(f"can't parse interval {text!r}")
 
 
-def _add(fields: tuple[str | None, ...], *, carries_sign: bool) -> timedelta:
-    total, sign = timedelta(0), 1
+def _sum_fields(fields: tuple[str | None, ...], *, carries_sign: bool) -> timedelta:
+    total = timedelta(0)
+    sign = 1
     for field, seconds in zip(fields, _SECONDS, strict=True):
         if field is not None:
             if field[0] in "+-" or not carries_sign:

@@ -14,7 +14,7 @@ from .sessions import Session
 #: Seconds that a borrower waits for the lender's statement, before it connects by itself.
 _LONGEST_WAIT: Final = 0.5
 
-#: By process id and alias. A forked child must not use its parent's.
+#: The sessions on offer, by process id and alias, so that a forked child can't use its parent's.
 _offered: Final[dict[tuple[int, str], Session]] = {}
 
 
@@ -32,15 +32,18 @@ def lending(session: Session) -> Iterator[None]:
 
 
 @contextmanager
-def borrow_instead_of(own: Session) -> Iterator[psycopg.Connection[Any]]:
-    """Close ``own`` and use the session offered for its alias. If none is free, use ``own``."""
-    key = os.getpid(), own.alias
+def borrow_instead_of(session: Session) -> Iterator[psycopg.Connection[Any]]:
+    """Borrow the session that is offered for the same alias, and close ``session``.
+
+    If none is offered, or it stays busy, use ``session`` after all.
+    """
+    key = os.getpid(), session.alias
     lent = _offered.get(key)
     if lent is not None and lent.lock.acquire(timeout=_LONGEST_WAIT):
         try:
             # If the offer has ended meanwhile, nothing would close the session again.
             if _offered.get(key) is lent:
-                own.close()
+                session.close()
                 yield lent.connection
                 return
         except psycopg.Error as error:
@@ -48,4 +51,4 @@ def borrow_instead_of(own: Session) -> Iterator[psycopg.Connection[Any]]:
             raise
         finally:
             lent.lock.release()
-    yield own.connection
+    yield session.connection

@@ -15,7 +15,8 @@ from psycopg.pq import TransactionStatus
 
 from ..outages import outages_as_operational
 
-#: Follows the job's comment in a handler's queries, for a force stop from a direct connection.
+#: Follows the job's comment in the queries of a handler behind Pgpool-II. It tells a force stop,
+#: which may use a direct connection, not to terminate that session.
 PGPOOL_COMMENT: Final = "/* pgpool */"
 
 
@@ -23,7 +24,9 @@ PGPOOL_COMMENT: Final = "/* pgpool */"
 def is_pgpool(connection: psycopg.Connection[Any]) -> bool:
     """Return whether a connection leads through Pgpool-II. If not, the server logs an error."""
     try:
-        _ask(connection, "SHOW pool_version /* pgjobs: an error only means no Pgpool-II */")
+        _fetch_first_row(
+            connection, "SHOW pool_version /* pgjobs: an error only means no Pgpool-II */"
+        )
     except psycopg.errors.UndefinedObject:
         return False
     return True
@@ -32,18 +35,22 @@ def is_pgpool(connection: psycopg.Connection[Any]) -> bool:
 @outages_as_operational()
 def may_be_proxied(connection: psycopg.Connection[Any]) -> bool:
     """Return whether the server sees other ports than the client. This causes no error."""
-    with socket.socket(fileno=socket.dup(connection.fileno())) as link:
-        address = link.getsockname()
-    ports = address[1] if isinstance(address, tuple) else None, connection.info.port
-    return _ask(connection, "SELECT inet_client_port(), current_setting('port')::int") != ports
+    with socket.socket(fileno=socket.dup(connection.fileno())) as duplicate:
+        address = duplicate.getsockname()
+    client_port = address[1] if isinstance(address, tuple) else None
+    ports = (client_port, connection.info.port)
+    return (
+        _fetch_first_row(connection, "SELECT inet_client_port(), current_setting('port')::int")
+        != ports
+    )
 
 
-def _ask(connection: psycopg.Connection[Any], query: str) -> object:
+def _fetch_first_row(connection: psycopg.Connection[Any], query: str) -> object:
     # A pooler in statement mode refuses transactions, so open one only to protect the caller's.
-    is_alone = (
+    is_outside_transaction = (
         connection.autocommit and connection.info.transaction_status == TransactionStatus.IDLE
     )
-    block = nullcontext() if is_alone else connection.transaction()
+    block = nullcontext() if is_outside_transaction else connection.transaction()
     # Pgpool-II answers its own commands only in the simple protocol, which this cursor uses.
     with block, psycopg.ClientCursor(connection) as cursor:
         return cursor.execute(query.encode()).fetchone()

@@ -76,16 +76,18 @@ def _execute(
     *,
     prepares: bool,
 ) -> list[list[tuple[Any, ...]]]:
-    bound = [_Bound(connection, *one) for one in statements]
-    new = {
-        one.key: b"pgjobs_%d" % next(_numbers)
-        for one in bound
-        if prepares and one.key not in prepared
+    bound = [_BoundStatement(connection, query, params) for query, params in statements]
+    new_names = {
+        statement.key: b"pgjobs_%d" % next(_numbers)
+        for statement in bound
+        if prepares and statement.key not in prepared
     }
-    results = run_pipeline(connection, lambda libpq: _send(libpq, bound, new, prepared | new))
+    results = run_pipeline(
+        connection, lambda libpq: _send(libpq, bound, new_names, prepared | new_names)
+    )
     prepared |= {
         key: name
-        for (key, name), result in zip(new.items(), results, strict=False)
+        for (key, name), result in zip(new_names.items(), results, strict=False)
         if result.status == ExecStatus.COMMAND_OK
     }
     for result in results:
@@ -94,10 +96,13 @@ def _execute(
             hide_details(error)
             note_if_broken(connection, error)
             raise error
-    return [one.rows(result) for one, result in zip(bound, results[len(new) :], strict=True)]
+    return [
+        statement.rows(result)
+        for statement, result in zip(bound, results[len(new_names) :], strict=True)
+    ]
 
 
-class _Bound:
+class _BoundStatement:
     """A statement with its values as libpq takes them."""
 
     def __init__(
@@ -107,7 +112,8 @@ class _Bound:
         self._adapters = Transformer(connection)
         values = [params[name] for name in names]
         self.values = self._adapters.dump_sequence(values, [PyFormat.AUTO] * len(values))
-        self.types, self.formats = self._adapters.types, self._adapters.formats
+        self.types = self._adapters.types
+        self.formats = self._adapters.formats
         self.key = (self.text, self.types)
 
     def rows(self, result: PGresult) -> list[tuple[Any, ...]]:
@@ -117,17 +123,19 @@ class _Bound:
 
 def _send(
     libpq: PGconn,
-    bound: Sequence[_Bound],
-    new: Mapping[tuple[bytes, Any], bytes],
+    bound: Sequence[_BoundStatement],
+    new_names: Mapping[tuple[bytes, Any], bytes],
     names: Mapping[tuple[bytes, Any], bytes],
 ) -> None:
-    """Queue the pipeline: prepare the ``new`` statements, execute all, then Sync."""
+    """Queue the pipeline: prepare the new statements, execute all, then Sync."""
     libpq.enter_pipeline_mode()
-    for (text, types), name in new.items():
+    for (text, types), name in new_names.items():
         libpq.send_prepare(name, text, types)
-    for one in bound:
-        if one.key in names:
-            libpq.send_query_prepared(names[one.key], one.values, one.formats)
+    for statement in bound:
+        if statement.key in names:
+            libpq.send_query_prepared(names[statement.key], statement.values, statement.formats)
         else:
-            libpq.send_query_params(one.text, one.values, one.types, one.formats)
+            libpq.send_query_params(
+                statement.text, statement.values, statement.types, statement.formats
+            )
     libpq.pipeline_sync()

@@ -53,8 +53,8 @@ def numbered(query: str) -> tuple[bytes, list[str]]:
 def _numbered(query: str) -> tuple[bytes, list[str]]:
     names: list[str] = []
 
-    def number(found: re.Match[str]) -> str:
-        name = found[1]
+    def number(match: re.Match[str]) -> str:
+        name = match[1]
         if name is None:
             return "%"
         if name not in names:

@@ -28,9 +28,9 @@ logger = logging.getLogger("django_pgjobs")
 
 _Opener = Callable[[], BoundedConnection]
 
-#: Which of the two connections asks next. It is irregular, so that no rotation of a pool matches
-#: it, and long, because a busy pool can match each turn by chance.
-_TURNS: Final = "011010011001011010010110"
+#: The order in which two connections read their backend's process id. It is irregular, so that no
+#: rotation of a pool matches it, and long, because a busy pool can match each step by chance.
+_PROBE_ORDER: Final = "011010011001011010010110"
 
 #: Seconds that a probe waits for a server session, and after which a search gives up.
 PROBE_TIMEOUT: Final = 2.0
@@ -41,6 +41,7 @@ _MOST_TRIES: Final = 8
 #: Seconds between checks of whether a pooler has reset a session.
 _RESET_PAUSES: Final = (0.002, 0.01, 0.04, 0.15, 0.3)
 
+#: The aliases that are behind a pooler, and those of them on which the worker can't listen.
 _pooled: Final[set[str]] = set()
 _polling: Final[set[str]] = set()
 
@@ -102,6 +103,7 @@ def has_own_session(connection: BoundedConnection, alias: str, open_another: _Op
 
 
 def _is_declared(alias: str) -> bool:
+    """Return whether the settings say that connections to ``alias`` have their own sessions."""
     shards = get_shards().values()
     return get_settings().session_pooling or any(
         shard.settings.listen_database == alias for shard in shards
@@ -109,10 +111,11 @@ def _is_declared(alias: str) -> bool:
 
 
 def _share_sessions(*pair: Executor) -> bool:
+    """Return whether two connections are seen to share a backend, or to change backends."""
     backends: dict[str, int] = {}
-    for turn in _TURNS:
-        pid = read_backend(pair[int(turn)])
-        if backends.setdefault(turn, pid) != pid or backends.get("0") == backends.get("1"):
+    for side in _PROBE_ORDER:
+        pid = read_backend(pair[int(side)])
+        if backends.setdefault(side, pid) != pid or backends.get("0") == backends.get("1"):
             return True
     return False
 
@@ -132,22 +135,22 @@ def find_reset_session(
 
 def _search(observer: BoundedConnection, open_another: _Opener) -> BoundedConnection | None:
     # A reset says nothing about other poolers at the address, so the same session must come back.
-    reset: set[int] = set()
+    reset_pids: set[int] = set()
     deadline = monotonic() + PROBE_TIMEOUT
-    for earlier in range(_MOST_TRIES):
+    for earlier_tries in range(_MOST_TRIES):
         with ExitStack() as stack:
             candidate = stack.enter_context(closing(open_another()))
-            if (pid := read_backend(candidate)) in reset:
+            if (pid := read_backend(candidate)) in reset_pids:
                 stack.pop_all()
                 return candidate
             if _share_sessions(observer, candidate):
                 return None
-            before = read_last_query(observer, pid)
-        after = _await_next_query(observer, pid, before)
-        if _is_reset(after) and not _is_reset(before):
-            reset.add(pid)
+            query_before = read_last_query(observer, pid)
+        query_after = _await_next_query(observer, pid, query_before)
+        if _is_reset(query_after) and not _is_reset(query_before):
+            reset_pids.add(pid)
         # Success takes two connections, however slow the network is.
-        if after == before or (earlier and monotonic() > deadline):
+        if query_after == query_before or (earlier_tries > 0 and monotonic() > deadline):
             break
     return None
 

@@ -169,7 +169,8 @@ class Session:
     def close(self) -> None:
         """Close the connection if there is one. It may be opened again."""
         with self.lock:
-            connection, self._connection = self._connection, None
+            connection = self._connection
+            self._connection = None
             if connection is not None:
                 connection.close()
 
@@ -206,8 +207,8 @@ def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> Bound
     Raises:
         psycopg.OperationalError: the server cannot be reached.
     """
-    given = connections[alias].settings_dict["OPTIONS"]
-    role = given.get("assume_role")
+    database_options = connections[alias].settings_dict["OPTIONS"]
+    role = database_options.get("assume_role")
     milliseconds = int(options.statement_timeout / timedelta(milliseconds=1))
     settings = _SETTINGS | {"statement_timeout": str(milliseconds)}
     connection = _open(alias, purpose, options)
@@ -219,13 +220,13 @@ def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> Bound
         connection.settings = ({"role": role} if role else {}) | settings
     else:
         # Each statement is executed many times: prepare it at once. Django's default is never.
-        connection.prepare_threshold = given.get("prepare_threshold") or 1
+        connection.prepare_threshold = database_options.get("prepare_threshold") or 1
         _configure_session(connection, settings, role)
     return connection
 
 
 def connect_beside(alias: str) -> BoundedConnection:
-    """Open a connection for a question that a handler's own connection can't answer."""
+    """Open a separate connection, for a query that can't run in a handler's transaction."""
     options = SessionOptions.from_settings(get_shards()[alias].settings)
     return connect(alias, "pgjobs inquiry", options)
 
@@ -239,25 +240,27 @@ def _open(alias: str, purpose: str, options: SessionOptions) -> BoundedConnectio
     try:
         if options.keeps_state and has_own_session(connection, alias, open_bare):
             return connection
-        searches = options.keeps_state and options.listens
-        found = find_reset_session(connection, open_bare) if searches else None
+        needs_reset_session = options.keeps_state and options.listens
+        reset_session = find_reset_session(connection, open_bare) if needs_reset_session else None
     except BaseException:
         connection.close()
         raise
-    if found is None:
+    if reset_session is None:
         return _wrap(StatelessConnection, take_libpq(connection), connection.response_timeout)
     connection.close()
-    return _wrap(ListeningConnection, take_libpq(found), connection.response_timeout)
+    return _wrap(ListeningConnection, take_libpq(reset_session), connection.response_timeout)
 
 
-def _wrap(kind: type[BoundedConnection], libpq: PGconn, timeout: float) -> BoundedConnection:
-    connection = kind(libpq)
+def _wrap(
+    connection_class: type[BoundedConnection], libpq: PGconn, timeout: float
+) -> BoundedConnection:
+    connection = connection_class(libpq)
     connection.adapters.register_loader("interval", IntervalLoader)
     connection.prepare_threshold = None
     connection.response_timeout = timeout
     connection.autocommit = True
     connection.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
-    # Setting those two counted as a response, although nothing was sent.
+    # Setting autocommit and the isolation level counted as a response, although nothing was sent.
     connection.round_trip = 0.0
     return connection
 

@@ -44,10 +44,10 @@ _ISOLATION: Final = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
 #: A transaction that only reads never gets a serialization failure at this level.
 SET_SNAPSHOT: Final = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY"
 
-#: Results before the first of a statement: those of the isolation level and of the settings.
-_FIRST: Final = 2
+#: The index of the first statement's result, after those of the isolation level and the settings.
+_FIRST_RESULT: Final = 2
 
-#: The errors after which a statement may work although its function doesn't.
+#: The errors of a function with a cached plan, after which the plain statement may still work.
 UNUSABLE_FUNCTION: Final = (errors.UndefinedFunction, errors.InsufficientPrivilege)
 
 
@@ -58,10 +58,10 @@ class StatelessCursor(HideErrorDetails, psycopg.ClientCursor[Any]):
         """As in psycopg."""
         if self.connection.info.transaction_status != TransactionStatus.IDLE:
             return super().execute(query, params, **options)
-        return self.execute_together([(query, params)]).set_result(_FIRST)
+        return self.execute_together([(query, params)]).set_result(_FIRST_RESULT)
 
     def execute_together(self, statements: Sequence[tuple[Any, Params]]) -> Self:
-        """Execute statements in one transaction; the result of the first is number 2."""
+        """Execute statements in one transaction; their results start at ``_FIRST_RESULT``."""
         connection = cast("StatelessConnection", self.connection)
         calls = [(_call_for(query), params) for query, params in statements]
         if not connection.calls_functions or calls == list(statements):
@@ -89,7 +89,7 @@ class StatelessConnection(BoundedConnection):
     """A connection on which each statement is a transaction of its own, settings included.
 
     Attributes:
-        settings: of each transaction.
+        settings: the server parameters that are set in each transaction.
         calls_functions: whether it uses the cached plans of store/sql/plans.py.
     """
 
@@ -109,7 +109,7 @@ class StatelessConnection(BoundedConnection):
     def snapshot(self) -> Iterator[None]:
         """Open a read-only transaction at REPEATABLE READ, with the settings."""
         with super().transaction():
-            # The isolation level can't be changed after a query, and the settings are one.
+            # The isolation level can't be changed after a query, such as the one for the settings.
             self.execute(SET_SNAPSHOT)
             self.execute(*settings_statement(self.settings, is_local=True))
             yield
@@ -158,7 +158,7 @@ def execute_together(
     if isinstance(connection, StatelessConnection):
         cursor = cast(StatelessCursor, connection.cursor())
         cursor.execute_together(statements)
-        indexes = range(_FIRST, _FIRST + len(statements))
+        indexes = range(_FIRST_RESULT, _FIRST_RESULT + len(statements))
         return [cursor.set_result(index).fetchall() for index in indexes]
     if can_pipeline():
         return execute_pipelined(connection, statements)
@@ -180,6 +180,7 @@ def warn_of_unusable_function(database: str, sqlstate: str | None) -> None:
 
 
 def _call_for(query: Any) -> Any:
+    """Return the call of the function that caches this query's plan, or else the query itself."""
     return function_calls().get(query, query) if isinstance(query, str) else query
 
 

@@ -30,10 +30,10 @@ from ..job_rows import RateLimitPayment
 #: How long to wait for a gate's lock. Workers only hold one briefly.
 GATE_LOCK_TIMEOUT: Final = "10s"
 
-#: Short, because without the lock a tenant merely keeps its turn.
+#: For ``skip_tenants``. It is short, because after a timeout a tenant merely keeps its turn.
 _SKIP_LOCK_TIMEOUT: Final = "100ms"
 
-#: Other jobs' outcomes wait meanwhile, also in a worker that is shutting down.
+#: For ``refund_uses``. It is short, because the wait delays other jobs' outcomes, and a shutdown.
 _REFUND_LOCK_TIMEOUT: Final = "2s"
 
 
@@ -107,18 +107,18 @@ def admit_by_limits(
     """
     lock = ("gates/lock_gates", _lock_params((entry.gate for entry in entries), timeout))
     rows = run_after_lock(connection, lock, "gates/take_permits", _permit_params(entries, now))
-    asked = {(entry.id, entry.gate): entry for entry in entries}
+    entries_by_job_and_gate = {(entry.id, entry.gate): entry for entry in entries}
     refusals = []
     for job_id, gate, cost, has_row, paid_at in rows:
         if paid_at is None:
             refusals.append(Refusal(job_id, gate, cost, has_row))
         else:
-            asked[job_id, gate].payment = RateLimitPayment(gate, paid_at, cost)
+            entries_by_job_and_gate[job_id, gate].payment = RateLimitPayment(gate, paid_at, cost)
     return refusals
 
 
 def refund_uses(connection: psycopg.Connection[Any], payments: Sequence[RateLimitPayment]) -> None:
-    """Give payments back to their rate limits. The caller must never repeat one."""
+    """Refund payments to their rate limits. The caller must never refund a payment twice."""
     gates = [payment.gate for payment in payments]
     params = {
         "gates": gates,
@@ -132,8 +132,12 @@ def refund_uses(connection: psycopg.Connection[Any], payments: Sequence[RateLimi
 def skip_tenants(
     connection: psycopg.Connection[Any], unused: Sequence[tuple[JobId, str]]
 ) -> set[str]:
-    """End the turns that these jobs haven't used at these gates. Return where a turn has ended."""
-    ids, gates = bigints(job_id for job_id, _ in unused), [gate for _, gate in unused]
+    """End the turns of tenants whose unblocked jobs haven't started.
+
+    ``unused`` pairs each such job with its gate. Return the gates at which a turn has ended.
+    """
+    ids = bigints(job_id for job_id, _ in unused)
+    gates = [gate for _, gate in unused]
     lock = ("gates/lock_gates", _lock_params(gates, _SKIP_LOCK_TIMEOUT))
     try:
         rows = run_after_lock(connection, lock, "gates/skip_tenants", {"ids": ids, "gates": gates})

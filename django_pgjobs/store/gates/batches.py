@@ -49,7 +49,7 @@ def hold_batch(connection: Executor, batch_id: int) -> None:
 def join_batch(
     connection: Executor, batch_id: int, ids: Sequence[JobId], *, is_new: bool = False
 ) -> list[Membership]:
-    """Make new jobs members of a batch. One that ``is_new`` was created in this transaction."""
+    """Add new jobs to a batch. ``is_new`` means that this transaction has created the batch."""
     params = {"batch_id": batch_id, "ids": bigints(ids)}
     rows = run(connection, "dependencies/join_batch", params)
     may_have_ended = any(was_idle and problem != "unknown" for _, problem, was_idle in rows)
@@ -66,7 +66,7 @@ def read_members_since(connection: Executor, batch_id: int) -> datetime | None:
 
 
 def has_batch_ended(connection: Executor, batch_id: int, *, joined: int) -> bool:
-    """Return whether a batch has other members than the ``joined`` new ones, all finished."""
+    """Return whether a batch has members besides the ``joined`` new ones, and all are finished."""
     since = read_members_since(connection, batch_id)
     params = {"batch_id": batch_id, "count": joined, "since": since}
     return bool(fetch_value(connection, "dependencies/has_batch_ended", params))
@@ -84,7 +84,7 @@ def keep_outsiders(connection: Executor, batch_id: int, ids: Iterable[JobId]) ->
 
 
 def read_outsiders(connection: Executor, ids: Iterable[int]) -> list[OutsideMembers]:
-    """Return outside jobs that count for batches."""
+    """Return the existing jobs that count toward these batches; see ``keep_outsiders``."""
     return fetch_rows(
         connection, "dependencies/read_outsiders", {"ids": bigints(ids)}, OutsideMembers
     )
@@ -103,7 +103,7 @@ def count_batch(connection: Executor, batch_id: int) -> BatchProgress:
 def keep_members(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> None:
-    """Save members' outcomes before they are dropped."""
+    """Save the outcomes of batch members whose history partition is about to be dropped."""
     execute(connection, "dependencies/keep_members", {"starts_at": starts_at, "ends_at": ends_at})
 
 

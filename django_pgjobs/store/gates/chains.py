@@ -24,5 +24,5 @@ def list_chain(connection: Executor, job_id: int, *, limit: int) -> list[ChainLi
 
 
 def list_affected(connection: Executor, ids: list[int], *, limit: int) -> list[tuple[int, bool]]:
-    """Return the jobs that wait for these."""
+    """Return each job that waits for these, and whether their failure would cancel it."""
     return run(connection, "dependencies/list_affected", {"ids": bigints(ids), "limit": limit})

@@ -33,8 +33,12 @@ class Dependency:
     wants: str
 
     def stricter(self, other: Dependency) -> Dependency:
-        """Return which of two dependencies on one parent counts: success, failure, then end."""
-        return max(self, other, key=lambda one: one.wants)
+        """Return the stricter of two dependencies on one parent.
+
+        Success is stricter than failure, which is stricter than end.
+        """
+        # The alphabetical order of the three words is also their order of strictness.
+        return max(self, other, key=lambda dependency: dependency.wants)
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +57,8 @@ class ResolvedJob:
         queue_name: its queue, if it was unblocked.
         gate: its next gate, if it is still blocked.
         reason: the reason, if it has to be cancelled.
-        needs_lock: a redrive could change its fate, so it is decided after begin_cancellations.
-        is_unneeded: its cancellation is no failure.
+        needs_lock: a redrive could still save it, so it is decided after begin_cancellations.
+        is_unneeded: its cancellation doesn't count as a failure.
         cause_id: the job or batch that the reason names.
     """
 
@@ -104,7 +108,7 @@ class EndedParent:
 class BatchProgress:
     """The number of jobs in a batch that are unfinished, and that are in each final state.
 
-    ``unneeded`` counts those of the cancelled jobs that are no failure: fallbacks that had no
+    ``unneeded`` counts those of the cancelled jobs that aren't failures: fallbacks that had no
     reason to run, and the jobs after them.
     """
 
@@ -135,31 +139,31 @@ def id_of(gate: str) -> int:
 
 
 def add_dependencies(
-    connection: Executor, wanted: Iterable[tuple[JobId, Dependency]]
+    connection: Executor, dependencies: Iterable[tuple[JobId, Dependency]]
 ) -> list[AddedDependency]:
     """Block new jobs until their parents finish."""
-    pairs = list(wanted)
+    pairs = list(dependencies)
     params = {
         "job_ids": [job_id for job_id, _ in pairs],
-        "parent_ids": [one.parent_id for _, one in pairs],
-        "is_batch": [one.is_batch for _, one in pairs],
-        "wants": [one.wants for _, one in pairs],
+        "parent_ids": [dependency.parent_id for _, dependency in pairs],
+        "is_batch": [dependency.is_batch for _, dependency in pairs],
+        "wants": [dependency.wants for _, dependency in pairs],
     }
     return fetch_rows(connection, "dependencies/add_dependencies", params, AddedDependency)
 
 
 def hold_jobs(connection: Executor, ids: Sequence[JobId]) -> list[str]:
-    """Block redriven jobs that have parents; return gates."""
+    """Block redriven jobs that have parents; return the gates at which they wait."""
     return fetch_values(connection, "dependencies/hold_jobs", {"ids": bigints(ids)})
 
 
 def hold_dependents(connection: Executor, ids: Sequence[JobId]) -> list[str]:
-    """Make jobs wait for redriven ones; return gates."""
+    """Block the dependents of redriven jobs again; return the gates to check after the commit."""
     return fetch_values(connection, "dependencies/hold_dependents", {"ids": bigints(ids)})
 
 
 def watch_jobs(connection: Executor, ids: Sequence[int]) -> list[JobId]:
-    """Mark jobs as having dependents; return locked ones."""
+    """Mark jobs as having dependents; return those that another session has locked."""
     return fetch_values(connection, "dependencies/watch_jobs", {"ids": bigints(ids)})
 
 
@@ -173,13 +177,17 @@ def resolve_dependents(
     connection: Executor, gates: Iterable[str], *, is_locked: bool = False
 ) -> list[ResolvedJob]:
     """Advance jobs whose parents have finished."""
-    wanted = sorted(set(gates))
-    params = {"gates": wanted, "ids": bigints(map(id_of, wanted)), "is_locked": is_locked}
+    unique_gates = sorted(set(gates))
+    params = {
+        "gates": unique_gates,
+        "ids": bigints(map(id_of, unique_gates)),
+        "is_locked": is_locked,
+    }
     return fetch_rows(connection, "dependencies/resolve_dependents", params, ResolvedJob)
 
 
 def find_unsettled(connection: Executor, gates: Sequence[str]) -> list[str]:
-    """Return the gates that need another check."""
+    """Return the gates of the jobs and batches whose dependents no worker is going to unblock."""
     params = {"gates": list(gates), "ids": bigints(map(id_of, gates))}
     return fetch_values(connection, "dependencies/find_unsettled", params)
 
@@ -213,25 +221,31 @@ def find_dependents(
 def find_unmet(
     connection: Executor, ids: Iterable[int], *, manual: bool = False
 ) -> dict[JobId, JobId | None]:
-    """Map jobs that can't run to the job that failed."""
+    """Map each job that would be cancelled right after a redrive to the parent that failed."""
     return dict(
         run(connection, "dependencies/find_unmet", {"ids": bigints(ids), "manual": manual})
     )
 
 
 def find_busy_fallbacks(connection: Executor, ids: Iterable[int]) -> dict[JobId, JobId]:
-    """Map jobs to a fallback that is under way."""
+    """Map each job that can't be redriven to the fallback that is doing its work."""
     return dict(run(connection, "dependencies/find_busy_fallbacks", {"ids": bigints(ids)}))
 
 
 def lock_fallbacks(connection: Executor, ids: Iterable[int], *, caller: int | None) -> set[JobId]:
-    """Return the jobs whose fallbacks can't be held."""
+    """Lock the fallbacks of jobs before a redrive, so that no worker claims them.
+
+    Return the jobs that can't be redriven, because a fallback is under way or already locked.
+    """
     params = {"ids": bigints(ids), "caller": caller}
     return set(fetch_values(connection, "dependencies/lock_fallbacks", params))
 
 
 def find_contended(connection: Executor, ids: Iterable[int]) -> dict[JobId, bool]:
-    """Map missed jobs to whether to await a redrive."""
+    """Return the jobs that a cancellation has missed because another session had locked them.
+
+    Each maps to True if it is a dependent, and another session has a redrive open.
+    """
     return dict(run(connection, "dependencies/find_contended", {"ids": bigints(ids)}))
 
 
@@ -245,7 +259,7 @@ def read_parents(connection: Executor, job_id: int) -> list[EndedParent]:
 def keep_parents(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> int:
-    """Save parents' outcomes before they are dropped."""
+    """Save the outcomes of parent jobs whose history partition is about to be dropped."""
     params = {"starts_at": starts_at, "ends_at": ends_at}
     return len(fetch_values(connection, "dependencies/keep_parents", params))
 

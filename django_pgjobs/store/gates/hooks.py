@@ -45,11 +45,11 @@ def declare_hooks(connection: Executor, hooks: Iterable[DeclaredHook]) -> None:
 
 
 def declare_task_hooks(connection: Executor, ids: Iterable[JobId]) -> None:
-    """Give unknown Celery tasks their hook."""
+    """Store the hook of Celery tasks for those of these jobs that no worker has declared."""
     execute(connection, "administer/declare_task_hooks", {"ids": list(ids)})
 
 
 def find_hook_jobs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
-    """Map the hook jobs of these failed jobs to them."""
+    """Map the id of each ``on_failure`` job of these jobs to the id of the job that failed."""
     rows = run(connection, "administer/find_hook_jobs", {"ids": list(ids)})
     return {row[0]: row[1] for row in rows}

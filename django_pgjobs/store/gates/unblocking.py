@@ -109,7 +109,7 @@ def sweep_schedules(connection: Executor, gates: Iterable[str]) -> list[str]:
 
 
 def release_tickets(connection: Executor, gates: Iterable[str]) -> None:
-    """Free the permits that are set aside for unblocked jobs."""
+    """Free the permits that are reserved for unblocked jobs that no worker is claiming."""
     execute(connection, "gates/release_tickets", {"gates": list(gates)})
 
 

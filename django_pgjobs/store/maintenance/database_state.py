@@ -126,8 +126,8 @@ class ServerState:
         """Return the state from the results of ``inspect_server`` and ``inspect_tables``."""
         parts = {
             "age": age,
-            "open": [_build(OpenTransaction, found, "since") for found in facts["open"]],
-            "blockers": [_build(Blocker, found, "since") for found in facts["blockers"]],
+            "open": [_build(OpenTransaction, fact, "since") for fact in facts["open"]],
+            "blockers": [_build(Blocker, fact, "since") for fact in facts["blockers"]],
             "unused_slots": [_build(UnusedSlot, slot) for slot in facts["unused_slots"]],
             "connections": _build(Connections, facts["connections"]),
         }
@@ -145,7 +145,7 @@ class DatabaseState(ServerState):
         without_default: the history tables that lack a DEFAULT partition.
         invalid_indexes: the indexes that are marked invalid, so that no query uses them.
         payload_bytes: the 95th percentile of argument size among the newest 1,000 jobs.
-        large_defaults: those whose DEFAULT partition keeps its rows until they expire.
+        large_defaults: the tables whose DEFAULT partition keeps its rows until they expire.
         exposed_partitions: the partitions that lack their parent's row-level security.
     """
 
@@ -173,8 +173,8 @@ def inspect_tables(connection: Executor, *, days_ahead: int) -> dict[str, Any]:
 
 def has_tenants(connection: Executor) -> bool:
     """Return whether the project uses tenants."""
-    ((found,),) = run(connection, "observe/has_tenants", {})
-    return bool(found)
+    ((uses_tenants,),) = run(connection, "observe/has_tenants", {})
+    return bool(uses_tenants)
 
 
 def write_database_state(connection: Executor, facts: dict[str, Any]) -> None:

@@ -9,7 +9,7 @@ from typing import Final
 
 from ..execute import Executor, JobId, execute, fetch_rows, fetch_values, run
 
-#: As many as the health check compares a running job with.
+#: How many run times are kept. The health check compares a running job with this many.
 RUN_TIMES_KEPT: Final = 100
 
 
@@ -29,13 +29,13 @@ def list_finished_names(connection: Executor, *, after: str, limit: int) -> list
 
 
 def keep_runs(connection: Executor, ids: Sequence[JobId]) -> list[EndedMember]:
-    """Save what readers need to know of jobs that are about to be deleted."""
+    """Save what schedules, redrives and the health check need of jobs about to be deleted."""
     params = {"ids": list(ids), "most": RUN_TIMES_KEPT}
     return fetch_rows(connection, "maintain/keep_runs", params, EndedMember)
 
 
 def date_outcomes(connection: Executor, members: Sequence[EndedMember]) -> None:
-    """Save when deleted members finished with their batches."""
+    """Add the finish times of deleted jobs to the outcomes that are saved for their batches."""
     if not members:
         return
     params = {
@@ -47,10 +47,10 @@ def date_outcomes(connection: Executor, members: Sequence[EndedMember]) -> None:
 
 
 def list_deleted_fallbacks(connection: Executor, ids: Collection[int]) -> dict[int, int]:
-    """Return a fallback that had started and was deleted early, by the id of its job or batch."""
+    """Map failed jobs and batches to a fallback that had started and was deleted early."""
     return dict(run(connection, "administer/list_deleted_fallbacks", {"ids": list(ids)}))
 
 
 def prune_kept_runs(connection: Executor, *, retention: timedelta, limit: int) -> None:
-    """Delete what ``keep_runs`` saved of jobs that the history would no longer have either."""
+    """Delete what ``keep_runs`` saved of jobs that finished before the retention period."""
     execute(connection, "maintain/prune_kept_runs", {"retention": retention, "limit": limit})

@@ -64,7 +64,10 @@ class Restamped(list[JobId]):
         self._is_full = len(strays) >= limit
 
     def may_have_left_rows(self, *, below: int) -> bool:
-        """Return whether the scan has skipped a row below an epoch, or may have stopped there."""
+        """Return whether rows may remain in epochs before ``below``.
+
+        The scan may have skipped such a row, or reached its limit among them.
+        """
         older = [stray for stray in self._strays if stray.epoch < below]
         return any(self._is_full or not stray.is_moved for stray in older)
 
@@ -107,17 +110,17 @@ def list_claims(connection: Executor) -> frozenset[str]:
 
 
 def raise_epoch_low(connection: Executor, *, epoch: int) -> bool:
-    """Drop the epochs before ``epoch`` if they are empty; return success."""
+    """Let claims skip the epochs before ``epoch`` if they are empty; return whether they were."""
     return bool(fetch_values(connection, "epochs/raise_epoch_low", {"epoch": epoch}))
 
 
 def raise_running_epoch_low(connection: Executor, *, epoch: int) -> bool:
-    """Drop the epochs of running rows before ``epoch`` if they are empty; return success."""
+    """Like ``raise_epoch_low``, for the epochs of running rows."""
     return bool(fetch_values(connection, "epochs/raise_running_epoch_low", {"epoch": epoch}))
 
 
 def write_floors(connection: Executor, *, epoch: int) -> Floors:
-    """Keep the epochs before ``epoch``."""
+    """Keep the epochs before ``epoch``, and record where each tenant's rows start in them."""
     return fetch_row(connection, "epochs/write_floors", {"epoch": epoch}, Floors)
 
 

@@ -1,4 +1,4 @@
-"""The outbox events that have died of age."""
+"""The outbox events that are dead because they weren't delivered in time."""
 
 from __future__ import annotations
 
@@ -16,5 +16,5 @@ class ExpiredEvent(ReapedAttempt):
 
 
 def list_expired_events(connection: Executor, ids: list[JobId]) -> list[ExpiredEvent]:
-    """Describe the events that have just died of age."""
+    """Describe the events that ``expire_retries`` has just made dead."""
     return fetch_rows(connection, "maintain/list_expired_events", {"ids": ids}, ExpiredEvent)

@@ -67,7 +67,7 @@ def list_covered_periods(connection: psycopg.Connection[Any], *, table: str) -> 
 def review_id_ranges(
     connection: Executor, *, now: datetime, most: int, limit: int
 ) -> list[Partition]:
-    """Return the newest partitions that are due to be measured."""
+    """Delete the id ranges of expired partitions; return the newest partitions to measure."""
     params = {"now": now, "most": most, "limit": limit}
     return fetch_rows(connection, "partitions/review_id_ranges", params, Partition)
 
@@ -84,7 +84,7 @@ def find_default(connection: psycopg.Connection[Any], *, table: str) -> str | No
 
 
 def list_publications(connection: Executor) -> list[str]:
-    """Return publications that new partitions break."""
+    """Return the publications whose subscribers would break on a new history partition."""
     return fetch_values(connection, "observe/list_publications", {})
 
 
@@ -190,12 +190,12 @@ def create_partition(
         psycopg.errors.DuplicateTable: a table with that name exists but is not attached.
         psycopg.errors.LockNotAvailable: a reader blocked it for ``lock_timeout``.
     """
-    names = _names(connection, table, day)
+    names = _ddl_placeholders(connection, table, day)
     with _ddl_cursor(connection, lock_timeout) as cursor:
-        hold = (_HOLD,) if has_begun else ()
+        lock_parent = (_LOCK_PARENT,) if has_begun else ()
         has_default = find_default(connection, table=table) is not None
         attach = (*_TAKE_OUT, *_ATTACH, *_PUT_BACK) if has_default else _ATTACH
-        for command in (_CREATE, _BOUND, *hold, *attach):
+        for command in (_CREATE, _BOUND, *lock_parent, *attach):
             cursor.execute(sql.SQL(command).format(**names))
         _match_parent(connection, table, names["partition"])
     return partition_for(table, day).name
@@ -213,7 +213,7 @@ def remove_default_day(
 
     With ``archives``, they end up in a table like the one that ``detach_partition`` leaves.
     """
-    names = _names(connection, table, day)
+    names = _ddl_placeholders(connection, table, day)
     delete = f"{_DELETE_DAY} AND ctid >= {{first}}::tid AND ctid < {{last}}::tid"
     with _ddl_cursor(connection, lock_timeout) as cursor:
         if archives:
@@ -222,7 +222,8 @@ def remove_default_day(
             delete = f"WITH old AS ({delete} RETURNING *) INSERT INTO {{partition}} TABLE old"
         ((pages,),) = cursor.execute(_COUNT_PAGES, [find_default(connection, table=table)])
         for page in range(0, pages, _PAGES_AT_ONCE):
-            first, last = f"({page},0)", f"({page + _PAGES_AT_ONCE},0)"
+            first = f"({page},0)"
+            last = f"({page + _PAGES_AT_ONCE},0)"
             cursor.execute(sql.SQL(delete).format(first=first, last=last, **names))
         if archives:
             _rename_to_archive(connection, Partition(names["partition"].as_string(), None, None))
@@ -234,9 +235,14 @@ def partition_for(table: str, day: date) -> Partition:
     return Partition(f"{table}_{day:%Y%m%d}", starts_at, starts_at + timedelta(days=1))
 
 
-def _names(connection: psycopg.Connection[Any], table: str, day: date) -> dict[str, Any]:
-    partition, schema = partition_for(table, day), find_schema(connection, table=table)
-    starts_at, ends_at = str(partition.starts_at), str(partition.ends_at)
+def _ddl_placeholders(
+    connection: psycopg.Connection[Any], table: str, day: date
+) -> dict[str, Any]:
+    """Return the values of the placeholders in the commands at the end of this module."""
+    partition = partition_for(table, day)
+    schema = find_schema(connection, table=table)
+    starts_at = str(partition.starts_at)
+    ends_at = str(partition.ends_at)
     return {
         "parent": sql.Identifier(schema, table),
         "default": sql.SQL(find_default(connection, table=table) or ""),
@@ -250,7 +256,7 @@ def _names(connection: psycopg.Connection[Any], table: str, day: date) -> dict[s
 
 
 def list_exposed(connection: Executor, *, table: str) -> list[str]:
-    """Return the partitions that need protection."""
+    """Return the partitions of ``table`` that lack its row-level security."""
     return fetch_values(connection, "partitions/list_exposed", {"table_name": table})
 
 
@@ -308,8 +314,9 @@ def detach_partition(
 
 
 def _rename_to_archive(connection: psycopg.Connection[Any], partition: Partition) -> None:
-    old, new = sql.SQL(partition.name), sql.Identifier(name_archive(connection, partition))
-    connection.execute(sql.SQL("ALTER TABLE {} RENAME TO {}").format(old, new))
+    old_name = sql.SQL(partition.name)
+    new_name = sql.Identifier(name_archive(connection, partition))
+    connection.execute(sql.SQL("ALTER TABLE {} RENAME TO {}").format(old_name, new_name))
 
 
 # LIKE copies the CHECK constraints; the primary key and the indexes come with ATTACH.
@@ -323,7 +330,7 @@ _DELETE_DAY: Final = "DELETE FROM {default} WHERE {is_of_day}"
 _COUNT_PAGES: Final = "SELECT pg_relation_size(%s::regclass) / current_setting('block_size')::int"
 _HAS_ROW_SECURITY: Final = "SELECT 1 FROM pg_class WHERE oid = %s::regclass AND relrowsecurity"
 _PROTECT: Final = sql.SQL("ALTER TABLE {} ENABLE ROW LEVEL SECURITY")
-_HOLD: Final = "LOCK TABLE ONLY {parent} IN ACCESS EXCLUSIVE MODE"
+_LOCK_PARENT: Final = "LOCK TABLE ONLY {parent} IN ACCESS EXCLUSIVE MODE"
 # Insert the rows after ATTACH. Before it, logical replication would send them as rows of a table
 # that the subscriber does not have, even with publish_via_partition_root.
 _TAKE_OUT: Final = (
@@ -352,9 +359,9 @@ def _match_parent(
     """Give a new partition the parent's row-level security, and its owner, who runs migrations."""
     if connection.execute(_HAS_ROW_SECURITY, [table]).fetchall():
         connection.execute(_PROTECT.format(partition))
-    if tables := read_schema_owner(connection):
+    if schema_owner := read_schema_owner(connection):
         command = sql.SQL("ALTER TABLE {} OWNER TO {}")
-        connection.execute(command.format(partition, sql.Identifier(tables.owner)))
+        connection.execute(command.format(partition, sql.Identifier(schema_owner.owner)))
 
 
 @contextmanager

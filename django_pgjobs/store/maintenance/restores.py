@@ -10,7 +10,7 @@ from ..execute import Executor, execute, execute_alone, fetch_values, run
 
 
 def list_partition_keys(connection: Executor) -> list[tuple[str, str, str]]:
-    """Return each key's schema, partition and name."""
+    """Return the schema, partition and name of each history partition's primary key."""
     return run(connection, "partitions/list_partition_keys", {})
 
 

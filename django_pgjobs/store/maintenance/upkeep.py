@@ -87,12 +87,12 @@ def list_expiring_leases(connection: Executor, *, by: datetime) -> list[JobId]:
 
 
 def record_reaper_run(connection: Executor, *, at: datetime) -> None:
-    """Store the time of a run."""
+    """Store when the reaper last ran."""
     execute(connection, "maintain/record_reaper_run", {"at": at})
 
 
 def read_reaper_run(connection: Executor) -> datetime | None:
-    """Return the time of the last run, if known."""
+    """Return when the reaper last ran, if known."""
     return next(iter(fetch_values(connection, "maintain/read_reaper_run", {})), None)
 
 
@@ -108,7 +108,7 @@ def expire_jobs(connection: Executor, *, limit: int, now: datetime | None = None
 
 
 def take_leadership(connection: Executor, *, name: str, leader_id: str, term: timedelta) -> bool:
-    """Acquire or renew leadership; return success."""
+    """Acquire or renew leadership; return whether this process is the leader."""
     params = {"name": name, "leader_id": leader_id, "term": term}
     return bool(fetch_values(connection, "maintain/take_leadership", params))
 
@@ -173,7 +173,7 @@ def delete_lost_workers(connection: Executor, *, lost_after: timedelta) -> list[
 def lock_old_history_of_queue(
     connection: Executor, queue: str, *, retention: timedelta, limit: int
 ) -> list[JobId]:
-    """Lock jobs that are past their retention."""
+    """Lock the finished jobs of a queue that are past its retention period."""
     params = {"queue": queue, "retention": retention, "limit": limit}
     return fetch_values(connection, "maintain/lock_old_history_of_queue", params)
 
@@ -181,7 +181,7 @@ def lock_old_history_of_queue(
 def lock_old_history_of_job(
     connection: Executor, job_name: str, *, retention: timedelta, limit: int
 ) -> list[JobId]:
-    """Lock jobs that are past their retention."""
+    """Lock the finished jobs with one name that are past its retention period."""
     params = {"job_name": job_name, "retention": retention, "limit": limit}
     return fetch_values(connection, "maintain/lock_old_history_of_job", params)
 
@@ -195,7 +195,7 @@ def lock_old_successes(
 
 
 def lock_expired_history(connection: Executor, *, retention: timedelta, limit: int) -> list[JobId]:
-    """Lock jobs that are past their retention."""
+    """Lock the finished jobs that are past the global retention period."""
     params = {"retention": retention, "limit": limit}
     return fetch_values(connection, "maintain/lock_expired_history", params)
 
@@ -203,5 +203,5 @@ def lock_expired_history(connection: Executor, *, retention: timedelta, limit: i
 def find_maintenance_work(
     connection: Executor, last: LastResult | None = None
 ) -> list[tuple[str, bool, str | None]]:
-    """Return what each service may have to do."""
+    """Return each service, whether it may have work, and a mark that changes with its work."""
     return poll(connection, "maintain/find_maintenance_work", last or LastResult())

@@ -25,7 +25,7 @@ PERIOD: Final = timedelta(days=1)
 #: How many dead jobs are read to find those that aren't webhooks to customers.
 DEAD_EXAMINED: Final = 100_000
 
-#: If there are more, how long reading them all may take.
+#: How long ``search_all_dead_jobs`` may take, if there are more dead jobs than that.
 _SEARCH_TIMEOUT: Final = "2s"
 
 
@@ -39,8 +39,10 @@ class DeadJobs:
         last_age: the time since the last of them died.
         is_redrivable: False if each was erased or superseded, or a completed job holds its key.
         has_more: the bound was reached.
-        is_further_cause: they are events that died of age, after others did with another error.
-        repeating: how many would only raise a step's recorded failure again, as ``repeating_id``.
+        is_further_cause: they are expired outbox events, and others expired first with a
+            different error.
+        repeating: how many would only raise a step's recorded failure again after a redrive.
+        repeating_id: one of those jobs.
         repeats_call: a redrive would call a step again that may have succeeded.
         is_grouped: some are in a group, as an event with a key is.
     """
@@ -127,10 +129,10 @@ def list_dead_jobs(
     now: datetime | None = None,
 ) -> list[DeadJobs]:
     """Return the recently dead jobs, grouped by error."""
-    only = None if tenants is None else list(tenants)
+    tenant_ids = None if tenants is None else list(tenants)
     params = {
         "since": (now or read_now(connection)) - within,
-        "tenants": only,
+        "tenants": tenant_ids,
         "most": most,
         "examined": None if examines_all else DEAD_EXAMINED,
         "limit": limit,
@@ -154,10 +156,10 @@ def search_all_dead_jobs(
 
 
 def has_unchecked_dead_jobs(
-    connection: Executor, found: Collection[DeadJobs], *, since: datetime
+    connection: Executor, groups: Collection[DeadJobs], *, since: datetime
 ) -> bool:
-    """Return whether ``list_dead_jobs`` may have missed jobs, although ``found`` looks whole."""
-    if any(jobs.has_more for jobs in found):
+    """Return whether ``list_dead_jobs`` may have missed jobs, although no group says so."""
+    if any(jobs.has_more for jobs in groups):
         return False
     return count_unexpected_deaths(connection, since=since, most=DEAD_EXAMINED) >= DEAD_EXAMINED
 
@@ -255,5 +257,5 @@ def unmute_error(connection: Executor, fingerprint: str) -> bool:
 
 
 def list_muted_errors(connection: Executor, *, release: str) -> dict[str, int]:
-    """Return each group's dead jobs when it was muted."""
+    """Map each muted fingerprint to how many jobs died with it in the day before it was muted."""
     return dict(run(connection, "observe/list_muted_errors", {"release": release}))

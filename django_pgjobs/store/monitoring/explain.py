@@ -36,12 +36,12 @@ def explain(
 ) -> dict[str, Any]:
     """Return the plan of a statement without executing it. Missing ``values`` are null."""
     text = statement(name)
-    wanted = {key: values.get(key) for key in PLACEHOLDER.findall(text) if key}
+    params = {key: values.get(key) for key in PLACEHOLDER.findall(text) if key}
     # EXPLAIN does not accept server-side parameters.
     cursor = psycopg.ClientCursor(connection)
     # Behind a pooler, only a transaction has the role and the planner settings of a worker.
     with connection.transaction():
-        cursor.execute(f"EXPLAIN (FORMAT JSON) {text}", wanted)
+        cursor.execute(f"EXPLAIN (FORMAT JSON) {text}", params)
     ((plans,),) = cursor.fetchall()
     plan: dict[str, Any] = plans[0]["Plan"]
     return plan
@@ -54,5 +54,5 @@ def psql_scripts() -> dict[str, str]:
 
 def _psql_script(text: str) -> str:
     variables = [f"\\set {key} NULL\n" for key in dict.fromkeys(PLACEHOLDER.findall(text)) if key]
-    body = PLACEHOLDER.sub(lambda found: f"(:{found[1]})" if found[1] else "%", text)
+    body = PLACEHOLDER.sub(lambda match: f"(:{match[1]})" if match[1] else "%", text)
     return f"{''.join(variables)}EXPLAIN\n{body};"

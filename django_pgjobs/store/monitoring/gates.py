@@ -61,8 +61,8 @@ def count_waiting(connection: Executor, *, limit: int) -> list[HeldJobs]:
 def read_limit_capacity(connection: Executor, gate: str, *, spare: int) -> LimitCapacity | None:
     """Return the free capacity of a limit."""
     params = {"gate": gate, "spare": spare}
-    found = fetch_rows(connection, "observe/read_limit_capacity", params, LimitCapacity)
-    return found[0] if found else None
+    rows = fetch_rows(connection, "observe/read_limit_capacity", params, LimitCapacity)
+    return rows[0] if rows else None
 
 
 def find_job_ahead(
@@ -70,8 +70,8 @@ def find_job_ahead(
 ) -> JobId | None:
     """Return the job that these jobs wait behind at a limit that has room for them."""
     params = {"gate": gate, "tenant_id": tenant_id, "job_name": job_name}
-    found: JobId | None = fetch_value(connection, "observe/find_job_ahead", params)
-    return found
+    job_id: JobId | None = fetch_value(connection, "observe/find_job_ahead", params)
+    return job_id
 
 
 def list_exhausted_limits(connection: Executor, *, walked: int) -> list[ExhaustedLimit]:
@@ -82,5 +82,5 @@ def list_exhausted_limits(connection: Executor, *, walked: int) -> list[Exhauste
 
 def find_next_of_group(connection: Executor, gate: str) -> JobId | None:
     """Return the job that is first in a group."""
-    found = fetch_values(connection, "observe/find_next_of_group", {"gate": gate})
-    return found[0] if found else None
+    job_ids = fetch_values(connection, "observe/find_next_of_group", {"gate": gate})
+    return job_ids[0] if job_ids else None

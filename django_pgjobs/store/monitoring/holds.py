@@ -46,7 +46,7 @@ def list_holds(
     counted: int,
     most: int,
 ) -> list[StoredHold]:
-    """Return the pauses, and the caps that have late jobs."""
+    """Return all pauses, and the caps whose blocked or pending jobs are late."""
     params = {
         "waiting_gates": sorted(waiting_gates),
         "late_gates": sorted(late_gates),

@@ -77,15 +77,15 @@ class RunningQuery:
 
 def find_locker(connection: Executor, job_id: int) -> Locker | None:
     """Return the session that has locked a job's row."""
-    found = fetch_rows(connection, "observe/find_locker", {"job_id": job_id}, Locker)
-    return found[0] if found else None
+    lockers = fetch_rows(connection, "observe/find_locker", {"job_id": job_id}, Locker)
+    return lockers[0] if lockers else None
 
 
 def find_lock_holder(connection: Executor, job_id: int) -> Locker | None:
     """Return the session whose lock a job's handler is waiting for."""
     params = {"job_id": job_id, "prefix": JOB_COMMENT, "waited": LOCK_WAIT}
-    found = fetch_rows(connection, "observe/find_lock_holder", params, Locker)
-    return found[0] if found else None
+    lockers = fetch_rows(connection, "observe/find_lock_holder", params, Locker)
+    return lockers[0] if lockers else None
 
 
 def list_caps(connection: Executor, tenant_ids: Collection[int]) -> list[TenantCap]:
@@ -116,8 +116,8 @@ def read_usual_times(
         return {}
     since = None if within is None else read_now(connection) - within
     params = {"names": sorted(names), "most": most, "since": since}
-    found = fetch_rows(connection, "observe/read_usual_times", params, UsualTime)
-    return {usual.job_name: usual for usual in found}
+    usual_times = fetch_rows(connection, "observe/read_usual_times", params, UsualTime)
+    return {usual.job_name: usual for usual in usual_times}
 
 
 def comment_of(job_id: int) -> str:
@@ -128,5 +128,5 @@ def comment_of(job_id: int) -> str:
 def find_query(connection: Executor, job_id: int) -> RunningQuery | None:
     """Return the query of a job's handler."""
     params = {"comment": comment_of(job_id)}
-    found = fetch_rows(connection, "observe/find_query", params, RunningQuery)
-    return found[0] if found else None
+    queries = fetch_rows(connection, "observe/find_query", params, RunningQuery)
+    return queries[0] if queries else None

@@ -35,7 +35,7 @@ class WorkerRow:
     Attributes:
         memory_bytes: the resident memory of the worker's main process.
         is_draining: an operator has told it to stop claiming jobs.
-        is_unresponsive: it is unresponsive, having missed several heartbeats.
+        is_unresponsive: it has missed several heartbeats.
         job_names: the names of its running jobs, the most frequent first.
         job_counts: how many jobs it runs of each name.
         leases_end: when its last lease expires. A dead worker's jobs are requeued by then.
@@ -249,7 +249,9 @@ def list_tenants(
     with_blocked: bool = False,
     waiting: int = 0,
 ) -> list[TenantRow]:
-    """Return the tenants with jobs, longest waiting first, and retries among ``waiting`` jobs.
+    """Return the tenants that have jobs, the longest waiting first.
+
+    Their retries are counted among at most ``waiting`` waiting jobs.
 
     Workers keep no per-tenant statistics, because there can be millions of tenants. Rates and
     times come from each tenant's latest jobs in the history.
@@ -322,12 +324,16 @@ def find_open_batches(
 
 
 def list_batches(
-    connection: Executor, made: Mapping[int, datetime], *, counted: int
+    connection: Executor, creation_times: Mapping[int, datetime], *, counted: int
 ) -> list[BatchRow]:
-    """Return the progress of batches, given creation times."""
-    if not made:
+    """Return the progress of the batches whose ids are the keys of ``creation_times``."""
+    if not creation_times:
         return []
-    params = {"ids": list(made), "counted": counted, "since": min(made.values()) - CLOCK_SKEW}
+    params = {
+        "ids": list(creation_times),
+        "counted": counted,
+        "since": min(creation_times.values()) - CLOCK_SKEW,
+    }
     return fetch_rows(connection, "observe/list_batches", params, BatchRow)
 
 

@@ -55,7 +55,7 @@ class QueueState:
 
     @property
     def is_busy(self) -> bool:
-        """Whether half of the slots are taken, now or at the last heartbeats."""
+        """Whether at least half of the slots are taken, now or at the last heartbeats."""
         # Even a saturated worker has slots that are between two jobs at any instant.
         return 2 * max(self.running, self.slots - self.free) >= self.slots
 
@@ -110,8 +110,8 @@ def read_waits(
     tenants: Collection[int] | None = None,
 ) -> list[QueueWait]:
     """Return the wait time of each queue."""
-    asked = None if tenants is None else list(tenants)
-    params = {"walked": walked, "only": queue, "tenants": asked}
+    tenant_ids = None if tenants is None else list(tenants)
+    params = {"walked": walked, "only": queue, "tenants": tenant_ids}
     return fetch_rows(connection, "observe/read_waits", params, QueueWait)
 
 

@@ -40,18 +40,21 @@ def find_drift(connection: psycopg.Connection[Any]) -> list[Drift]:
         psycopg.errors.InsufficientPrivilege: the role may not create a schema.
     """
     with connection.transaction(force_rollback=True):
-        ours = find_schema(connection, table="jobs_active")
-        found = {(one.kind, one.name): one.definition for one in read_schema(connection, ours)}
-        trial = f"pgjobs_{secrets.token_hex(8)}"
-        connection.execute(sql.SQL("CREATE SCHEMA {}").format(sql.Identifier(trial)))
-        _set_search_path(connection, trial)
+        our_schema = find_schema(connection, table="jobs_active")
+        definitions = {
+            (actual.kind, actual.name): actual.definition
+            for actual in read_schema(connection, our_schema)
+        }
+        scratch_schema = f"pgjobs_{secrets.token_hex(8)}"
+        connection.execute(sql.SQL("CREATE SCHEMA {}").format(sql.Identifier(scratch_schema)))
+        _set_search_path(connection, scratch_schema)
         for text in read_migrations():
             # A script cannot be prepared, and CONCURRENTLY is not allowed in a transaction.
             connection.execute(text.replace(" CONCURRENTLY", "").encode(), prepare=False)
         return [
-            Drift(wanted, found.get((wanted.kind, wanted.name)))
-            for wanted in read_schema(connection, trial)
-            if found.get((wanted.kind, wanted.name)) != wanted.definition
+            Drift(expected, definitions.get((expected.kind, expected.name)))
+            for expected in read_schema(connection, scratch_schema)
+            if definitions.get((expected.kind, expected.name)) != expected.definition
         ]
 
 

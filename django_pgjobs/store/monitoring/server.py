@@ -30,7 +30,7 @@ from ..maintenance.upkeep import read_clock
 
 ServerMode = Literal["writable", "read_only", "standby"]
 
-#: A smaller correction of the clock is over before anyone could react.
+#: If the clock is set back by less than this, the stall is over before anyone could react.
 _LEAST_JUMP: Final = timedelta(seconds=10)
 
 _SAMPLED: Final = 200
@@ -78,8 +78,8 @@ class ClockStall:
 
 def read_schema_owner(connection: Executor) -> SchemaOwner | None:
     """Return the schema and owner of the tables."""
-    found = fetch_rows(connection, "observe/read_schema_owner", {}, SchemaOwner)
-    return found[0] if found else None
+    owners = fetch_rows(connection, "observe/read_schema_owner", {}, SchemaOwner)
+    return owners[0] if owners else None
 
 
 def read_table_sizes(connection: Executor) -> list[TableSize]:
@@ -93,7 +93,7 @@ def read_connection_limits(connection: Executor) -> list[ConnectionLimit]:
 
 
 def can_reset_session(connection: Executor, *, pid: int) -> bool:
-    """Return whether a new session can be reset later."""
+    """Return whether DISCARD ALL would return a new session to its present state."""
     return bool(fetch_value(connection, "observe/can_reset_session", {"pid": pid}))
 
 
@@ -108,7 +108,7 @@ def has_table(connection: Executor, name: str) -> bool:
 
 
 def list_hidden_tables(connection: Executor, tables: Sequence[str]) -> list[str]:
-    """Return tables whose rows may be hidden."""
+    """Return the tables in which row-level security may hide rows from this role."""
     return fetch_values(connection, "observe/list_hidden_tables", {"tables": list(tables)})
 
 
@@ -124,7 +124,7 @@ def has_citus(connection: Executor) -> bool:
 
 
 def list_clock_stalls(connection: Executor, now: datetime) -> list[ClockStall]:
-    """Return what is waiting for the clock."""
+    """Return the schedules and jobs that have to wait because the server's clock was set back."""
     params = {"since": now + _LEAST_JUMP, "sampled": _SAMPLED}
     return fetch_rows(connection, "observe/list_clock_stalls", params, ClockStall)
 
@@ -174,9 +174,9 @@ def read_in_time(
         # The savepoint protects the caller's transaction from a timeout and from our settings.
         with read_only(wrapper), transaction.atomic(using=wrapper.alias):
             limit_run_time(wrapper, timeout=timeout, may_scan=may_scan)
-            found = read()
+            result = read()
             transaction.set_rollback(True, using=wrapper.alias)
-            return found
+            return result
     except DatabaseError as error:
         if _is_timeout(error):
             return None

@@ -35,7 +35,7 @@ LOST: Final = "lost"
 _RATE_OVER: Final = 5
 
 #: The value of each series of a QueueHistory in a minute that has no row.
-_NOTHING: Final = (0, 0, 0, 0, None)
+_MISSING_MINUTE: Final = (0, 0, 0, 0, None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,12 +65,12 @@ def add_statistics(
     ``release`` defaults to the one that the project names.
     """
     params = {
-        "kinds": [one.kind for one in statistics],
-        "queues": [one.queue_name for one in statistics],
-        "job_names": [one.job_name for one in statistics],
-        "bounds": [float(one.bound) for one in statistics],
-        "counts": [one.count for one in statistics],
-        "microseconds": [one.microseconds for one in statistics],
+        "kinds": [statistic.kind for statistic in statistics],
+        "queues": [statistic.queue_name for statistic in statistics],
+        "job_names": [statistic.job_name for statistic in statistics],
+        "bounds": [float(statistic.bound) for statistic in statistics],
+        "counts": [statistic.count for statistic in statistics],
+        "microseconds": [statistic.microseconds for statistic in statistics],
         "release": release or get_settings().current_release,
     }
     execute(connection, "finish/add_statistics", params)
@@ -144,7 +144,8 @@ class QueueHistory:
 
         It is the jobs that started plus the growth of the backlog, so producers need not count.
         """
-        before, after = self.pending[-_RATE_OVER - 2], self.pending[-2]
+        before = self.pending[-_RATE_OVER - 2]
+        after = self.pending[-2]
         if before is None or after is None:
             return None
         started = sum(self.started[-_RATE_OVER - 1 : -1])
@@ -172,18 +173,20 @@ def record_pending(connection: Executor, pending: Mapping[str, int | None]) -> N
 
 def read_history(connection: Executor) -> list[QueueHistory]:
     """Return the last hour of each queue."""
-    return [
-        QueueHistory(
-            queue, *(_spread(minutes, *pair) for pair in zip(columns, _NOTHING, strict=True))
-        )
-        for queue, minutes, *columns in run(connection, "observe/read_history", {})
-    ]
+    histories = []
+    for queue, minutes, *columns in run(connection, "observe/read_history", {}):
+        series = [
+            _fill_hour(minutes, values, missing)
+            for values, missing in zip(columns, _MISSING_MINUTE, strict=True)
+        ]
+        histories.append(QueueHistory(queue, *series))
+    return histories
 
 
-def _spread(minutes: Sequence[int], values: Sequence[Any], missing: Any) -> list[Any]:
+def _fill_hour(minutes: Sequence[int], values: Sequence[Any], missing: Any) -> list[Any]:
     """Return a value for each minute of the hour."""
-    known = dict(zip(minutes, values, strict=True))
-    return [known.get(minute, missing) for minute in range(60)]
+    values_by_minute = dict(zip(minutes, values, strict=True))
+    return [values_by_minute.get(minute, missing) for minute in range(60)]
 
 
 def read_periods(connection: Executor, since: datetime, step: timedelta, count: int) -> list[Any]:

@@ -75,7 +75,7 @@ class LimitRule:
 
     @property
     def is_of_schedule(self) -> bool:
-        """Whether no code declares it, and it only keeps a schedule's runs from overlapping."""
+        """Whether this is the built-in limit that keeps a schedule's runs from overlapping."""
         return self.gate.startswith(SCHEDULE)
 
     @property
@@ -204,8 +204,8 @@ def list_blocked_jobs(
     connection: Executor, *, gates_each: int, most: int, tenants: Collection[int] | None = None
 ) -> list[BlockedJobs]:
     """Return the blocked jobs that are due."""
-    only = None if tenants is None else list(tenants)
-    params = {"gates_each": gates_each, "most": most, "target": TARGET, "tenants": only}
+    tenant_ids = None if tenants is None else list(tenants)
+    params = {"gates_each": gates_each, "most": most, "target": TARGET, "tenants": tenant_ids}
     return fetch_rows(connection, "observe/list_blocked_jobs", params, BlockedJobs)
 
 

@@ -39,7 +39,10 @@ class CancelledDependents:
 
 @dataclass(frozen=True, slots=True)
 class FailedParent:
-    """The job that made the job or batch ``id`` fail. ``parent_id`` has cancelled it in turn."""
+    """The job that made the job or batch ``id`` fail.
+
+    ``parent_id`` is set if that job was itself cancelled because its own parent failed.
+    """
 
     id: int
     job_id: JobId
@@ -58,7 +61,10 @@ class FailedParent:
 
 @dataclass(frozen=True, slots=True)
 class SnoozingJobs:
-    """Jobs that have snoozed for up to ``age``. Others with their name took up to ``longest``."""
+    """Jobs that have been snoozing for up to ``age``.
+
+    ``longest`` is the longest time that other jobs with their name took.
+    """
 
     job_name: str
     ids: list[JobId]
@@ -85,7 +91,7 @@ class DeniedJobs:
         error_class: the cause of their latest denials.
         last_age: the time since the latest one.
         denials: how many they have had, counting only each job's latest streak.
-        span: for how long one job has been denied, or all of them have been without a success.
+        span: how long a single job has been denied, or how long none of them has succeeded.
     """
 
     job_name: str
@@ -143,7 +149,7 @@ def list_failed_parents(
 
 
 def find_earliest_start(connection: Executor, *, snoozes: int, walked: int) -> datetime | None:
-    """Return since when jobs may have been snoozing."""
+    """Return how far back ``list_snoozing_jobs`` has to read attempts; None if not at all."""
     params = {"snoozes": snoozes, "walked": walked}
     started: datetime | None = fetch_value(connection, "observe/find_earliest_start", params)
     return started
@@ -183,12 +189,12 @@ def list_denied_jobs(
 
 
 def list_long_waits(connection: Executor, *, walked: int) -> list[LongWait]:
-    """Return the waits that may be in a deadlock."""
+    """Return the workflows that have waited so long for a job or batch that they may deadlock."""
     params = {"walked": walked, "target": TARGET}
     return fetch_rows(connection, "observe/list_long_waits", params, LongWait)
 
 
 def list_unread_messages(connection: Executor, *, walked: int, limit: int) -> list[UnreadMessage]:
-    """Return the messages that may be misnamed."""
+    """Return the messages that stay unread while their job waits, which suggests a wrong name."""
     params = {"walked": walked, "limit": limit, "target": TARGET}
     return fetch_rows(connection, "observe/list_unread_messages", params, UnreadMessage)

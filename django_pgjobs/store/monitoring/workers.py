@@ -92,7 +92,7 @@ class UnsyncedSchedules:
 def record_unsynced_schedules(
     connection: Executor, names: list[str], *, worker_id: WorkerId, owner: str
 ) -> None:
-    """Store a worker's comparison."""
+    """Store which schedules differ between a worker's code and the database."""
     params = {"worker_id": worker_id, "owner": owner, "names": names}
     execute(connection, "observe/record_unsynced_schedules", params)
 
@@ -100,7 +100,7 @@ def record_unsynced_schedules(
 def list_unsynced_schedules(
     connection: Executor, *, lost_after: timedelta
 ) -> list[UnsyncedSchedules]:
-    """Return differences that outlast a deploy."""
+    """Return the schedules that have differed from the code for longer than a deploy takes."""
     params = {"lost_after": lost_after, "longer_than": LONGEST_DEPLOY}
     return fetch_rows(connection, "observe/list_unsynced_schedules", params, UnsyncedSchedules)
 

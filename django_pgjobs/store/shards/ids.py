@@ -22,13 +22,13 @@ _SEQUENCES: Final = (
 )
 
 #: The size of each shard's own range of fencing tokens, in claims.
-_FENCES: Final = 2**40
+_CLAIMS_PER_SHARD: Final = 2**40
 
 
 def find_known_ids(connection: Executor, ids: Sequence[int]) -> list[int]:
     """Return the job and batch ids found on this shard."""
-    possible = [one for one in ids if 0 < one < 2**63]
-    return fetch_values(connection, "observe/find_known_ids", {"ids": possible})
+    valid_ids = [job_or_batch_id for job_or_batch_id in ids if 0 < job_or_batch_id < 2**63]
+    return fetch_values(connection, "observe/find_known_ids", {"ids": valid_ids})
 
 
 def read_shard_number(connection: Executor) -> int | None:
@@ -53,11 +53,11 @@ def number_shard(connection: Executor, number: int) -> None:
                 f"ALTER SEQUENCE {name} INCREMENT {MAX_SHARDS:d} START {first:d} RESTART"
             )
         if number:
-            cursor.execute(f"ALTER SEQUENCE jobs_fence RESTART {number * _FENCES:d}")
+            cursor.execute(f"ALTER SEQUENCE jobs_fence RESTART {number * _CLAIMS_PER_SHARD:d}")
 
 
 def advance_fence(connection: Executor, *, past_token: int) -> None:
     """Issue only fencing tokens above ``past_token``, unless it comes from another shard."""
     claim = past_token >> 16
-    if claim // _FENCES == (read_shard_number(connection) or 0):
+    if claim // _CLAIMS_PER_SHARD == (read_shard_number(connection) or 0):
         advance_sequence(connection, "jobs_fence", past=claim)

@@ -63,12 +63,12 @@ def release_tenant(connection: Executor, tenant_id: int) -> bool:
 
 
 def list_claimers(connection: Executor) -> set[str]:
-    """Return the transactions that may claim or send."""
+    """Return the open transactions that may be claiming jobs or sending messages."""
     return set(fetch_values(connection, "move/list_claimers", {}))
 
 
 def lock_jobs_of_tenant(connection: Executor, tenant_id: int, pinned: list[str]) -> list[int]:
-    """Return the jobs that should move."""
+    """Return the jobs that have to move with a tenant, and lock the unfinished ones."""
     params = {"tenant_id": tenant_id, "pinned": pinned}
     return fetch_values(connection, "move/lock_jobs_of_tenant", params)
 

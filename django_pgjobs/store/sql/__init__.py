@@ -33,16 +33,16 @@ class Source(NamedTuple):
 
 def read_sources(store: Path = STORE) -> dict[str, Source]:
     """Read the statements in a folder and below it, by name."""
-    found: dict[str, Source] = {}
+    by_name: dict[str, Source] = {}
     for path in store.rglob("*.sql"):
         if path.parent.name == FOLDER:
             continue
         for text in path.read_text(encoding="utf-8").rstrip("\n").split(SEPARATOR):
             name = text[: text.index(":")].removeprefix("-- ")
-            if name in found:
+            if name in by_name:
                 raise ValueError(f"Two SQL statements are named {name!r}. Rename one of them.")
-            found[name] = Source(path, text)
-    return found
+            by_name[name] = Source(path, text)
+    return by_name
 
 
 @cache
@@ -83,8 +83,8 @@ def statement(name: str) -> str:
 def _marked_if_write(text: str) -> str:
     """Keep a read/write-splitting proxy from sending a SELECT with side effects to a standby.
 
-    It sees a locking clause, in a part that PostgreSQL never runs. The statement itself can't have
-    that clause if it aggregates or reads a sequence.
+    This adds a CTE with a locking clause, which the proxy sees but PostgreSQL never runs. The
+    statement itself can't have that clause if it aggregates or reads a sequence.
     """
     if _LOOKS_LIKE_WRITE.search(text) or not _NEEDS_PRIMARY.search(text):
         return text

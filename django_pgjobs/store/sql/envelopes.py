@@ -14,7 +14,10 @@ def without_columns(text: str) -> str:
 
 
 def if_changed(text: str) -> str:
-    """Return a query for a statement's rows as a JSON array, unless its SHA-256 is ``digest``."""
+    """Return a query for a statement's rows as a JSON array.
+
+    The query returns no row if the array's SHA-256 equals the parameter ``digest``.
+    """
     comment, end, query = text.partition("*/")
     as_json = f"SELECT coalesce(json_agg(result)::text, '[]') AS rows FROM ({query}) AS result"  # noqa: S608
     return (

@@ -86,14 +86,14 @@ def fragments() -> dict[str, Fragment]:
 
 def parse_fragments(sources: Iterable[str]) -> dict[str, Fragment]:
     """Return the fragments in the texts of some files, by name."""
-    found: dict[str, Fragment] = {}
+    by_name: dict[str, Fragment] = {}
     for block in (block for source in sources for block in source.split("\n\n")):
         if signature := _SIGNATURE.match(block):
             name, parameters = signature.groups()
-            if name in found:
+            if name in by_name:
                 raise ValueError(f"Two SQL fragments are named {name!r}. Rename one of them.")
-            found[name] = Fragment(re.findall(r"\w+", parameters), block)
-    return found
+            by_name[name] = Fragment(re.findall(r"\w+", parameters), block)
+    return by_name
 
 
 def expand(source: str, **arguments: str) -> str:
@@ -105,8 +105,8 @@ def expand(source: str, **arguments: str) -> str:
     text = _PARAMETER.sub(lambda name: values[name[1]], text)
     while use := _USE.search(text):
         parameters, body = fragments()[use[1]]
-        given, end = _read_arguments(text, use.end())
-        body = expand(body, **dict(zip(parameters, given, strict=True)))
+        use_arguments, end = _read_arguments(text, use.end())
+        body = expand(body, **dict(zip(parameters, use_arguments, strict=True)))
         line = text[: use.start()].rpartition("\n")[2]
         indentation = line.removesuffix(line.lstrip())
         text = text[: use.start()] + body.replace("\n", f"\n{indentation}") + text[end:]
@@ -135,5 +135,8 @@ def _read_arguments(text: str, start: int) -> tuple[list[str], int]:
             start = mark.end()
             if mark[0] == ")":
                 return list(filter(None, arguments)), start
-        depth += (mark[0] in {"(", "["}) - (mark[0] in {")", "]"})
+        if mark[0] in {"(", "["}:
+            depth += 1
+        elif mark[0] in {")", "]"}:
+            depth -= 1
     raise ValueError(f"A fragment's arguments are not closed: {text[start:]}")

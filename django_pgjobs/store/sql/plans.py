@@ -33,7 +33,8 @@ PLANNED: Final = (
     "maintain/find_maintenance_work",
 )
 
-#: For a function that also runs in a handler's transaction. Its settings end when it returns.
+#: Planner settings for the functions that also run in a handler's transaction, which lacks those
+#: of our own sessions. They apply only until the function returns.
 OWN_SETTINGS: Final = {
     "finish/complete_jobs": (
         "\nSET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off"
