@@ -20,13 +20,13 @@ CREATE SEQUENCE jobs_fence AS bigint NO CYCLE CACHE 1;
 -- Positions in groups. Those below 2^40 are for jobs from another shard, which go first.
 CREATE SEQUENCE jobs_place AS bigint START 1099511627776 NO CYCLE CACHE 1;
 
--- The newest and oldest epoch of pending jobs, besides kept_epochs. See docs/internals/vacuum.md.
--- These and the following are sequences because those ignore snapshots and leave no dead rows.
--- Only setval moves them: nextval logs ahead, and would jump after a crash.
+-- The newest and the oldest epoch of pending jobs, not counting kept_epochs. See docs/internals/vacuum.md.
+-- These values and the following ones are stored in sequences, because a sequence ignores snapshots and leaves no dead
+-- rows. Change them only with setval: nextval logs ahead, so the value would jump after a crash.
 CREATE SEQUENCE jobs_epoch AS bigint NO CYCLE CACHE 1;
 CREATE SEQUENCE jobs_epoch_low AS bigint NO CYCLE CACHE 1;
 
--- The same for running jobs, whose epochs move however long the backlog is.
+-- The newest and the oldest epoch of running jobs. These advance even while there is a long backlog.
 CREATE SEQUENCE jobs_running_epoch AS bigint NO CYCLE CACHE 1;
 CREATE SEQUENCE jobs_running_epoch_low AS bigint NO CYCLE CACHE 1;
 

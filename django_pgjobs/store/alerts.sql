@@ -2,7 +2,7 @@
 --
 -- watcher_id  text      unique for each process start
 -- term        interval  how long the lease lasts without renewal
--- abandoned   timestamptz  also take a lease with this expiry, which its holder has stopped renewing; may be null
+-- abandoned   timestamptz  also take the lease if it has this expiry, because its holder stopped renewing it; may be null
 --
 -- Returns one row: `now`, the `expires_at` of the lease, and the `state` as JSON, which is null if another
 -- process holds the lease. Returns no row if another process has just created it.

@@ -1,4 +1,4 @@
--- steps/begin_wait: record that an attempt has reached a wait. Only the first one sets the deadline.
+-- steps/begin_wait: record that an attempt has reached a wait. The first attempt to reach it sets the deadline.
 --
 -- job_id       bigint
 -- fence_token  bigint    of the attempt; see save_step
@@ -10,7 +10,7 @@
 -- topics       jsonb     the names of the messages that it waits for; null for its own name
 -- awaited_id   bigint    the job or batch, or null
 -- message      text      see store.steps.Step.follow
--- is_watched   boolean   that is on this shard, so the maintenance process can tell when it has finished
+-- is_watched   boolean   the awaited job or batch is on this shard, so maintenance can tell when it has finished
 --
 -- Returns `time_left` (null without a deadline), and the oldest unread `message` with its `payload`, if any; no row if
 -- the lease is lost. For a receive, `unread_for` is the age of the newest unread message of any name.
@@ -56,7 +56,8 @@ saved AS (
     WHERE step.result IS NULL
     RETURNING step.deadline, step.kind, step.name, step.topics, step.message
 ),
--- This attempt sees these messages, so they need not resume the job, unless a parallel wait has just missed one.
+-- This attempt sees the job's new messages, so mark them as no longer new: they need not resume the job. The exception
+-- is a message that a parallel wait of this attempt has just missed.
 seen AS MATERIALIZED (
     SELECT message.ctid
     FROM job, saved, pgjobs_messages AS message

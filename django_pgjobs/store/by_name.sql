@@ -31,7 +31,7 @@ LEFT JOIN LATERAL (
     WHERE tenant_config.tenant_id = front.tenant_id
     LIMIT 1
 ) AS config ON true
--- Loose index scan, backward: a name's dead entries are at its start.
+-- Loose index scan over the job names. It runs backward, because a name's dead index entries are at its start.
 CROSS JOIN LATERAL unnest(ARRAY(
     WITH RECURSIVE names AS (
         (

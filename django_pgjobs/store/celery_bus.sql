@@ -28,7 +28,8 @@ WHERE %(channel)s::text IS NOT NULL
 -- Locks   nothing.
 -- Index   pgjobs_celery_bus_pkey
 
--- Not "after the last id", which would skip a message that commits later than its successor.
+-- Read the transactions that the last snapshot could not see. Reading "after the last id" would skip a message that
+-- commits later than one with a higher id.
 WITH unseen (first, last) AS (
     SELECT
         pg_snapshot_xmax(%(since)s::text::pg_snapshot)::text::bigint,

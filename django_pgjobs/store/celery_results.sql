@@ -16,7 +16,7 @@ WHERE stored.key = ANY (%(keys)s::text[])
 -- key         text      Celery's key of the task or group
 -- is_success  boolean   whether it is a task's success
 -- result      bytea     as Celery encodes it
--- kept        interval  how long it is kept; null for ever
+-- kept        interval  how long it is kept; null for no expiry
 --
 -- Returns nothing.
 -- Locks   the row, until commit.
@@ -73,7 +73,7 @@ RETURNING stored.key
 --
 -- group_id  text      the id of the chord's header
 -- size      int       the number of members; null leaves it as it is
--- kept      interval  how long it is kept from now; null for ever
+-- kept      interval  how long it is kept from now; null for no expiry
 --
 -- Returns nothing.
 -- Locks   the row, until commit.

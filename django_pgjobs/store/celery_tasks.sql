@@ -44,7 +44,8 @@ RETURNING @task_state(job, array_append(%(stamps)s::text[], %(task_id)s::text), 
 -- payload      jsonb     the retry's message
 -- delay        interval  until the retry is due
 --
--- See saved_retry_at. It doesn't wait for the row, which the task's own transaction may have locked.
+-- See the fragment saved_retry_at. This doesn't wait for the job's row, because the task's own
+-- transaction may have locked it.
 --
 -- Returns the `payload` that the job had, or no row if the lease is lost or the row is locked.
 -- Locks   the job's row, SKIP LOCKED, until commit.
@@ -128,7 +129,8 @@ WHERE key = ANY (
 -- after_id  bigint    the sender's own job, which has the same task id after replace(); or 0
 -- within    interval  how long ago the send began, at most
 --
--- The task may have finished by now. The history has no index on task ids, so only its end is read.
+-- The task may have finished by now. The history has no index on task ids, so only the newest jobs
+-- with this name are read.
 --
 -- Returns the `id` of the task's job, or no row.
 -- Locks   nothing.

@@ -59,9 +59,9 @@ LIMIT %(limit)s::integer
 @prune(job_keys, job_keys.tenant_id = 0 AND job_keys.job_name = @forward_name() AND job_keys.idempotency_key = ANY (%(keys)s::text[]))
 
 
--- children/record_needs: record the enqueues that have resolved to children of workflows: see cancelled_with.
+-- children/record_needs: record that enqueues returned existing children of workflows, which cancelled_with then spares.
 --
--- ids     bigint[]  the existing jobs; those that are no children are ignored
+-- ids     bigint[]  the existing jobs; those that are not children of a workflow are ignored
 -- metas   jsonb[]   of the same length: what each enqueue would have written
 -- period  interval  how long to keep the record, if the job finishes before
 --
@@ -92,7 +92,7 @@ WHERE (
 --
 -- ids  bigint[]  the workflows; null for the children of any workflow that have not been asked to stop
 --
--- This scans the table. No index has the link, because every job would pay for it.
+-- This scans the table. The link to a workflow has no index, because one would slow down every job.
 --
 -- Returns `id` of each.
 SELECT job.id
@@ -114,7 +114,7 @@ CROSS JOIN LATERAL (
     SELECT @cancelled_with(job) AS workflow_id
     FROM jobs_active AS job
     WHERE job.id = wanted.id
-        -- An event reports what has already happened.
+        -- An outbox event reports something that has already happened, so it is never cancelled with its workflow.
         AND NOT starts_with(job.job_name, 'django_pgjobs.outbox.')
     LIMIT 1
 ) AS child
@@ -133,12 +133,13 @@ WHERE (SELECT true FROM @requests_of(workflow.id) AS request LIMIT 1)
 LIMIT 1
 
 
--- children/is_withdrawn: find out whether a workflow must start no further step, although nobody has cancelled it yet.
+-- children/is_withdrawn: find out whether a workflow must start no further step, although it isn't cancelled yet.
 --
 -- id  bigint
 --
--- That holds for a child that is to be cancelled, and for a job that was superseded along with its children.
--- Both need a request, for one of the job's workflows or for the job itself. The journal relies on that: see has_requests.
+-- That is true of a child that is to be cancelled, and of a job that was superseded along with its children.
+-- In both cases there is a request to cancel children, either for one of the job's workflows or for the job itself. The
+-- journal relies on that: see has_requests.
 --
 -- Returns `is_withdrawn`.
 -- Index   jobs_active_pkey, job_keys_pkey
@@ -148,7 +149,7 @@ FROM jobs_active AS job
 WHERE job.id = %(id)s::bigint
 
 
--- children/schedule_sweeps: have maintenance look for late children after a delay, and when each of some attempts has ended.
+-- children/schedule_sweeps: remind maintenance to look for late children after a delay, and when the given attempts end.
 --
 -- ids    bigint[]  running jobs
 -- delay  interval

@@ -54,8 +54,8 @@ picked AS MATERIALIZED (
     WHERE fronts.tenant_id = (SELECT served.tenant_id FROM served WHERE served.is_alone OR NOT %(only_alone)s::boolean)
     LIMIT least(%(limit)s::integer, (SELECT room FROM cap))
 ),
--- A short claim proves nothing: it skips locked rows, and stops at a cap or at `last`. So look for one more
--- pending job than were picked. The snapshot still shows those as pending.
+-- A claim with fewer than `limit` jobs doesn't prove that the queue is empty: it skips locked rows, and stops at a cap
+-- or at `last`. So look for one more pending job than were picked. The snapshot still shows the picked jobs as pending.
 remainder AS MATERIALIZED (
     SELECT taken.jobs < %(limit)s::integer AND NOT EXISTS (
         SELECT FROM fronts
@@ -164,8 +164,8 @@ FROM claimed
 -- fence_tokens  bigint[]  of the worker's attempts in flight
 -- limit         int       at least 1
 --
--- A claim can commit and its response be lost. Only the claimer's thread may run this: only there is every
--- earlier attempt either in flight, finished, about to be requeued, or orphaned.
+-- A claim can commit although its response is lost. Only the claimer's thread may run this: while that thread isn't
+-- claiming, every earlier attempt is in flight, finished, about to be requeued, or orphaned.
 --
 -- Returns `id` and `fence_token` of each.
 -- Index   jobs_active_running
@@ -178,7 +178,7 @@ WHERE @is_running(jobs_active)
 LIMIT %(limit)s::integer
 
 
--- claim/check_samples: find out how the samples of a failed chunk have fared on their own.
+-- claim/check_samples: read the outcomes of a failed chunk's samples, which are jobs that are retried alone.
 --
 -- ids  bigint[]
 --
@@ -281,7 +281,7 @@ ORDER BY 1
 
 -- claim/list_queues: list the queues that have pending jobs.
 --
--- limit  int  at least 1; null for all, since a limit would hide the same queues every time
+-- limit  int  at least 1, or null for all. A limit hides the same queues every time
 --
 -- Returns `queue_name` of each. A queue in a kept epoch stays listed until its floors are next written,
 -- even if its last job has just been claimed.

@@ -65,7 +65,8 @@ entitled AS MATERIALIZED (
     SELECT tenants.tenant_id,
         tenants.step,
         @tenant_weight(config)::float8 AS weight,
-        -- A chunk takes one slot. It is claimed by at most two statements, which reveals the chunks that aren't full.
+        -- Count the slots that the tenant uses. A chunk takes one. At most two statements claim a chunk, so the number
+        -- of distinct claim times reveals the chunks that aren't full.
         held.singles + CASE
             WHEN held.full_chunks IS NULL THEN 0
             ELSE ceil(greatest(held.full_chunks, (SELECT count(DISTINCT at) / 2.0 FROM unnest(held.claimed_at) AS at)))::bigint
@@ -77,7 +78,7 @@ entitled AS MATERIALIZED (
         END AS room
     FROM tenants
     LEFT JOIN tenant_config AS config ON config.tenant_id = tenants.tenant_id
-    -- Its jobs in the pool that its next job needs.
+    -- Count the tenant's running jobs in the pool that its next job needs.
     CROSS JOIN LATERAL (
         SELECT count(*) FILTER (WHERE kind.chunk IS NULL) AS singles,
             round(sum(1 / kind.chunk::numeric), 6) AS full_chunks,

@@ -21,11 +21,11 @@
 -- max_attempts    integer[]   its new max_attempts; null keeps it
 -- suspended       bigint[]    the fencing tokens of the snoozed attempts that are suspensions: see is_prepaid
 -- without_hook    bigint[]    the fencing tokens of the attempts after which no on_failure hook runs
--- default_backoffs  bigint[]  those of the attempts that asked for no delay: see interrupt_backoffs
+-- default_backoffs  bigint[]  the fencing tokens of the attempts that asked for no delay: see interrupt_backoffs
 -- worker_id       text
 -- now             timestamptz null for the server's clock; only tests pass a value
 --
--- next_status gives the job's new status. The first matching line says what the attempt means for it:
+-- next_status gives the job's new status. The first matching line says how the attempt's outcome is counted:
 --     any, after a Celery task has saved its retry     -> not counted
 --     released after its only attempt started          -> fatal
 --     snoozed, released                                -> not counted
@@ -34,8 +34,8 @@
 --     failed, timeout while its breaker is not closed  -> not counted
 --     failed, timeout, lost                            -> counted
 --
--- A job released without a delay keeps its position among its tenant's jobs: its turn had come, and
--- its worker had to stop.
+-- A job that is requeued without a delay keeps its position among its tenant's jobs, because its turn had already come
+-- when its worker had to stop.
 --
 -- The backoff is exponential with full jitter: uniform between zero and
 -- least(cap, base * 2^(attempt - 1)). The exponent is bounded first, and the arithmetic is done in
@@ -43,7 +43,7 @@
 -- See https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/
 --
 -- `losses` counts lost processes: see reap_leases. A failure, timeout or snooze resets it, because it proves
--- that the job does not kill its process. A release proves nothing: the handler may never have started.
+-- that the job does not kill its process. A requeue proves nothing: the handler may never have started.
 -- After any outcome, the job is no longer a breaker's probe.
 --
 -- While a breaker is not closed, a failure says nothing about the job. Even so, a job with a single
@@ -98,7 +98,8 @@ owned AS MATERIALIZED (
         job.retry_due_at,
         given.outages,
         given.split,
-        -- The rest of a split chunk is due at a full second. Otherwise each retry would break it into more calls.
+        -- Round up the due time of the rest of a split chunk to a full second, so that its jobs become due together.
+        -- Otherwise each retry would break it into more handler calls.
         CASE WHEN given.split::jsonb #> '{samples,0}' IS NULL THEN interval '1 microsecond' ELSE interval '1 s' END AS grain,
         given.traceback,
         CASE WHEN cause.is_interrupted THEN @for_name(@fingerprint_of('interrupted'), job) ELSE given.fingerprint END AS fingerprint,
@@ -188,7 +189,7 @@ waiting AS (
         scheduled_at = CASE
             WHEN owned.status = 'pending' THEN jobs_active.scheduled_at
             WHEN owned.retry_due_at IS NOT NULL AND owned.payload IS NULL THEN greatest(owned.retry_due_at, owned.finished_at)
-            -- After an extra try, the backoff that it has interrupted goes on.
+            -- After an extra try from interrupt_backoffs, the interrupted backoff continues.
             WHEN owned.has_default_backoff AND owned.backoff_until IS NOT NULL THEN greatest(owned.backoff_until, owned.finished_at)
             ELSE date_bin(owned.grain, owned.finished_at + (owned.grain - interval '1 microsecond') + coalesce(
                 owned.delay,
@@ -228,7 +229,8 @@ waiting AS (
         jobs_active.status,
         owned.outcome
 ),
--- Maintenance marks the awaited job (see watch_jobs), or finds that it has finished meanwhile.
+-- Record the gate of each job or batch that a suspended job waits for. Maintenance then marks the awaited job (see
+-- watch_jobs), or finds that it has finished meanwhile.
 awaited AS (
     INSERT INTO pgjobs_gate_changes (gate)
     SELECT unnest(ARRAY(

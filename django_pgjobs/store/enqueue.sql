@@ -69,7 +69,8 @@ FOR UPDATE
 -- key_gate         text
 -- count            integer
 --
--- Returns `id` (null if the key is taken), `created_at`, and how many workers were `notified` (null if none was sought).
+-- Returns `id` (null if the key is taken), `created_at`, and how many workers were `notified` (null if the statement
+-- didn't try to wake any).
 -- Locks   only the new rows.
 SELECT job._id AS id, statement_timestamp() AS created_at, job._notified AS notified
 FROM pgjobs_insert_job_a0d10323(
@@ -97,8 +98,8 @@ FOR UPDATE
 -- unfinished job, or an earlier one of the same call, holds its key.
 -- Locks   only the new rows.
 
--- Ids ascend with the position: of jobs with one due time, the first is claimed first. PostgreSQL calls
--- a volatile function of the select list after it has sorted.
+-- Ids ascend with the position, so among jobs with the same due time, the first one given is claimed first. This works
+-- because PostgreSQL calls a volatile function in the select list only after it has sorted the rows.
 WITH given AS MATERIALIZED (
     SELECT coalesce(jobs.id, nextval('jobs_id')) AS id,
         jobs.@ENQUEUED,
@@ -145,8 +146,8 @@ JOIN given ON given.id = written.id
 -- tenant_ids        bigint[]
 -- job_names         text[]
 -- idempotency_keys  text[]    of the same length
--- unless_gate       text      find nothing if a job may share the key with this gate, or if the holder is the
---                             child of a workflow (see record_needs); null for neither
+-- unless_gate       text      the gate of a key: find nothing if a job shares that key outside the index, or if
+--                             the holder is the child of a workflow (see record_needs); null to skip both checks
 --
 -- Returns `position` (from 1), `id` and `may_be_outgoing`; nothing for a key that no unfinished job holds.
 -- Index   jobs_active_idempotency, jobs_active_pkey
@@ -163,7 +164,7 @@ WHERE NOT EXISTS (SELECT FROM job_places WHERE job_places.gate = %(unless_gate)s
     AND (%(unless_gate)s::text IS NULL OR unfinished.meta -> 'workflows' IS NULL)
 
 
--- enqueue/reserve_ids: ids for rows that a client writes with COPY, and what an INSERT would look up.
+-- enqueue/reserve_ids: reserve ids for rows that a client writes with COPY, and read the values that an INSERT would.
 --
 -- count  int  how many ids to reserve
 --
@@ -214,8 +215,8 @@ FROM (
     ORDER BY random()
     LIMIT %(count)s::integer
 ) AS idle
--- A listener that stays in a transaction fills the queue. The other half is headroom for sessions that
--- notify between now and the commit.
+-- Stop notifying once the server's notification queue is half full, as when a listener stays in a transaction. The
+-- other half is headroom for sessions that notify between now and the commit.
 WHERE pg_notification_queue_usage() < 0.5
 
 

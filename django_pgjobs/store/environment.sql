@@ -1,4 +1,4 @@
--- observe/may_read_environment: check that the table of the mark exists, and that this role may read it.
+-- observe/may_read_environment: check that the table pgjobs_environment exists, and that this role may read it.
 --
 -- Returns `may_read`.
 SELECT coalesce(has_table_privilege(to_regclass('pgjobs_environment'), 'SELECT'), false) AS may_read
@@ -11,14 +11,14 @@ SELECT coalesce(has_table_privilege(to_regclass('pgjobs_environment'), 'SELECT')
 SELECT coalesce((SELECT mark.name FROM pgjobs_environment AS mark WHERE mark.id = 1), '') AS name
 
 
--- administer/cancel_copied_jobs: cancel a batch of a copy's unfinished jobs, even running ones, without their hooks.
+-- administer/cancel_copied_jobs: in a copied database, cancel a batch of unfinished jobs, even running ones, without hooks.
 --
 -- after_id  bigint   the highest id of the previous batch
 -- limit     integer
 -- reason    text
 --
 -- The workers of the running jobs use the original database, so none would confirm a cancellation here.
--- Cancel all batches in one transaction, or the end of one job could release a fallback in a later batch.
+-- Cancel all batches in one transaction, or the end of one job could unblock a fallback in a later batch.
 -- A locked row is an error, because a skipped job would run.
 --
 -- Returns the `id` of each job.

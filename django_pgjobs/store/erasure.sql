@@ -160,10 +160,11 @@ SELECT ARRAY(SELECT jsonb_path_query(payload, '$.*."$file"[0]') #>> '{}' FROM jo
 --
 -- ids  bigint[]
 --
--- The job's name, timestamps, attempt count and status are kept. The payload is marked as erased, so that
--- a redrive skips the job. So is a result, or it would read as None.
+-- The job's name, timestamps, attempt count and status are kept. The payload is marked as erased, so that a redrive
+-- skips the job. A result is marked as erased too, because a missing one would be read as None.
 --
--- If a successor is unfinished, this runs after hold_cancellations, or it could miss that job's copy of a result.
+-- If one of the jobs has an unfinished successor, run hold_cancellations first. Otherwise this could miss the copy of
+-- the result that the successor gets.
 --
 -- Returns the number of `jobs`.
 -- Locks   their rows, until commit.
@@ -184,7 +185,8 @@ jobs AS (
     UPDATE jobs_completed
     SET payload = '{"$erased": true}',
         result = CASE WHEN jobs_completed.result <> 'null' THEN @ERASED_RESULT END,
-        -- The names of its files stay until those are deleted, so that a later erasure can finish.
+        -- Keep the names of the job's files until the files are deleted, so that a later erasure can
+        -- finish deleting them.
         meta = nullif(
             jsonb_build_object('kept_files', coalesce(
                 jobs_completed.meta -> 'kept_files',
@@ -208,7 +210,8 @@ keys AS (@delete_for_jobs(job_keys, %(ids)s::bigint[])),
 gone_@PART AS (@delete_for_jobs(@PART, %(ids)s::bigint[])),
 places AS (@delete_for_jobs(job_places, %(ids)s::bigint[])),
 seats AS (@delete_for_jobs(job_seats, %(ids)s::bigint[])),
--- A successor whose work one of these jobs has done loses only that result, because it may be someone else's job.
+-- A successor that was not needed has a copy of the result of one of these jobs. Erase only that copy, because the
+-- successor may be another person's job.
 spares AS MATERIALIZED (
     SELECT spare.id, spare.completed_at, spare.batch_id
     FROM @spare_successors(%(ids)s::bigint[]) AS spare
@@ -366,7 +369,8 @@ facts AS (
     DELETE FROM database_state
     WHERE @json_mentions(database_state.facts)
 ),
--- An alert may name a schedule or quote a pause's reason. Its watcher loses the lease, or it would write it back.
+-- An alert may name a schedule or quote a pause's reason. Take the lease from the process that watches the alerts, or
+-- it would write the old state back.
 alerts AS (
     UPDATE pgjobs_alerts
     SET state = '{}',

@@ -13,7 +13,8 @@ WHERE (SELECT @is_late_retry(job, statement_timestamp()) FROM jobs_active AS job
 --
 -- ids  bigint[]  jobs whose attempt has just ended
 --
--- Producers need the mark to take the key of an expired retry: they may not read what is_late_retry does.
+-- A producer needs the mark to take the key of an expired retry, because its role may not read the tables that
+-- is_late_retry reads.
 --
 -- Returns nothing.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
@@ -32,7 +33,7 @@ WHERE job.id = ANY (ARRAY(
 -- maintain/expire_retries: cancel up to `limit` jobs whose retry has not started by their expires_at.
 --
 -- limit   int      from 1 to 1000
--- events  boolean  end the events that are past their max_age instead, started or not. They are dead
+-- events  boolean  true to instead end the outbox events that are past their max_age, started or not, as dead
 --
 -- Returns `id` of each expired job.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.

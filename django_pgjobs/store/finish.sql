@@ -31,8 +31,8 @@ RETURNING jobs_active.id
 -- worker_id     text
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
--- Only the owner of a running attempt can move its job. One that was cancelled or replaced in the meantime
--- is left to lock_overtaken, because its success must not release its dependents.
+-- Only the owner of a running attempt can move its job. A job that was cancelled or replaced in the meantime is left to
+-- lock_overtaken, because its success must not unblock its dependents.
 --
 -- Returns `id`, `status` (completed) and `batch_id` (null if it cannot have dependents)
 -- of each job that was moved. For the others, see resolve_attempts.
@@ -75,7 +75,7 @@ RETURNING id,
     @after_end(true) AS batch_id
 
 
--- finish/lock_overtaken: lock the job of a successful attempt that complete_jobs has left, and read what has happened to it.
+-- finish/lock_overtaken: lock a job that complete_jobs has skipped, and read whether it was cancelled or replaced.
 --
 -- ids           bigint[]  one job
 -- fence_tokens  bigint[]  one per id
@@ -110,7 +110,7 @@ ORDER BY job_batches.id
 FOR NO KEY UPDATE
 
 
--- finish/lock_followers: lock the waiting jobs that a job's success would let run, and its next run.
+-- finish/lock_followers: lock the jobs that wait for a job's success, and the job's next run.
 --
 -- id  bigint  a running job, which the caller has locked
 --
@@ -224,7 +224,7 @@ WHERE finished.status = 'completed'
     OR ending.outcome IS NOT NULL
 
 
--- finish/find_force_stopped: find those of a worker's lost attempts that an operator has force stopped.
+-- finish/find_force_stopped: find which of a worker's lost attempts an operator has force stopped.
 --
 -- ids           bigint[]
 -- fence_tokens  bigint[]  one per id
@@ -370,7 +370,8 @@ SET progress = held.progress,
     (baseline, baseline_at) = (
         SELECT CASE WHEN report.continues THEN jobs_active.baseline ELSE (held.progress -> 'current')::float8 END,
             CASE WHEN report.continues THEN jobs_active.baseline_at ELSE statement_timestamp() END
-        -- Measure again in a new attempt, when the count starts over, and after a zero that may precede a resumption.
+        -- Take a new baseline in a new attempt, when the count goes down, and after a baseline of zero, because a
+        -- handler may report zero and then jump to where it resumes.
         FROM (
             SELECT jobs_active.baseline <> 0 AND held.progress -> 'current' >= jobs_active.progress -> 'current' AS continues
         ) AS report
@@ -417,7 +418,8 @@ WHERE job.id IS NULL
 -- own_errors    boolean[]
 -- worker_id     text
 --
--- It waits, like end_attempts, which would otherwise record a failure whose mark was skipped.
+-- This waits for locked rows, as end_attempts does. If it skipped one, end_attempts would record the
+-- failure without its mark.
 --
 -- Returns nothing.
 -- Locks   the jobs' rows, waiting, in ascending id order if the plan preserves it.

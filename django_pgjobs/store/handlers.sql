@@ -1,10 +1,11 @@
--- handlers/hold_job: the fencing check for a transaction whose snapshot is old.
+-- handlers/hold_job: do the fencing check in a transaction whose snapshot may be old.
 --
 -- job_id       bigint
 -- fence_token  bigint  of the attempt
 --
--- A lock follows a row to its latest version. KEY SHARE passes the updates of heartbeats and progress, but fails
--- to serialize after one made under FOR UPDATE. Every statement that ends or cancels an attempt takes that lock.
+-- Unlike a read, a lock follows a row to its latest version. KEY SHARE doesn't conflict with the updates of heartbeats
+-- and progress, but raises a serialization failure after an update made under FOR UPDATE. Every statement that ends or
+-- cancels an attempt locks the row FOR UPDATE.
 --
 -- Returns `cancel_requested`, or no row if the lease is lost.
 -- Locks   the row of jobs_active, FOR KEY SHARE, until commit.
@@ -71,7 +72,7 @@ CROSS JOIN LATERAL (
 LIMIT %(limit)s::integer
 
 
--- handlers/is_session_working: whether the server may still answer a handler's statement.
+-- handlers/is_session_working: check whether the server may still answer a handler's statement.
 --
 -- pid      int       of its session; null behind a pooler
 -- comment  text      what its queries start with, or null

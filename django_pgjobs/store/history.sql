@@ -1,4 +1,4 @@
--- partitions/read_lifetimes: read the period in which some jobs should have all their rows in the history.
+-- partitions/read_lifetimes: read the period that should contain all history rows of the given jobs.
 --
 -- ids  bigint[]
 --

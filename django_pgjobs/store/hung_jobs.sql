@@ -77,5 +77,5 @@ WHERE session.pid = ANY (%(pids)s::integer[])
 
 -- administer/refresh_activity: let this transaction see the current pg_stat_activity, not what it first read.
 --
--- Returns nothing of use.
+-- Returns nothing useful.
 SELECT pg_stat_clear_snapshot() AS cleared

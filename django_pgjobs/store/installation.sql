@@ -1,4 +1,4 @@
--- observe/identify_tables: read what tells the job tables from a copy that was restored from a dump.
+-- observe/identify_tables: read a value that distinguishes the job tables from a copy that was restored from a dump.
 --
 -- Returns `identity`, made of the ids of the cluster, the database and jobs_active, and the server's start time.
 SELECT concat_ws(

@@ -1,4 +1,4 @@
--- keys/read_options: read the options of jobs that enqueues have resolved to.
+-- keys/read_options: read the options of the existing jobs that duplicate enqueues have returned.
 --
 -- ids  bigint[]
 --
@@ -39,8 +39,8 @@ copied AS (
         AND jobs_active.meta ->> 'key_gate' IS NULL
     RETURNING jobs_active.tenant_id, jobs_active.job_name, jobs_active.idempotency_key, given.gate, given.shared_key
 ),
--- Only a unique index shows probe_sharers what its snapshot hides. Each transaction takes a free slot, so that
--- jobs with different parents don't wait for each other. Only they need a marker: a replace writes a record.
+-- Write a marker, because only a unique index can show probe_sharers a row that its snapshot hides. Each transaction
+-- takes a free slot, so jobs with different parents don't wait for each other. A replace writes its own record instead.
 marked AS (
     INSERT INTO job_keys (@key_columns())
     SELECT DISTINCT ON (copied.gate) copied.tenant_id, copied.job_name,
@@ -352,8 +352,8 @@ FROM locked
 --
 -- ids  bigint[]  debounced jobs that were just claimed, and have been admitted or blocked
 --
--- Overlapping transactions each write a job. A group or a limit may hold up the earlier one, which would
--- then run last, with old arguments. So the caller gives it those of the latest. That may have finished
+-- Overlapping transactions each write a job. A group or a limit may delay the earlier job, which would then run last,
+-- with old arguments. So the caller gives it the arguments of the latest job. The latest job may have finished
 -- while the earlier one was being blocked.
 --
 -- Returns `id` of each, with `job_name`, `tenant_id`, `payload`, `payload_version`, `meta` and `group_key`
@@ -397,7 +397,7 @@ CROSS JOIN LATERAL (
         AND job.status <> 'cancelled'
     LIMIT 1
 ) AS latest
--- Otherwise a blocked job would be unblocked, claimed, and end up here again.
+-- Skip jobs that already have the latest arguments, or a blocked job would be unblocked and claimed in a loop.
 WHERE (latest.payload, coalesce(latest.meta ->> 'key_order', '')) <> (
     SELECT jobs_active.payload, coalesce(jobs_active.meta ->> 'key_order', '')
     FROM jobs_active
@@ -417,7 +417,7 @@ JOIN jobs_active AS job ON @has_id(job, wanted.id)
 CROSS JOIN LATERAL @next_runs(job) AS next_run
 
 
--- keys/unlink_next_runs: keep the cancellation of the jobs before some next runs from reaching them.
+-- keys/unlink_next_runs: unlink next runs from the jobs that enqueued them, so that cancelling those doesn't cancel them.
 --
 -- ids  bigint[]  of the next runs
 --
@@ -436,14 +436,14 @@ WHERE @has_id(jobs_active, given.id)
 -- job_names         text[]      of the same length, as all that follow
 -- idempotency_keys  text[]      no key of a tenant and name twice
 -- periods           interval[]
--- released          bigint[]    jobs that hold no key any more, whatever its period says
+-- released          bigint[]    jobs that no longer hold their key, even if its period isn't over
 --
 -- Reads before it writes, so finding a key taken needs no lock and never waits for another reader. Taking
 -- a free key waits for an open transaction that has just taken it.
 --
 -- Returns `position` (from 1) of each key; `job_id` of its holder and, if that has finished, `taken_at`;
 -- or nulls if the caller got it. A key is missing if another session took it meanwhile: try again.
--- `is_child` says whether the holder is unfinished and belongs to a workflow. `may_be_outgoing` is that fragment.
+-- `is_child` says whether the holder is unfinished and belongs to a workflow. For `may_be_outgoing`, see that fragment.
 -- Locks   the rows of job_keys that it takes, in the order of their keys, until commit.
 -- Index   job_keys_pkey, jobs_active_idempotency
 WITH wanted AS MATERIALIZED (
@@ -552,7 +552,7 @@ SET job_id = excluded.job_id,
     expires_at = excluded.expires_at
 
 
--- keys/keep_debounced: record the latest job that has started for the key of each of some jobs: see successor_of.
+-- keys/keep_debounced: for the key of each given job, record the latest job that has started; see successor_of.
 --
 -- ids     bigint[]  debounced jobs that are about to start
 -- period  interval  how long to keep the record
@@ -581,7 +581,7 @@ SELECT DISTINCT ON (known.gate) job.tenant_id, known.name, known.gate, job.id, j
 FROM (
     SELECT tenant_id, job_name, gate, id, started_at AS taken_at, meta FROM last_in_line
     UNION ALL
-    -- A redriven job has no position, and supersedes only what is older than its enqueue.
+    -- A redriven job has no position, and supersedes only the jobs from before its original enqueue.
     SELECT tenant_id, job_name, gate, id, created_at, meta FROM starting WHERE generation > 0
 ) AS job
 CROSS JOIN jsonb_each_text(coalesce(job.meta -> 'former_gates', '{}') || jsonb_build_object(job.job_name, job.gate)) AS known (name, gate)
@@ -592,7 +592,7 @@ SET job_id = excluded.job_id,
     expires_at = excluded.expires_at
 
 
--- keys/find_successes: which of some finished jobs have succeeded, as far as the history goes back.
+-- keys/find_successes: find which of the given finished jobs have succeeded, if they are still in the history.
 --
 -- ids    bigint[]
 -- since  timestamptz  none has finished before, so that earlier partitions are left out
@@ -650,7 +650,7 @@ WITH gone AS MATERIALIZED (
     LIMIT %(limit)s::integer
     FOR UPDATE SKIP LOCKED
 ),
--- What keep_successors has saved for jobs that have finished since.
+-- Also delete the outcomes that keep_successors has saved for superseded jobs that have finished since.
 outcomes AS MATERIALIZED (
     @prune(pgjobs_batch_outcomes, pgjobs_batch_outcomes.batch_id < 0 AND NOT @is_unfinished(-pgjobs_batch_outcomes.batch_id))
 )

@@ -1,4 +1,4 @@
--- claim/outrank_bulk_mail: add one to the priority of the pending emails that rank equal with a newsletter.
+-- claim/outrank_bulk_mail: add one to the priority of the pending emails that have the same priority as a newsletter.
 --
 -- id  bigint  a job of the newsletter, which gives the queue, the tenant and the priority
 --
@@ -16,7 +16,7 @@ WHERE jobs_active.id = ANY (ARRAY(
             WHERE job.job_name = @EMAIL_JOB
                 AND coalesce(job.held_by, '') = ''
                 AND job.tenant_id = bulk.tenant_id
-                -- IS TRUE keeps the planner from jobs_active_claim, where it would read the whole newsletter.
+                -- IS TRUE keeps the planner from using jobs_active_claim, where it would read the whole newsletter.
                 AND (job.status = 'pending' AND job.queue_name = bulk.queue_name) IS TRUE
                 AND job.priority = bulk.priority
             ORDER BY job.claim_order, job.id

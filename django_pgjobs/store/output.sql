@@ -3,7 +3,8 @@
 -- pieces     jsonb  a list of store.output.NewPiece
 -- worker_id  text
 --
--- Safe to repeat. The job isn't locked: a row that commits just after its lease was lost has an earlier claim.
+-- Safe to repeat. The job's row isn't locked. A row that commits just after the lease was lost is harmless, because its
+-- claim number marks it as an earlier attempt's.
 --
 -- Returns nothing.
 -- Locks   the new rows, until commit.
@@ -99,7 +100,8 @@ ORDER BY job.reader, found.claim, found.number
 -- texts     text[]
 -- patterns  text[]    regular expressions, for letters that upper() leaves alone in the C locale
 --
--- A name can be split between rows. Sorting by section also rejoins the text of concurrent steps.
+-- The text may be split between rows, so the rows are joined first. Sorting by section also rejoins the text
+-- of concurrent steps.
 --
 -- Returns `job_id` of each.
 -- Locks   nothing.

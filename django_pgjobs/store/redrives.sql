@@ -36,8 +36,8 @@ WITH found AS MATERIALIZED (
         FOR UPDATE SKIP LOCKED
     ) AS job
 ),
--- The lock on a unique_for period keeps out enqueues and other redrives. It fails if one has taken the key
--- since the snapshot.
+-- Lock the key's unique_for period, to keep out enqueues and other redrives. The job isn't redriven if one of those has
+-- taken the key since the snapshot.
 free AS MATERIALIZED (
     SELECT CASE
             WHEN @contested_key(found) IS NULL THEN found.id
@@ -59,9 +59,9 @@ free AS MATERIALIZED (
     END
 ),
 -- `generation` grows by one and `claims` keeps counting, so earlier attempts stay in the job's history.
--- The job is due now, and expires_at is dropped, or it would expire immediately. But a job whose time has not come
--- keeps both, and one that its parents cancelled keeps its expiry. hold_jobs blocks a job that has parents.
--- The job counts as not started, and regains a key that it had given up. A poison pill still runs alone. A max_age starts again.
+-- The job is due now, and loses its expires_at, or it would expire immediately. But a job that isn't due yet keeps both
+-- times, and one that its parents cancelled keeps its expiry. hold_jobs blocks a job that has parents. The job counts as
+-- not started, and regains a key that it had given up. A poison pill still runs alone. An event's max_age starts over.
 returned AS (
     INSERT INTO jobs_active (@REDRIVEN, @queueing_columns(), idempotency_key, meta, generation, losses)
     SELECT found.@REDRIVEN,
@@ -102,7 +102,7 @@ shared AS (
     INSERT INTO job_places (gate, job_id)
     SELECT returned.key_gate, returned.id FROM returned WHERE starts_with(returned.key_gate, @KEY_GATE)
 ),
--- An enqueue must not give its arguments to a debounced job that any later start supersedes.
+-- Delete a debounced job's old position, so that no enqueue gives it new arguments: any later start supersedes it.
 unshared AS (
     DELETE FROM job_places
     USING returned

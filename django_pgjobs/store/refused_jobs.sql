@@ -1,7 +1,7 @@
 -- claim/list_next_refused_jobs: find the waiting jobs whose last attempt a worker couldn't run.
 --
 -- fingerprint  text         the start of the fingerprints of such attempts
--- since        timestamptz  the earliest end of one whose backoff may still last
+-- since        timestamptz  only attempts that ended after this time; the backoff of earlier ones is over
 -- limited      text[]       leave out the jobs that have had free retries with these causes
 -- walked       int          the maximum number of waiting jobs to scan, those due soonest
 --

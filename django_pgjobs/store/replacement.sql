@@ -42,7 +42,7 @@ WHERE jobs_active.id = %(id)s::bigint
 RETURNING jobs_active.held_by AS gate
 
 
--- keys/find_followers: find out which of some jobs wait for any of some others, directly or not.
+-- keys/find_followers: find which of the jobs in `ids` wait for any in `parent_ids`, directly or indirectly.
 --
 -- ids         bigint[]
 -- parent_ids  bigint[]
@@ -56,7 +56,7 @@ WITH RECURSIVE awaited (id, parent_id) AS (
     FROM awaited
     CROSS JOIN LATERAL @few(
         ARRAY(SELECT edge.parent_id FROM job_dependencies AS edge WHERE edge.job_id = awaited.parent_id AND @is_unfinished(edge.job_id))
-        -- The limit only lowers the estimate, as in few.
+        -- This LIMIT removes no rows. It only lowers the planner's estimate, as in the fragment `few`.
         || ARRAY(SELECT member.id
             FROM jobs_active AS member WHERE member.batch_id = awaited.parent_id ORDER BY member.id LIMIT (SELECT NULL::bigint))
     ) AS parent (id)
@@ -82,7 +82,7 @@ CROSS JOIN LATERAL @try_lock(wanted.id) AS job
 --
 -- ids  bigint[]  ascending
 --
--- The caller holds no higher key: see producer/keys/key_order.py.
+-- To prevent deadlocks, the caller must hold no key that sorts after this one: see producer/keys/key_order.py.
 --
 -- Returns `id` of each that is still unfinished.
 -- Locks   jobs_active rows, waiting, until commit.
@@ -97,7 +97,7 @@ CROSS JOIN LATERAL (
 ) AS job
 
 
--- keys/find_started: find out which of some jobs that have just finished had started.
+-- keys/find_started: find which of the given jobs, which have just finished, had started.
 --
 -- ids    bigint[]
 -- since  timestamptz  from read_first_end
@@ -115,7 +115,7 @@ WHERE (
 ) IS NOT NULL
 
 
--- keys/find_cancelled: find out which of some jobs have been cancelled, or have completed after a replace.
+-- keys/find_cancelled: find which of the given jobs were cancelled, or completed after they were replaced.
 --
 -- ids  bigint[]
 --
@@ -148,7 +148,7 @@ WHERE superseded.end_reason = @SUPERSEDED_END
     AND (@is_unfinished(superseded.cause_id) OR EXISTS (SELECT FROM @finished_jobs(ARRAY[superseded.cause_id])))
 
 
--- keys/supersede_jobs: take the keys of jobs out of the unique index, for their successors, and block the jobs for good.
+-- keys/supersede_jobs: take jobs' keys out of the unique index for their successors, and block the jobs permanently.
 --
 -- ids  bigint[]  locked by the caller
 --
@@ -177,7 +177,7 @@ INSERT INTO job_places (gate, job_id)
 SELECT superseded.gate, superseded.id FROM superseded WHERE superseded.status IN ('running', 'blocked')
 
 
--- keys/mark_superseded: note in the rows of jobs that they are superseded, which outlasts an erasure of their successor.
+-- keys/mark_superseded: mark jobs as superseded in their own rows, so that they stay so if their successor is erased.
 --
 -- ids  bigint[]  jobs that were running during a replace, which has committed
 --
@@ -304,7 +304,8 @@ moved AS MATERIALIZED (
     FROM joining
     JOIN job_dependencies AS edge ON edge.parent_id = joining.batch_id
 ),
--- A dependent may already wait for the successor. Workers may not update its row, so it is written again.
+-- A dependent may already wait for the successor, with another condition. Workers may not update job_dependencies, so
+-- delete that row and insert it again below.
 displaced AS (
     DELETE FROM job_dependencies AS edge
     USING moved
@@ -324,7 +325,8 @@ attached AS (
     FROM conditions AS edge
     LEFT JOIN pgjobs_batch_outcomes AS kept ON kept.batch_id = -edge.id AND kept.job_id = edge.successor_id
     UNION ALL
-    -- If it must succeed, another parent must fail. The superseded job keeps that condition, and never meets it.
+    -- If the successor must now succeed, it can't also provide the failure that the dependent needs, so another parent
+    -- must. Keep that condition on the superseded job, which never meets it.
     SELECT edge.job_id, edge.id, false, edge.wants, NULL, NULL, NULL
     FROM conditions AS edge
     WHERE edge.wants = 'failure' AND edge.strictest = 'success'
@@ -345,8 +347,8 @@ FROM superseded
 -- expires_at        timestamptz[]  null for expires_in
 -- expires_in        interval[]     null for never; counted from the scheduled time
 -- group_keys        text[]         null: the job stays where it is
--- postpones         boolean[]      whether the time changes too
--- sets_expiry       boolean[]      whether the expiry does
+-- postpones         boolean[]      whether the scheduled time changes too
+-- sets_expiry       boolean[]      whether the expiry changes too
 -- at_most           interval[]     the job starts this long after its enqueue, however often it is postponed;
 --                                  null for no bound
 -- debounce_gates    text[]         of the key of a debounced job; null for others
@@ -354,8 +356,9 @@ FROM superseded
 -- A job with dependencies keeps waiting. New arguments may lead to other gates, so any other blocked job
 -- is unblocked and goes through admission again, and a job whose group changes goes to the end of it.
 --
--- A next run that anyone else changes is their work too, so it loses its link and its count of reruns.
--- A job remembers the last `at` that it was given.
+-- A next run is a job that the previous run's handler has enqueued. If any other caller changes it, it does that
+-- caller's work too, so it loses its link to the previous run and its count of reruns.
+-- A job's meta keeps the last `at` that it was given.
 --
 -- A debounced job represents the latest change, so it must run after everything committed before that.
 -- It loses its positions, and the caller assigns new ones as for a new job.
@@ -458,7 +461,7 @@ changed AS (
         job.status,
         job.queue_name
 ),
--- No index has the job. It is searched for from the end of the line, where a debounced one usually is.
+-- job_places has no index on job_id. Search from the end of the line, where a debounced job usually is.
 left_places AS (
     DELETE FROM job_places
     USING given

@@ -15,7 +15,7 @@ SELECT has_function_privilege(to_regproc('pgjobs_insert_job_a0d10323'), 'EXECUTE
     AND has_function_privilege(to_regproc('pgjobs_insert_plain_job_97109e23'), 'EXECUTE') AS may_call_insert
 
 
--- roles/may_read_results: check whether this role may read what jobs return, which a producer's may not.
+-- roles/may_read_results: check whether this role may read the results of jobs, which the producer role may not.
 --
 -- Returns one boolean.
 -- Locks   nothing.

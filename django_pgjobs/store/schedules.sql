@@ -207,14 +207,15 @@ FROM unnest(
 ON CONFLICT (schedule_id, slot_at) DO NOTHING
 
 
--- schedules/interrupt_backoffs: give the jobs that hold back scheduled times an extra try, if they wait out a default backoff.
+-- schedules/interrupt_backoffs: give an extra try to the jobs in a default backoff that keep their schedules from firing.
 --
 -- ids      bigint[]
 -- due_ats  timestamptz[]  for each, the scheduled time plus its jitter
 -- now      timestamptz    null for the server's clock; only tests pass a value
 --
--- The try repeats the last attempt's number, and end_attempts resumes the backoff if it fails. So the job dies no sooner,
--- and at most one try later. Only end_attempts knows which backoff is the default, and marks the job.
+-- The extra try reuses the last attempt's number, and end_attempts resumes the backoff if it fails. So the job dies no
+-- sooner than it otherwise would, and at most one try later. Only end_attempts knows whether a backoff is the default
+-- one, so it marks those jobs with `default_backoff`.
 --
 -- Returns `queue_name` of each job that is now pending.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit. A locked job gets its try at the next scheduled time.
@@ -260,7 +261,7 @@ WHERE interrupted.is_due
 -- queued_slot_at  timestamptz[]  the scheduled time that waits for the previous job; null for none
 -- job_ids         bigint[]       the last job enqueued; null keeps the current value
 -- holder_ids      bigint[]       a duplicate for which a scheduled time was skipped, which health reports; null for none
--- missed_slots    text[]         the missed times that no job has got yet, as JSON; null for none
+-- missed_slots    text[]         the missed times that have not been passed to a job yet, as JSON; null for none
 -- problems        text[]         why it cannot be fired; empty if it can
 -- now             timestamptz    null for the server's clock; only tests pass a value
 --
@@ -328,7 +329,7 @@ WHERE pg_attribute.attrelid = 'cron_schedules'::regclass
 --
 -- name       text
 -- tenant_id  bigint
--- key        text    with its type
+-- key        text    prefixed with its type
 --
 -- Returns nothing.
 -- Locks   the schedule until commit, if its key changes.
@@ -338,7 +339,7 @@ SET tenant_key = %(key)s::text
 WHERE cron_schedules.name = %(name)s::text
     AND cron_schedules.tenant_id = %(tenant_id)s::bigint
     AND cron_schedules.tenant_key IS DISTINCT FROM %(key)s::text
-    -- An update that names the tenant by its hash keeps the key.
+    -- If the caller gave only the tenant's id, keep the stored key, of which that id is the hash.
     AND (cron_schedules.tenant_key IS NULL OR %(key)s::text <> cron_schedules.tenant_id::text)
 
 

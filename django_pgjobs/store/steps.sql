@@ -56,8 +56,9 @@ CROSS JOIN LATERAL (SELECT FROM pgjobs_steps AS step WHERE step.job_id = given.i
 -- backoff      interval  until its next try, or null
 -- message      text      the message that a wait has received
 --
--- The job's cursor is the fence, as in save_cursor: the next attempt takes it over before it reads the steps, so it
--- either waits for this transaction or makes this statement fail. A result is never overwritten.
+-- The job's row in job_cursors does the fencing, as in save_cursor. The next attempt takes that row over before
+-- it reads the steps, so it either waits for this transaction or makes this statement write nothing. A result
+-- is never overwritten.
 --
 -- Returns `cancel_requested`, `has_failures` (see reset_attempts) and `keeps_snapshot` (see hold_job), or no
 -- row if the lease is lost.
@@ -156,7 +157,7 @@ WHERE job.id = %(job_id)s::bigint
 --
 -- For the first message with a name, see close_message. The caller sets a lock timeout.
 --
--- Returns nothing of use.
+-- Returns nothing useful.
 -- Locks   one advisory lock for each name, until commit: see stream_lock.
 SELECT pg_advisory_xact_lock(@stream_lock(%(job_id)s::bigint, given.topic))
 FROM unnest(%(topics)s::text[]) AS given (topic)
@@ -290,13 +291,14 @@ WHERE jobs_active.id = %(job_id)s::bigint
 -- payload  text
 -- limit    int     the most unread messages; concurrent senders can exceed it
 --
--- The job's row is not locked, so that an open transaction doesn't hold up the job. The exception is a tenant that is
--- moving to another shard: the move either takes the message along, or this statement no longer finds the job.
--- Another is a job that could still be replaced, whose new arguments must not get the message.
+-- The job's row is usually not locked, so that an open transaction doesn't hold up the job. There are two exceptions.
+-- If the tenant is moving to another shard, the lock ensures that the move takes the message along, or that this
+-- statement no longer finds the job. If the job could still be replaced, the lock ensures that its new arguments
+-- don't get the message.
 --
--- A message after the deadline of its wait is refused, even if no worker has noticed the timeout yet. For one that races
--- the deadline, the primary key decides: see close_message. Nobody can guess the primary key of a name's later
--- messages, so those take a lock: see wait_for_streams.
+-- A message after the deadline of its wait is refused, even if no worker has noticed the timeout yet. For one that
+-- races the deadline, the primary key decides: see close_message. That works only for a topic's first message, because
+-- a worker can't know the primary keys of later ones. So those take an advisory lock: see wait_for_streams.
 --
 -- Returns whether the message `is_accepted` (false if it is late or a duplicate), and whether it was refused only
 -- because the job `is_full`; no row if the job is not here.
@@ -324,7 +326,8 @@ earlier AS MATERIALIZED (
     FROM pgjobs_messages AS message
     WHERE message.job_id = %(job_id)s::bigint
 ),
--- A job that is full still takes the first message for its wait, or it could never get to the others.
+-- A job at its limit of unread messages still accepts the first message for its current wait. Otherwise it could never
+-- move on and read the others.
 verdict AS MATERIALIZED (
     SELECT earlier.is_full AND NOT earlier.is_duplicate AND NOT EXISTS (
         SELECT FROM pgjobs_steps AS step
@@ -568,7 +571,8 @@ reopened AS (
         AND step.name = steps.name
         AND steps.is_expected
 ),
--- An older checkpoint also covers work before the step, which must not be repeated.
+-- Clear the checkpoint only if it was first saved after the step. An older one also covers work before the step, which
+-- must not be repeated.
 checkpoint AS (
     UPDATE job_cursors
     SET cursor = NULL

@@ -5,7 +5,7 @@
 CREATE TABLE pgjobs_celery_results (
     -- Celery's key, which has the id of a task or a group.
     key         text        NOT NULL,
-    -- A task's success is never overwritten, for example by a second run that fails.
+    -- Whether the row holds a task's success. That is never overwritten, even by a second run that fails.
     is_success  boolean     NOT NULL,
     -- In the format of Celery's result_serializer.
     result      bytea       NOT NULL,
@@ -67,7 +67,7 @@ CREATE UNLOGGED TABLE pgjobs_celery_bus (
     transaction_id  bigint      NOT NULL DEFAULT pg_current_xact_id()::text::bigint,
     position        integer     NOT NULL,
     routing_key     text        NOT NULL,
-    -- The producer role can't set it.
+    -- The database role that sent the message. The producer role can't set this column.
     sender          text        NOT NULL DEFAULT current_user,
     sent_at         timestamptz NOT NULL DEFAULT statement_timestamp(),
     payload         text        NOT NULL,

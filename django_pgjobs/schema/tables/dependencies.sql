@@ -11,9 +11,9 @@ CREATE TABLE job_dependencies (
     -- This and the following columns save the outcome of a parent that has left the history.
     status       job_status,
     result       jsonb,
-    -- Tells a fallback that was not needed from a job that failed.
+    -- The parent's fingerprint, which distinguishes a fallback that was not needed from a job that failed.
     fingerprint  text,
-    -- Its handler's return annotation rebuilds the result.
+    -- The parent's job name. The result is decoded according to the return annotation of that job's handler.
     parent_name  text,
 
     CONSTRAINT job_dependencies_pkey PRIMARY KEY (job_id, parent_id),
@@ -29,17 +29,19 @@ CREATE TABLE job_batches (
     id          bigint      NOT NULL DEFAULT nextval('jobs_id'),
     name        text        NOT NULL DEFAULT '',
     created_at  timestamptz NOT NULL DEFAULT statement_timestamp(),
-    -- Jobs that count as members, though their rows do not say so: they held the keys of members.
+    -- The ids of existing jobs that count as members, although their batch_id doesn't say so. Each already held the
+    -- unique key of a job that was added to the batch.
     outsiders   jsonb       NOT NULL DEFAULT '[]',
-    -- Members that were deleted without having succeeded.
+    -- The number of members that were deleted without having succeeded.
     purged      integer     NOT NULL DEFAULT 0,
-    -- A job that waited for the batch has been unblocked, so the batch takes no more members.
+    -- True once a job that waited for the batch has been unblocked. The batch then accepts no more members.
     is_closed   boolean     NOT NULL DEFAULT false,
-    -- No member has finished more than an hour before `created_at`, so earlier partitions have none. Null if unknown.
+    -- True if no member finished more than an hour before `created_at`, so that lookups can skip earlier
+    -- partitions. Null if unknown.
     is_chronological  boolean DEFAULT true,
-    -- When it was cancelled as a whole. No member starts until the redrive of one clears this.
+    -- When the whole batch was cancelled. No member starts until a member is redriven, which clears this.
     cancelled_at      timestamptz,
-    -- The tenants whose members that applies to; null for all.
+    -- The tenants whose members were cancelled; null for all.
     cancelled_tenants bigint[],
 
     CONSTRAINT job_batches_pkey PRIMARY KEY (id)
@@ -55,19 +57,19 @@ CREATE TABLE pgjobs_batch_outcomes (
     job_id       bigint     NOT NULL,
     status       job_status NOT NULL,
     job_name     text       NOT NULL,
-    -- Only if a job that waited for the batch could still run, and read it.
+    -- The result is saved only if a job that waits for the batch could still run and read it.
     result       jsonb,
     fingerprint  text,
-    -- Only if a retention has deleted the job early.
+    -- Set only if the job was deleted early, because its queue or job name has a shorter retention.
     completed_at timestamptz,
 
     CONSTRAINT pgjobs_batch_outcomes_pkey PRIMARY KEY (batch_id, job_id)
 );
 
--- Gates that may have opened, until maintenance has checked them.
+-- Gates that may have opened. A row stays until maintenance has checked its gate.
 --
 -- Producers and workers write a row in the transaction that opens a gate. So the work of maintenance depends on what
--- has changed, not on how many jobs wait. A slow sweep over all gates finds what a server crash loses.
+-- has changed, not on how many jobs wait. A slow sweep over all gates makes up for rows that a server crash loses.
 CREATE UNLOGGED TABLE pgjobs_gate_changes (
     gate  text COLLATE "C" NOT NULL
 ) WITH (

@@ -4,49 +4,49 @@ CREATE TABLE jobs_active (
     id                 bigint      NOT NULL DEFAULT nextval('jobs_id'),
     -- 0 for none.
     tenant_id          bigint      NOT NULL DEFAULT 0,
-    -- Its epoch in the index of pending or of running jobs. Otherwise meaningless.
+    -- The job's epoch in the index of pending or of running jobs. It has no meaning in any other status.
     epoch              bigint      NOT NULL,
     -- The running attempt's fencing token. locked_by, locked_at and lease_expires are its owner, start and lease.
     fence_token        bigint,
     created_at         timestamptz NOT NULL,
-    -- Its earliest start.
+    -- The earliest time at which the job may start.
     scheduled_at       timestamptz NOT NULL,
-    -- Its latest start.
+    -- The latest time at which the job may start.
     expires_at         timestamptz,
-    -- The start of the first attempt since it was enqueued or redriven.
+    -- The start of the first attempt since the job was enqueued or redriven.
     started_at         timestamptz,
     locked_at          timestamptz,
     lease_expires      timestamptz,
     status             job_status  NOT NULL,
     -- The number of attempts used.
     attempt            integer     NOT NULL DEFAULT 0,
-    -- The number allowed.
+    -- The number of attempts allowed.
     -- Also: with 1, the attempt is counted when the handler starts instead of at the claim, and a Celery task is
     -- acknowledged early.
     max_attempts       integer     NOT NULL DEFAULT 3,
-    -- How often it was claimed. A claim that ends with the job being blocked is subtracted again.
+    -- How often the job was claimed. A claim that ends with the job being blocked is subtracted again.
     claims             integer     NOT NULL DEFAULT 0,
-    -- How often it was redriven.
+    -- How often the job was redriven.
     generation         integer     NOT NULL DEFAULT 0,
-    -- What a step of priority is worth, in milliseconds of waiting: 2^46, two thousand years,
-    -- for strict order, or the queue's priority_aging.
+    -- What one step of priority is worth, in milliseconds of waiting. This is the queue's priority_aging, or 2^46 (two
+    -- thousand years) for strict order.
     priority_worth     bigint      NOT NULL DEFAULT 70368744177664,
-    -- The order in which a tenant's jobs are claimed: a priority is so many milliseconds of
-    -- head start. Stored, so that jobs age without anything being written. Not by extract(), whose
-    -- numeric is slow to compute.
+    -- The order in which a tenant's jobs are claimed: the due time in milliseconds, minus a head start of
+    -- priority_worth for each step of priority. Because it depends on the due time, jobs age without any write.
+    -- It uses date_part(), because extract() returns a numeric, which is slow to compute.
     claim_order        bigint      NOT NULL GENERATED ALWAYS AS (
         (date_part('epoch', scheduled_at - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint
         - priority * priority_worth
     ) STORED,
     priority           smallint    NOT NULL DEFAULT 0,
     payload_version    smallint    NOT NULL DEFAULT 1,
-    -- Processes that died with the job in flight, since an attempt last ended normally.
+    -- How many processes have died with the job in flight since one of its attempts last ended normally.
     losses             smallint    NOT NULL DEFAULT 0,
     -- The running attempt was asked to stop.
     cancel_requested   boolean     NOT NULL DEFAULT false,
-    -- By whom and why.
+    -- Who requested the cancellation, and why.
     cancel_reason      text,
-    -- A half-open circuit breaker let it through.
+    -- A half-open circuit breaker let the job through, to test the service that it calls.
     is_probe           boolean     NOT NULL DEFAULT false,
     job_name           text        NOT NULL,
     queue_name         text        NOT NULL DEFAULT 'default',
@@ -55,14 +55,14 @@ CREATE TABLE jobs_active (
     idempotency_key    text,
     -- A tenant's jobs with the same key run one at a time, in the order of job_places.
     group_key          text,
-    -- Its batch.
-    -- Also: its own id means that it is in no batch, but has dependents.
+    -- The batch that the job is a member of.
+    -- Also: the job's own id means that it is in no batch, but has dependents.
     batch_id           bigint,
     -- The gate that blocks it: 'limit NAME' or 'limit NAME/KEY', as in 'limit hourly' and 'limit mail/"x"';
     -- 'group TENANT/KEY', 'job ID', 'batch ID', 'breaker NAME', 'breaker NAME/KEY' or 'job-pause NAME'.
     -- Also: 'key superseded' never opens, and means that the job is about to be cancelled.
     held_by            text        COLLATE "C",
-    -- How many permits it has waited for. Stays when it is unblocked.
+    -- How many permits the job needed from the limit that blocked it. The value stays when the job is unblocked.
     held_cost          integer,
     -- The encoded arguments, in the version payload_version.
     payload            jsonb       NOT NULL DEFAULT '{}',
@@ -70,13 +70,13 @@ CREATE TABLE jobs_active (
     meta               jsonb,
     -- The running attempt's latest progress report.
     progress           jsonb,
-    -- Until then, the job's worker keeps `inspection` up to date.
+    -- Until this time, the job's worker keeps `inspection` up to date.
     inspect_until      timestamptz,
     -- The stack and log of one attempt, with its fencing token and the time.
     inspection         jsonb,
     -- When `current` in `progress` last changed. Older releases would reject it as a key of `progress`.
     advanced_at        timestamptz,
-    -- The end_reason and cause_id that this cancellation will store.
+    -- The end_reason and cause_id to store in the history when the requested cancellation takes effect.
     cancel_end_reason  text,
     cancel_cause_id    bigint,
     -- The `current` in `progress` from which the attempt's speed is measured, and when it was stored.
@@ -115,13 +115,13 @@ CREATE INDEX jobs_active_names ON jobs_active
     (epoch, queue_name, tenant_id, job_name, claim_order, id)
     WHERE (status = 'pending') IS TRUE;
 
--- Counts of what a tenant has running, and the reaper. lease_expires is left
--- out on purpose: a renewal then updates no index.
+-- For counting a tenant's running jobs, and for the reaper. lease_expires is left out on purpose, so that renewing a
+-- lease updates no index.
 CREATE INDEX jobs_active_running ON jobs_active
     (epoch, tenant_id, queue_name)
     WHERE locked_at IS NOT NULL;
 
--- The stager: which waiting job is due next.
+-- The stager uses it to find the waiting job that is due next.
 CREATE INDEX jobs_active_waiting ON jobs_active (scheduled_at)
     WHERE status IN ('scheduled', 'failed', 'retryable');
 
@@ -133,7 +133,7 @@ CREATE UNIQUE INDEX jobs_active_idempotency ON jobs_active
     (tenant_id, job_name, idempotency_key)
     WHERE idempotency_key IS NOT NULL;
 
--- What each breaker holds, in the order in which it lets probes through.
+-- The jobs that each circuit breaker blocks, in the order in which it lets them through as probes.
 CREATE INDEX jobs_active_held_by ON jobs_active (held_by, (max_attempts = 1), claims, id)
     WHERE held_by IS NOT NULL;
 
@@ -141,7 +141,7 @@ CREATE INDEX jobs_active_held_by ON jobs_active (held_by, (max_attempts = 1), cl
 CREATE INDEX jobs_active_lines ON jobs_active (held_by, tenant_id, claim_order, id)
     WHERE held_by IS NOT NULL;
 
--- The lines of limits by job name, to get past the names that can't use a permit.
+-- The jobs that are blocked at each limit, by job name, so that unblocking can skip the names that can't use a permit.
 CREATE INDEX jobs_active_line_names ON jobs_active (coalesce(held_by, ''), tenant_id, job_name, claim_order, id)
     WHERE starts_with(held_by, 'limit ');
 
@@ -152,7 +152,7 @@ CREATE INDEX jobs_active_mail ON jobs_active (job_name, coalesce(held_by, ''), t
 -- The unfinished members of a batch.
 CREATE INDEX jobs_active_batch ON jobs_active (batch_id, id) WHERE batch_id IS NOT NULL;
 
--- Finds the job of a task id. Other jobs have no entry.
+-- Finds the job for a Celery task id. Other jobs have no entry.
 CREATE INDEX jobs_active_celery_task ON jobs_active ((meta ->> 'celery'))
 WHERE meta ->> 'celery' IS NOT NULL;
 
@@ -207,18 +207,19 @@ CREATE TABLE jobs_completed (
     -- The log output of the successful attempt, if keep_logs keeps it.
     log              text,
     meta             jsonb,
-    -- Why it is dead or cancelled, or that it completed after a replace; see docs/reference/states.md.
+    -- Why the job is dead or cancelled, or that it completed after it was replaced; see docs/reference/states.md.
     end_reason       text,
-    -- The job that caused that. For 'parent_failed', it can be a batch.
+    -- The job that caused the end_reason. For 'parent_failed', it can be a batch.
     cause_id         bigint,
-    -- The gate that blocked it when it expired, as in held_by. An erasure clears it, because keys come from arguments.
+    -- The gate that blocked the job when it expired, as in held_by. An erasure clears it, because the name of a gate
+    -- can contain arguments.
     cause_gate       text,
 
     CONSTRAINT jobs_completed_pkey PRIMARY KEY (id, completed_at),
     CONSTRAINT jobs_completed_status CHECK (status >= 'completed')
 ) PARTITION BY RANGE (completed_at);
 
--- What people filter history by; each ends in id, the order of the lists.
+-- The columns that users filter the history by. Each index ends in id, by which the lists are sorted.
 CREATE INDEX jobs_completed_job ON jobs_completed (job_name, id);
 
 CREATE INDEX jobs_completed_queue ON jobs_completed (queue_name, id);
@@ -227,11 +228,11 @@ CREATE INDEX jobs_completed_tenant ON jobs_completed (tenant_id, id) WHERE tenan
 
 CREATE INDEX jobs_completed_unsuccessful ON jobs_completed (status, id) WHERE status > 'completed';
 
--- With status and time, so that a large batch is counted in the index alone.
+-- Includes the status and time, so that an index-only scan can count a large batch.
 CREATE INDEX jobs_completed_batch ON jobs_completed (batch_id, id) INCLUDE (status, completed_at)
     WHERE batch_id IS NOT NULL;
 
--- The same for the jobs with one error.
+-- Includes them too, so that an index-only scan can count the jobs with one error.
 CREATE INDEX jobs_completed_fingerprint ON jobs_completed (fingerprint, id) INCLUDE (status, completed_at)
     WHERE fingerprint IS NOT NULL;
 
@@ -263,7 +264,7 @@ CREATE TABLE job_attempts (
     error_message  text,
     traceback      text,
     fingerprint    text,
-    -- Of the worker's code; empty where it was not known.
+    -- The release of the worker's code; empty if it was not known.
     release        text        NOT NULL DEFAULT '',
     log            text,
 
@@ -276,7 +277,7 @@ CREATE TABLE job_attempts (
 CREATE INDEX job_attempts_fingerprint ON job_attempts (fingerprint, finished_at) INCLUDE (tenant_id)
     WHERE fingerprint IS NOT NULL;
 
--- The reaper: which other jobs were in flight in a lost process.
+-- The reaper uses it to find out whether a lost worker had other jobs in flight.
 CREATE INDEX job_attempts_lost ON job_attempts (worker_id) WHERE outcome = 'lost';
 
 CREATE TABLE job_attempts_default PARTITION OF job_attempts DEFAULT;
@@ -292,7 +293,8 @@ CREATE TABLE pgjobs_declarations (
     max_attempts     integer,
     payload_version  smallint,
     unique_for       interval,
-    -- The names of the arguments in each key. An empty unique_by allows one job.
+    -- The names of the arguments that make up the unique key and the group key. With an empty unique_by, all jobs of
+    -- the name are duplicates of each other.
     unique_by        text[],
     group_by         text[],
     -- The handler's defaults for those arguments.
@@ -304,7 +306,7 @@ CREATE TABLE pgjobs_declarations (
 -- Any role that may call pgjobs_enqueue needs it. It holds nothing but constants from the code.
 GRANT SELECT ON pgjobs_declarations TO PUBLIC;
 
--- Which job runs when another has failed permanently.
+-- The on_failure hooks: which job runs when another has failed permanently.
 --
 -- Workers and `migrate` write what the code declares, because jobs also end in processes that don't have the code.
 CREATE TABLE job_hooks (

@@ -38,7 +38,7 @@ CREATE TABLE job_places (
     -- Also: 'key TENANT/HASH' and 'debounce TENANT/HASH' list the jobs that share a key outside the unique index,
     -- such as debounced jobs and those that wait for others.
     gate    text   COLLATE "C" NOT NULL,
-    -- Also: a negative position means that the job has started, so that it comes first.
+    -- Also: a negative position means that the job has started. It then sorts before the rest of its group.
     place   bigint NOT NULL DEFAULT nextval('jobs_place'),
     job_id  bigint NOT NULL,
 

@@ -3,7 +3,7 @@
 -- Workers write the declared values, and operators the overrides. 0 closes a limit.
 CREATE TABLE limits (
     name                 text     NOT NULL,
-    -- The concurrency.
+    -- The concurrency limit; null for none.
     at_a_time            integer,
     per_period           integer,
     period               interval NOT NULL DEFAULT '1 minute',
@@ -23,7 +23,7 @@ CREATE TABLE limits (
 CREATE TABLE pgjobs_limit_overrides (
     -- 'limit NAME/KEY'. The key 'tenant 7' also covers that tenant's longer keys, such as 'tenant 7,"a"'.
     gate         text COLLATE "C" NOT NULL,
-    -- Null to leave that number as it is.
+    -- Null in either column means that this row doesn't override that number.
     concurrency  integer,
     per_period   integer,
 
@@ -51,7 +51,8 @@ CREATE TABLE job_seats (
 -- Recent use of limits.
 --
 -- Written by workers. `total` is a running sum of `cost`, so the use in a period is the difference of two rows.
--- A turn that uses no rate has a row with a cost of 0, but only while another tenant is waiting.
+-- A start that uses up no rate gets a row with a cost of 0, to record whose turn it was, but only while
+-- another tenant is waiting.
 --
 -- Also: a gate that starts with `exhausted` instead of `limit` is a handler's report that the limit is exhausted. Then
 -- `used_at` is when it opens again, `total` is the attempt's fencing token, and `cost` is the length of the streak of
@@ -75,16 +76,16 @@ CREATE TABLE limit_uses (
 
 CREATE INDEX limit_uses_expiry ON limit_uses (expires_at);
 
--- The jobs that have passed a limit's line, and haven't started yet.
+-- The jobs that were unblocked at a limit and haven't started yet. A ticket briefly holds permits for its job.
 --
 -- Written by any process that unblocks jobs; see `unblock_limits`. Admission deletes them.
 CREATE UNLOGGED TABLE pgjobs_tickets (
     job_id      bigint      NOT NULL,
     gate        text        COLLATE "C" NOT NULL,
     cost        integer     NOT NULL,
-    -- Its start moves the round of tenants on.
+    -- Whether the job's start advances the round robin of tenants.
     has_turn    boolean     NOT NULL,
-    -- Until when its permits are set aside. A limit's tickets expire in the order of their turns.
+    -- Until when the permits are held for the job. A limit's tickets expire in the order of their turns.
     expires_at  timestamptz NOT NULL,
 
     CONSTRAINT pgjobs_tickets_pkey PRIMARY KEY (job_id, gate)
@@ -101,12 +102,12 @@ CREATE INDEX pgjobs_tickets_gate ON pgjobs_tickets (gate, expires_at);
 -- Written by workers; see `reserve_limits`.
 CREATE UNLOGGED TABLE pgjobs_reservations (
     job_id       bigint      NOT NULL,
-    -- The limit that refused it last.
+    -- The limit that refused the job most recently.
     waits_for    text        NOT NULL,
     since        timestamptz NOT NULL,
-    -- It was sent from one limit to another at least twice.
+    -- The job was sent from one limit to another at least twice.
     is_starving  boolean     NOT NULL,
-    -- How much of its other limits is reserved, by gate, and until when; null for nothing.
+    -- The permits that are reserved at the job's other limits, by gate, and until when; null if there are none.
     costs        jsonb,
     expires_at   timestamptz,
 
@@ -124,15 +125,16 @@ CREATE INDEX pgjobs_reservations_expiry ON pgjobs_reservations (expires_at) WHER
 -- Workers write the declared values. Maintenance and operators change the state.
 CREATE TABLE breakers (
     name           text        NOT NULL,
-    -- For a key, such as 'webhooks/"example.com"', the declared breaker; otherwise null. A key has a row while it
-    -- fails, and no job_names, because only the worker knows a job's key.
+    -- In the row for one key of a breaker, such as 'webhooks/"example.com"', the name of the declared
+    -- breaker; otherwise null. A key has a row only while its jobs fail. Its job_names is empty, because only
+    -- the worker knows a job's key.
     keyed_by       text,
     job_names      text[]      NOT NULL,
     state          text        NOT NULL DEFAULT 'closed',
     reason         text        NOT NULL DEFAULT '',
     changed_at     timestamptz NOT NULL DEFAULT clock_timestamp(),
     changed_by     text        NOT NULL DEFAULT '',
-    -- Since when it has not been closed, however many probes have failed.
+    -- When the breaker last left the closed state. Failed probes don't change it.
     opened_at      timestamptz,
     -- When the next probes are let through; null if an operator must close it.
     retry_at       timestamptz,
@@ -141,7 +143,7 @@ CREATE TABLE breakers (
     period         interval    NOT NULL,
     cooldown       interval    NOT NULL,
     probes         integer     NOT NULL,
-    -- The jobs that have failed since its last success or change of state, and when that outage began.
+    -- The jobs that have failed since the breaker's last success or change of state, and when that outage began.
     streak         bigint[],
     failing_since  timestamptz,
     -- How many rounds of probes have failed since it was last closed.
@@ -156,10 +158,10 @@ CREATE TRIGGER breakers_edited BEFORE UPDATE OF state ON breakers
     FOR EACH ROW WHEN (NEW.changed_at <= OLD.changed_at AND (NEW.state = 'closed') <> (NEW.opened_at IS NULL))
     EXECUTE FUNCTION pgjobs_breaker_edited();
 
--- Claims read it. Normally empty.
+-- Claims read this index. It is normally empty.
 CREATE INDEX breakers_open ON breakers (name) WHERE state <> 'closed' AND keyed_by IS NULL;
 
--- How many keys a breaker has.
+-- For counting the keys of a breaker.
 CREATE INDEX breakers_keys ON breakers (keyed_by) WHERE keyed_by IS NOT NULL;
 
 -- Recent outcomes of jobs with a circuit breaker or a retry budget.
@@ -175,5 +177,5 @@ CREATE UNLOGGED TABLE outcome_counts (
     CONSTRAINT outcome_counts_pkey PRIMARY KEY (subject, counted_at, worker_id)
 );
 
--- Maintenance drops the oldest.
+-- Maintenance uses it to delete the oldest rows.
 CREATE INDEX outcome_counts_age ON outcome_counts (counted_at);

@@ -1,12 +1,13 @@
 -- The alerts that are open or undelivered, and the process that checks for problems.
 --
--- Written by workers and maintenance. It is logged, so that a crash or a failover doesn't repeat the alerts.
+-- Written by workers and maintenance. The table is not UNLOGGED, so that a crash or a failover
+-- doesn't repeat the alerts.
 CREATE TABLE pgjobs_alerts (
     id          smallint    NOT NULL DEFAULT 1,
     -- The process that checks for problems, and until when.
     watcher_id  text        NOT NULL,
     expires_at  timestamptz NOT NULL,
-    -- See alerts/ledger.py. It has no job arguments.
+    -- See alerts/ledger.py. The state contains no job arguments.
     state       jsonb       NOT NULL DEFAULT '{}',
 
     CONSTRAINT pgjobs_alerts_pkey PRIMARY KEY (id),
@@ -24,7 +25,7 @@ CREATE UNLOGGED TABLE queue_minutes (
     dead        integer     NOT NULL DEFAULT 0,
     -- Jobs whose first attempt began.
     started     integer     NOT NULL DEFAULT 0,
-    -- Written by maintenance. Null if it didn't count, or there were too many.
+    -- Written by maintenance. Null if maintenance took no count in this minute, or there were too many jobs to count.
     pending     integer,
 
     CONSTRAINT queue_minutes_pkey PRIMARY KEY (minute, queue_name)
@@ -48,13 +49,14 @@ CREATE UNLOGGED TABLE pgjobs_job_periods (
     CONSTRAINT pgjobs_job_periods_pkey PRIMARY KEY (job_name, period, release)
 );
 
--- When the successes ran that a retention has deleted early: the latest 100 of each job name.
+-- The run times of successful jobs that a shorter retention has deleted early: the latest 100 of each job name.
 --
--- Written by maintenance, which deletes them after `PGJOBS["HISTORY_RETENTION"]`. The health check compares with them.
+-- Written by maintenance, which deletes them after `PGJOBS["HISTORY_RETENTION"]`. The health check compares current
+-- jobs with these times.
 CREATE TABLE pgjobs_run_times (
     job_name      text        NOT NULL,
     job_id        bigint      NOT NULL,
-    -- When its first attempt began, and when its last one did.
+    -- When the job's first attempt began, and when its last attempt began.
     started_at    timestamptz,
     locked_at     timestamptz,
     completed_at  timestamptz NOT NULL,
@@ -62,11 +64,11 @@ CREATE TABLE pgjobs_run_times (
     CONSTRAINT pgjobs_run_times_pkey PRIMARY KEY (job_name, job_id)
 );
 
--- The jobs that ran to make up for a failure, and that a retention has deleted early.
+-- Fallbacks and successfully redriven jobs that a shorter retention has deleted early.
 --
 -- Written by maintenance, which deletes them after `PGJOBS["HISTORY_RETENTION"]`. Redrives read them.
 CREATE TABLE pgjobs_recoveries (
-    -- The job itself if it completed after a redrive, or else the job or batch whose fallback it was.
+    -- The job's own id if it completed after a redrive. For a fallback, the id of the job or batch that failed.
     failed_id     bigint      NOT NULL,
     job_id        bigint      NOT NULL,
     completed_at  timestamptz NOT NULL,

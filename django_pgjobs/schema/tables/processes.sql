@@ -13,26 +13,27 @@ CREATE UNLOGGED TABLE job_workers (
     heartbeat_at        timestamptz NOT NULL,
     -- The worker listens on this channel; null when it only polls.
     channel             text,
-    -- The queues for which it has free slots and found no job. A producer wakes it through its channel.
+    -- The queues for which the worker has free slots and found no job. A producer wakes it through its channel.
     idle_queues         text[]      NOT NULL DEFAULT '{}',
-    -- Since when it has been idle for these; null while there are none.
+    -- Since when the worker has been idle for those queues; null while there are none.
     idle_since          timestamptz,
-    -- Of its code: PGJOBS["RELEASE"] or the environment's.
+    -- The release of the worker's code, from PGJOBS["RELEASE"] or the environment.
     release             text        NOT NULL DEFAULT '',
     -- The resident memory of its main process.
     memory_bytes        bigint      NOT NULL DEFAULT 0,
-    -- An operator wants it to claim nothing more. Each heartbeat reads it.
+    -- An operator has asked the worker to stop claiming jobs. Each heartbeat reads this column.
     is_draining         boolean     NOT NULL DEFAULT false,
-    -- The worker's codebase; null until it has compared the schedules.
+    -- The worker's codebase, and the schedules that differ between its code and the database. Null until the
+    -- worker has compared them.
     schedule_owner      text,
     unsynced_schedules  text[],
-    -- Null while none differs.
+    -- Since when schedules have differed; null while none does.
     unsynced_since      timestamptz,
-    -- It was told to stop, as by SIGTERM. False if it is stopping because of a fault.
+    -- The worker was told to stop, for example by SIGTERM. False if it is stopping because of a fault.
     is_stopping         boolean     NOT NULL DEFAULT false,
 
     CONSTRAINT job_workers_pkey PRIMARY KEY (worker_id),
-    -- What NOTIFY accepts: with any other channel, each enqueue would fail.
+    -- NOTIFY accepts only names of this length. With any other channel, each enqueue would fail.
     CONSTRAINT job_workers_channel CHECK (octet_length(channel) BETWEEN 1 AND 63),
     CONSTRAINT job_workers_idle CHECK ((idle_since IS NULL) = (idle_queues = '{}'))
 ) WITH (fillfactor = 50);

@@ -22,41 +22,44 @@ CREATE TABLE cron_schedules (
     overlap          text        NOT NULL DEFAULT 'allow',
     -- The longest delay that is added to a scheduled time.
     jitter           interval    NOT NULL DEFAULT '0',
-    -- How late a job may start after that; null for no limit.
+    -- How late a job may start after its scheduled time plus jitter; null for no limit.
     expires          interval,
-    -- False while an operator pauses it.
+    -- False while an operator has paused the schedule.
     enabled          boolean     NOT NULL DEFAULT true,
     -- The codebase that declares it, PGJOBS["SCHEDULE_OWNER"]. Empty if it is not declared in code.
     owner            text        NOT NULL DEFAULT '',
     -- When the declaration was removed.
     removed_at       timestamptz,
-    -- When it was created, changed or resumed. No scheduled time at or before this fires.
+    -- When the schedule was created, changed or resumed. No scheduled time at or before this fires.
     active_since     timestamptz NOT NULL DEFAULT statement_timestamp(),
     -- The last scheduled time that was handled. None at or before this fires again.
     last_slot_at     timestamptz,
-    -- When maintenance checks it next; null for immediately, and in the year 9000 once it has ended.
+    -- When maintenance checks the schedule next; null for immediately, and in the year 9000 once it has ended.
     next_run_at      timestamptz,
     -- The scheduled time that waits for the previous job to finish.
     queued_slot_at   timestamptz,
     -- When it last enqueued a job.
     last_run_at      timestamptz,
     last_job_id      bigint,
-    -- Why it can't fire. Normally empty.
+    -- Why the schedule can't fire. Normally empty.
     problem          text        NOT NULL DEFAULT '',
     created_at       timestamptz NOT NULL DEFAULT statement_timestamp(),
-    -- The key that tenant_id is the hash of, for the meta of its jobs. The model has no field for it.
+    -- The tenant's key, of which tenant_id is the hash. It is copied into the meta of the schedule's jobs. The model
+    -- has no field for it.
     tenant_key       text,
     -- No scheduled time before start_at or after end_at fires. The start of an interval is in cron_expression.
     start_at         timestamptz,
     end_at           timestamptz,
-    -- True if its runs wait for each other although overlap is 'allow': it declares none, with STRICT_SCHEDULES.
+    -- True if the runs wait for each other although overlap is 'allow'. That happens with STRICT_SCHEDULES, if the
+    -- declaration sets no overlap.
     one_at_a_time    boolean,
-    -- With 'collapse', the missed times that no job has got yet. The model has no field for it.
+    -- With catch_up = 'collapse', the missed times that have not been passed to a job yet. The model
+    -- has no field for it.
     missed_slots     jsonb,
 
     CONSTRAINT cron_schedules_pkey PRIMARY KEY (id),
     CONSTRAINT cron_schedules_name UNIQUE (name, tenant_id),
-    -- What jobs_active demands of its rows, so that no schedule makes a batch of slots fail.
+    -- The same rules as in jobs_active, so that one invalid schedule can't fail a statement that fires many.
     CONSTRAINT cron_schedules_names CHECK (
         octet_length(name) BETWEEN 1 AND 255
         AND octet_length(job_name) BETWEEN 1 AND 255
@@ -66,7 +69,7 @@ CREATE TABLE cron_schedules (
     CONSTRAINT cron_schedules_catch_up CHECK (
         catch_up IN ('skip', 'catch_up', 'collapse') AND catch_up_limit BETWEEN 1 AND 1000
     ),
-    -- To catch up is to let jobs of one schedule overlap.
+    -- Catching up enqueues several runs at once, so it requires overlap = 'allow'.
     CONSTRAINT cron_schedules_overlap CHECK (
         overlap IN ('allow', 'skip', 'queue_one') AND (overlap = 'allow' OR catch_up <> 'catch_up')
     ),
@@ -97,7 +100,7 @@ CREATE TABLE cron_runs (
     job_id       bigint,
     -- 'slot' if a scheduled time fired, or 'skipped' if the previous job or a duplicate was unfinished.
     kind         text        NOT NULL DEFAULT 'slot',
-    -- How the job ended, and how long its last attempt took. Null until a retention deletes the job early.
+    -- How the job ended, and how long its last attempt took. Null unless a shorter retention has deleted the job early.
     status       job_status,
     took         interval,
 

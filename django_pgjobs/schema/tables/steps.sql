@@ -6,7 +6,7 @@
 -- Also: any row means that the job has progress, a checkpoint or steps, so an enqueue doesn't replace its arguments.
 CREATE TABLE job_cursors (
     job_id       bigint      NOT NULL,
-    -- Of the attempt that may save checkpoints and steps.
+    -- The fencing token of the attempt that may save checkpoints and steps.
     fence_token  bigint      NOT NULL,
     -- Null before the first save.
     -- Also: {"$receipt": [result, log]} records that an atomic job has committed.
@@ -30,12 +30,13 @@ CREATE TABLE pgjobs_steps (
     finished_at  timestamptz,
     -- The end of a sleep, or the timeout of another wait.
     deadline     timestamptz,
-    -- The job or batch that it waits for.
+    -- The job or batch that the step waits for.
     awaited_id   bigint,
     -- The order in which the job reached its steps, from 1.
     position     integer     NOT NULL,
-    -- Of the attempt that wrote the row last. A wait is current only if this is the job's latest claim.
-    -- 0 for a step without an outcome, so that no release takes it for a wait.
+    -- The claim number of the attempt that wrote the row last. A wait is current only if this is
+    -- the job's latest claim.
+    -- It is 0 for a step without an outcome, so that no release of this package mistakes the step for a wait.
     claim        integer     NOT NULL,
     timed_out    boolean     NOT NULL DEFAULT false,
     -- The maintenance process checks whether `awaited_id` has finished.
@@ -47,14 +48,16 @@ CREATE TABLE pgjobs_steps (
     -- JSON, possibly encrypted. Without a result, the step runs again, but not before its deadline.
     error        text,
     retries      integer,
-    -- The names of the messages that a wait accepts, unless that is its own name, and the one that it took.
+    -- The names of the messages that a wait accepts (null if it accepts only its own name), and the name of the
+    -- message that it received.
     topics       jsonb,
     message      text,
     -- When the handler returned without reaching this unfinished step.
     unreached_at timestamptz,
     -- The job's generation when it started a step that runs at most once. Only a redrive starts it again.
     started_generation integer,
-    -- Of the latest attempt that ended by raising this step's recorded failure, or an error that it caused.
+    -- The claim number of the latest attempt that ended by raising this step's recorded failure, or an error
+    -- that the failure caused.
     fatal_claim  integer,
     -- The function saw a cancellation and returned, so the next attempt calls it again despite its result.
     stopped_early boolean,
@@ -79,14 +82,14 @@ CREATE TABLE pgjobs_messages (
     job_id     bigint      NOT NULL,
     tenant_id  bigint      NOT NULL,
     sent_at    timestamptz NOT NULL,
-    -- The maintenance process has yet to make sure that the job sees it.
+    -- True until the maintenance process has made sure that the job sees the message.
     is_new     boolean     NOT NULL,
     name       text        NOT NULL,
     -- JSON, possibly encrypted.
     -- Also: null records that the wait timed out. Both insert a row, so the primary key decides between a message
     -- and the timeout.
     payload    text,
-    -- The name that it was sent with. After the topic's first message, `name` is "topic#key".
+    -- The name that the message was sent with. After the topic's first message, `name` is "topic#key".
     topic      text,
     key        text,
     position   integer,
@@ -103,14 +106,15 @@ CREATE INDEX pgjobs_messages_new ON pgjobs_messages (job_id) WHERE is_new;
 CREATE TABLE pgjobs_output (
     job_id     bigint  NOT NULL,
     tenant_id  bigint  NOT NULL,
-    -- Of the attempt that wrote the row.
+    -- The claim number of the attempt that wrote the row.
     claim      integer NOT NULL,
     -- The order within that attempt, from 1.
     number     integer NOT NULL,
-    -- These two are the section: in or after the step at this position. 0 is before all steps.
+    -- These two identify the section of the output: the text was written in, or after, the step at this position.
+    -- Position 0 is before all steps.
     step       integer NOT NULL,
     in_step    boolean NOT NULL,
-    -- The workflow has got past this section.
+    -- The workflow has moved past this section.
     is_closed  boolean NOT NULL,
     -- The size limit was exceeded here.
     is_cut     boolean NOT NULL,

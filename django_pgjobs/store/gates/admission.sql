@@ -93,8 +93,9 @@ CROSS JOIN (
 --
 -- Runs after lock_gates in the same transaction, and at most once for a payment.
 --
--- The meter is rewritten from the payment on, which is a few seconds' worth. A negative use would instead outlast
--- the payment, and then let too many jobs start. Rows with the same time are merged, to keep their keys distinct.
+-- The rows of limit_uses are rewritten from the payment on, which covers only a few seconds. Adding a row with a
+-- negative cost would not work: it would expire later than the payment, and then let too many jobs start. Rows with the
+-- same time are merged, to keep their primary keys distinct.
 --
 -- Returns nothing useful.
 -- Locks   limit_uses rows, until commit. It waits only for prune_uses.
@@ -133,7 +134,7 @@ RETURNING limit_uses.gate
 -- gates  text[]    for each, a limit that it has not used
 --
 -- Otherwise a concurrency permit would be idle until all of the tenant's jobs have left the line.
--- At a rate, the tenant keeps its turn, because its next one may be hours away.
+-- If the jobs wait for the limit's rate instead, the tenant keeps its turn, because its next one may be hours away.
 --
 -- Runs after lock_gates in the same transaction.
 --
@@ -266,7 +267,7 @@ chosen AS MATERIALIZED (
     CROSS JOIN LATERAL @usable_room(judged.waits_for, statement_timestamp()) AS room
     WHERE judged.is_starving
         AND judged.costs IS NOT NULL
-        -- Not if the rate limit stays exhausted for longer than the reservation would last.
+        -- Reserve nothing if the rate limit stays used up for longer than the reservation would last.
         AND (room.uses > 0 OR room.opens_at < judged.expires_at OR room.uses IS NULL)
         AND NOT EXISTS (
             SELECT FROM pgjobs_reserved(statement_timestamp()) AS other
@@ -303,7 +304,7 @@ SET waits_for = excluded.waits_for,
 -- was blocked, so the caller must check it afterward with unblock_limits or unblock_groups.
 --
 -- Returns `id` of each job updated. A job is missing if its lease is lost, it was cancelled,
--- or another session has locked its row. The caller must release those like any other attempt.
+-- or another session has locked its row. The caller must requeue those like any other attempt.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
 WITH held AS MATERIALIZED (
@@ -324,7 +325,8 @@ WITH held AS MATERIALIZED (
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
 ),
--- In case the worker dies before it checks the gate. Maintenance unblocks at breakers and pauses anyway.
+-- Record the gates for maintenance, in case the worker dies before it checks them. Breakers and pauses need no record,
+-- because maintenance checks those anyway.
 noted AS (
     INSERT INTO pgjobs_gate_changes (gate)
     SELECT DISTINCT held.gate FROM held WHERE @gate_prefix(held.gate) NOT IN (@BREAKER_GATE, @PAUSE_GATE)
@@ -334,7 +336,7 @@ SET status = CASE WHEN held.gate IS NULL THEN 'pending' ELSE 'blocked' END::job_
     epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
     held_by = held.gate,
     held_cost = held.cost,
-    -- Or it would pass its breaker whenever the pause ends.
+    -- A job that a pause blocks stops being a probe, or it would bypass its breaker whenever the pause ends.
     is_probe = jobs_active.is_probe AND NOT starts_with(coalesce(held.gate, ''), @PAUSE_GATE),
     attempt = greatest(jobs_active.attempt - 1, 0),
     claims = jobs_active.claims - 1,

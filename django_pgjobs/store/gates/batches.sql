@@ -84,7 +84,7 @@ RETURNING jobs_active.id,
     batch.is_over AS was_idle
 
 
--- dependencies/read_members_since: read from when on the history may have members of a batch.
+-- dependencies/read_members_since: read the earliest time at which a member of a batch can have finished.
 --
 -- batch_id  bigint
 --
@@ -95,7 +95,7 @@ RETURNING jobs_active.id,
 SELECT @members_since(%(batch_id)s::bigint) AS since
 
 
--- dependencies/has_batch_ended: tell whether a batch has a finished member, and no unfinished one but the caller's.
+-- dependencies/has_batch_ended: tell whether a batch has a finished member, and no unfinished ones except those just added.
 --
 -- batch_id  bigint
 -- count     int          how many jobs join_batch has just added
@@ -159,7 +159,7 @@ WHERE job_batches.id = ANY (%(ids)s::bigint[])
 -- which did not save their outcome, count as cancelled unless they had succeeded.
 --
 -- Returns the counts `unfinished`, `completed`, `dead`, `cancelled` and, of those, `unneeded`. There is no row if
---         `since` no longer holds.
+--         `since` is out of date, because a member may have finished before it.
 -- Index   jobs_active_batch, jobs_completed_batch, in the partitions since then
 WITH batch AS MATERIALIZED (
     SELECT job_batches.outsiders,

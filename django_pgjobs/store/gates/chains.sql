@@ -74,7 +74,8 @@ WITH RECURSIVE reached AS (
             AND (SELECT @is_parent_gate(job.held_by) FROM jobs_active AS job WHERE job.id = edge.job_id)
         UNION ALL
         SELECT step.job_id, false FROM pgjobs_steps AS step WHERE step.awaited_id = reached.id AND step.finished_at IS NULL
-        -- More can't be returned. Without statistics, the planner would also expect enough rows to start the JIT compiler.
+        -- The statement can't return more rows than this. Without the limit and without statistics, the planner would
+        -- expect enough rows to start the JIT compiler.
         LIMIT (SELECT %(limit)s::integer + cardinality(%(ids)s::bigint[]) + 1)
     ) AS next (id, is_cancelled)
     WHERE reached.is_cancelled

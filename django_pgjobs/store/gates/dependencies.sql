@@ -124,7 +124,7 @@ WHERE @has_id(jobs_active, held.id)
 RETURNING jobs_active.held_by
 
 
--- dependencies/hold_dependents: block the jobs that a failure has let go on their parent again, now that it is redriven.
+-- dependencies/hold_dependents: block the jobs that a parent's failure had unblocked, now that the parent is redriven.
 --
 -- ids  bigint[]  jobs that this transaction has redriven
 --
@@ -226,7 +226,8 @@ SELECT found.id FROM found
 --
 -- ids  bigint[]
 --
--- Most parents of a new job are. Its producer then skips the statements that read the history, which are costly to plan.
+-- Most parents of a new job can still run. The producer then skips the statements that read the history,
+-- which are costly to plan.
 --
 -- Returns `id` of each.
 -- Index   jobs_active_pkey
@@ -241,8 +242,8 @@ WHERE @is_unfinished(parent.id)
 -- ids    bigint[]  the id in each gate
 --
 -- These still have blocked dependents or waiters, although the parent has finished or is not marked (see watch_jobs).
--- A row was locked, an open transaction is adding to the batch, or one of its outsiders is unfinished. The
--- caller should check again later.
+-- The cause is a locked row, an open transaction that is adding to the batch, or an unfinished outsider of the batch
+-- (see job_batches.outsiders). The caller should check again later.
 --
 -- Returns `gate` of each.
 -- Index   jobs_active_lines, jobs_active_pkey, jobs_active_batch
@@ -374,7 +375,7 @@ LIMIT %(limit)s::integer
 -- dependencies/find_unmet: find the jobs that their parents would cancel right after a redrive.
 --
 -- ids     bigint[]
--- manual  boolean   false for only the jobs that their parents have cancelled
+-- manual  boolean   false to check only the jobs that were cancelled because of their parents
 --
 -- Returns `id` of each, and `failed_id`: a parent, or a member of a parent batch, that had to succeed and
 -- did not. It is null if that job has left the history, or if the job needed a failure.

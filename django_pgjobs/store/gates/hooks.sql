@@ -53,7 +53,7 @@ WHERE (@hook_options(known))
     IS DISTINCT FROM (@hook_options(excluded))
 
 
--- administer/declare_task_hooks: give the hook of Celery tasks to those of these tasks that no worker has declared.
+-- administer/declare_task_hooks: store the on_failure hook of the given Celery tasks, unless a worker already has.
 --
 -- ids  bigint[]  unfinished jobs
 --

@@ -27,7 +27,8 @@ asked AS MATERIALIZED (
         given.fence_token,
         given.gate,
         given.cost,
-        -- Rule 2: an email goes just ahead of bulk mail in the same claim, which would take back the turn that it gave up.
+        -- Rule 2: an email sorts just ahead of bulk mail in the same claim. Otherwise the bulk mail would take back the
+        -- turn that it gave to the email.
         least(
             given.position,
             CASE WHEN job.job_name = @EMAIL_JOB THEN
@@ -136,7 +137,8 @@ requests AS MATERIALIZED (
         asked.is_owned
             AND rooms.period IS NOT NULL
             AND (heads.id IS NULL OR asked.is_prepaid AND rooms.uses IS NOT NULL) AS is_eligible,
-        -- Rules 3 and 4: a job without a ticket may take its own tenant's turn, but not another's, nor what a costlier job needs.
+        -- Rules 3 and 4: a job without a ticket may take its own tenant's turn. It must not take another tenant's turn,
+        -- or the permits that are being saved for a costlier job.
         asked.ticket_expires_at IS NULL
             AND (asked.tenant_id <> ANY (rooms.tenant_ids) OR asked.cost < rooms.awaited_cost) IS TRUE
             AND (asked.id, asked.gate) NOT IN (SELECT reserved.job_id, reserved.gate FROM reserved) AS must_yield
@@ -208,7 +210,8 @@ seated AS (
     JOIN rooms ON rooms.gate = passed.gate
     WHERE rooms.seats IS NOT NULL
 ),
--- Rule 2: the round moves on to the latest turn that was used. A job that starts out of turn must not skip a waiting tenant.
+-- Rule 2: the round robin advances to the latest turn that was used. A job that starts out of turn must not make it
+-- skip a waiting tenant.
 turns AS MATERIALIZED (
     SELECT DISTINCT ON (passed.gate) passed.gate,
         passed.tenant_id AS last_tenant,
@@ -223,7 +226,8 @@ turns AS MATERIALIZED (
     GROUP BY passed.gate, passed.tenant_id, rooms.last_tenant
     ORDER BY passed.gate, ticket_expires_at DESC NULLS LAST, count(*) DESC, @position_in_round(passed.tenant_id, rooms.last_tenant) DESC
 ),
--- Rule 2: other workers may admit earlier turns after this one, which must not move the round back.
+-- Rule 2: other workers may admit jobs with earlier turns after this one. Clear has_turn on their tickets, so that they
+-- don't move the round robin back.
 overtaken AS MATERIALIZED (
     SELECT earlier.ctid
     FROM turns

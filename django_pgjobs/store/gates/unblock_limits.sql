@@ -2,7 +2,7 @@
 --
 -- gates          text[]       'limit NAME' or 'limit NAME/KEY', without duplicates
 -- after_tenants  bigint[]     for each gate, the tenant to start after if take_permits has recorded no turn
--- site_share     float8       the part of the permits that tenant 0 gets out of turn in a crowd
+-- site_share     float8       in a crowd, the share of the permits that the site (tenant 0) gets out of turn
 -- crowd          int          more tenants than this are a crowd
 -- now            timestamptz  null for the server's clock; only tests pass a value
 --
@@ -126,8 +126,9 @@ tenants AS MATERIALIZED (
     FROM walked
     WHERE walked.site_quota > 0 AND walked.step = 1
 ),
--- Rule 3: a tenant with delayed jobs is read name by name, with another loose index scan. Each name gets the permits that
--- its own delayed jobs leave. So a backlog stays in one line, while the other names go on.
+-- Rule 3: for a tenant with delayed jobs, read each job name separately, with another loose index scan. A name gets the
+-- permits that its own delayed jobs don't use. So one name's backlog stays in this line, while the jobs with other
+-- names are unblocked.
 names AS MATERIALIZED (
     SELECT tenants.gate,
         tenants.step,
@@ -170,7 +171,8 @@ candidates AS MATERIALIZED (
     UNION ALL
     @lock_next_in_line(names, @is_in_line_by_name(job, names.gate, names.tenant_id) AND job.job_name = names.job_name)
 ),
--- Rule 4: a job that is held elsewhere takes no permits, so that it leaves the line whatever it costs.
+-- Rule 4: a job that a pause or a circuit breaker would stop anyway takes no permits, so it leaves this
+-- line whatever it costs.
 line AS (
     SELECT candidates.gate,
         candidates.step,
@@ -194,7 +196,8 @@ line AS (
     CROSS JOIN LATERAL @taken_by(asked.cost, rooms) AS taken
     WINDOW own AS (PARTITION BY candidates.gate, candidates.tenant_id ORDER BY candidates.claim_order, candidates.id)
 ),
--- Rules 2 and 4: the turns end at the first job that doesn't fit. While the permits add up for that one, others get the spare ones.
+-- Rules 2 and 4: the turns end at the first job that doesn't fit. While permits are being saved for that job, other
+-- jobs get only the spare ones.
 next AS MATERIALIZED (
     SELECT line.gate,
         line.tenant_id,
@@ -303,8 +306,8 @@ unblocked AS (
         @is_job_paused(jobs_active) AS is_paused,
         @is_held_elsewhere(jobs_active) AS is_held_elsewhere
 ),
--- Rule 3: a ticket's microseconds give its rank among the turns. A job without a cost was blocked by a lock timeout,
--- and asks like a new one.
+-- Rule 3: the microseconds of a ticket's expiry encode the order of the turns. A job without a held_cost was blocked by
+-- a lock timeout, so it gets no ticket and is admitted like a new job.
 issued AS (
     INSERT INTO pgjobs_tickets (job_id, gate, cost, has_turn, expires_at)
     SELECT unblocked.id,

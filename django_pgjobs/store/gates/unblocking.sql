@@ -1,4 +1,4 @@
--- gates/lock_lines: take the exclusive right to unblock jobs at those of the given limits that have any.
+-- gates/lock_lines: take the exclusive right to unblock jobs at each given limit that has blocked jobs.
 --
 -- gates  text[]  few enough for the server's lock table
 --
@@ -22,7 +22,7 @@ FROM (
 --
 -- gates  text[]
 --
--- Hardly any schedule has a line, and for the others this is all that unblock_limits would do, at many times the cost.
+-- Few schedules have blocked jobs. For all others, unblock_limits would do no more than this, at many times the cost.
 --
 -- Returns `gate` of each that has a line.
 -- Locks   job_seats rows of finished attempts, SKIP LOCKED, until commit.
@@ -43,7 +43,7 @@ gone AS MATERIALIZED (
             AND @is_vacated(job_seats)
         FOR UPDATE SKIP LOCKED
     ) AS seat
-    -- Otherwise the permit stays, so that maintenance checks the gate if this process dies.
+    -- At a gate with blocked jobs, the permit stays, so that maintenance checks the gate if this process dies.
     WHERE named.has_line IS NULL
 ),
 swept AS (
@@ -55,11 +55,11 @@ FROM named
 WHERE named.has_line
 
 
--- gates/release_tickets: stop setting permits aside at the given limits, because no worker is coming for them.
+-- gates/release_tickets: stop holding permits for the jobs unblocked at some limits, because no worker claims them.
 --
 -- gates  text[]
 --
--- A pending job loses its ticket. That of a job that waits for a wider limit expires.
+-- The ticket of a pending job is deleted. The ticket of a job that waits for a wider limit is made to expire now.
 --
 -- Returns nothing.
 -- Locks   pgjobs_tickets rows, SKIP LOCKED, until commit.

@@ -33,7 +33,7 @@ WITH ended AS MATERIALIZED (
     SELECT job.id, job.batch_id, job.job_name, job.status, job.generation, job.created_at, job.started_at, job.locked_at, job.completed_at
     FROM @finished_rows(%(ids)s::bigint[]) AS job
 ),
--- No index has the job's id, but one statement writes a run and its job, so they have the same time.
+-- cron_runs has no index on job_id. But one statement writes a run and its job, so the job's created_at finds the run.
 runs AS MATERIALIZED (
     SELECT run.schedule_id, run.slot_at, ended.status, ended.completed_at - ended.locked_at AS took
     FROM ended
@@ -68,14 +68,14 @@ recovered AS (
         FROM job_dependencies
         WHERE job_dependencies.job_id = ended.id
             AND job_dependencies.wants = 'failure'
-            -- A hook's dependency has a status.
+            -- Leave out on_failure hooks, whose dependencies have a status.
             AND job_dependencies.status IS NULL
         OFFSET 0
     ) AS edge
     WHERE ended.started_at IS NOT NULL
     ON CONFLICT (failed_id, job_id) DO NOTHING
 ),
--- With all columns: the planner expects few rows, so a join back to `ended` would compare each pair.
+-- This selects all columns, because the planner expects few rows, so a join back to `ended` would compare each pair.
 ranked AS MATERIALIZED (
     SELECT success.job_name, success.id, success.started_at, success.locked_at, success.completed_at, success.is_new,
         row_number() OVER (PARTITION BY success.job_name ORDER BY success.completed_at DESC, success.id DESC) AS place
@@ -120,7 +120,7 @@ FROM ended
 WHERE ended.batch_id IS NOT NULL
 
 
--- maintain/date_outcomes: add when they finished to the outcomes that purge_jobs has just saved for batches.
+-- maintain/date_outcomes: add the finish times to the outcomes that purge_jobs has just saved for batches.
 --
 -- batch_ids  bigint[]
 -- ids        bigint[]       all arrays have the same length

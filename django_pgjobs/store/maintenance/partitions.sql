@@ -24,7 +24,7 @@ FROM unnest((
 ORDER BY covered.period
 
 
--- partitions/review_id_ranges: delete the id ranges of partitions that are past retention, and list those to measure.
+-- partitions/review_id_ranges: delete the id ranges that are past retention, and list the partitions to measure.
 --
 -- now    timestamptz
 -- most   int          the most partitions to return, which are the newest

@@ -5,7 +5,7 @@
 -- backoff_cap   interval     see end_attempts
 -- has_shards    boolean      workers may also have been running jobs of other shards, invisible here
 -- shutdowns     int          how many shutdowns are excused while a job makes no progress
--- fingerprint   text         starts those of the attempts that such a shutdown has ended
+-- fingerprint   text         the prefix of the fingerprints of attempts that such a shutdown has ended
 -- silence       interval     a killed worker was last seen at least this long before its leases expire; null for any time
 -- now           timestamptz  null for the server's clock
 --
@@ -104,7 +104,8 @@ expired AS MATERIALIZED (
             END AS number
         FROM job_workers
         WHERE job_workers.worker_id = found.locked_by AND job_workers.is_stopping
-            -- A worker that was alive has let this lease expire, as after a progress_timeout.
+            -- If the worker was still sending heartbeats, it wasn't killed: it let the lease expire, as
+            -- after a progress_timeout.
             AND (job_workers.heartbeat_at > found.lease_expires - %(silence)s::interval) IS NOT TRUE
     ) AS shutdown ON true
     CROSS JOIN LATERAL (SELECT (shutdown.number <= %(shutdowns)s::integer) IS TRUE AS is_excused) AS excuse
@@ -325,7 +326,8 @@ SET leader_id = %(leader_id)s::text,
     expires_at = clock_timestamp() + %(term)s::interval
 WHERE leader.leader_id = %(leader_id)s::text
     OR leader.expires_at < clock_timestamp()
-    -- The clock was set back. A holder that has died must not be waited for until it catches up.
+    -- An expiry this far ahead means that the clock was set back. If the leader has died, don't wait until
+    -- the clock catches up.
     OR leader.expires_at > clock_timestamp() + 2 * %(term)s::interval
 RETURNING leader.leader_id
 
@@ -506,7 +508,8 @@ RETURNING job_workers.worker_id
 -- Returns `id` of each.
 -- Locks   jobs_completed rows, SKIP LOCKED, until commit.
 
--- Not an equality, which looks selective without statistics. The other final statuses sort after it.
+-- `<=` means equality here, because the other final statuses sort after 'completed'. Without statistics, the planner
+-- would take `=` to be very selective.
 @lock_old_history(job_name, %(job_name)s::text, job.status <= 'completed')
 
 
@@ -528,7 +531,8 @@ FOR UPDATE SKIP LOCKED
 
 -- maintain/find_maintenance_work: tell which maintenance services may have work; see maintenance/work_probe.py.
 --
--- A condition may hold when there is no work, but never the reverse. A service without a row never sleeps.
+-- `has_work` may be true for a service that has no work, but is never false for one that has. A service without a
+-- row here never sleeps.
 --
 -- Returns `service`, `has_work`, and `mark`: a text that changes when the service should look again.
 WITH pending AS MATERIALIZED (
@@ -564,7 +568,8 @@ FROM pending, facts, LATERAL (VALUES
         WHERE breakers.state <> 'closed' OR (SELECT failures FROM @recent_outcomes(breakers, clock_timestamp()) AS counted) > 0
     ), (SELECT string_agg(xmin::text, ' ') FROM breakers WHERE keyed_by IS NULL)),
     ('gate changes', EXISTS (SELECT FROM pgjobs_gate_changes) OR EXISTS (SELECT FROM job_seats WHERE @is_vacated(job_seats)),
-        -- Stay awake between two looks only while jobs run that others may be waiting for.
+        -- Each claim changes the mark, which keeps this service awake, but only while some job may
+        -- be waiting for others.
         concat(CASE WHEN facts.is_workflow_waiting OR @next_value(jobs_active, held_by, '') IS NOT NULL THEN facts.claims END,
             (SELECT array_agg(limits) FROM limits))),
     -- Dependents can wait for weeks, and only a write can end their wait.

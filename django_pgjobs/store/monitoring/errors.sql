@@ -3,15 +3,17 @@
 -- since     timestamptz  only jobs that died after this time
 -- tenants   bigint[]     only these tenants; null for all
 -- most      int          count only this many dead jobs
--- examined  int          read only this many older jobs that died of age, and as many others; null for all
+-- examined  int          read only this many older jobs that expired, and as many other older ones; null for all
 -- limit     int          maximum number of groups
 --
--- Expected errors and customers' webhooks can fill the latest dead jobs. The others are then found by ranges of
--- fingerprints, which an index can serve, unlike an inequality. Most such webhooks die of age, so that fingerprint
--- has a bound of its own. count_unexpected_deaths tells whether a bound may have been reached.
+-- The latest `most` dead jobs may all be expected errors and customers' webhooks, which this leaves out. It then
+-- finds the older dead jobs by ranges of fingerprints, because an index can serve a range, but not `<>`. Most such
+-- webhooks die by expiring, so that fingerprint has a separate bound. count_unexpected_deaths tells whether a bound
+-- may have been reached.
 --
--- Events that died of age share a fingerprint, so the class of their last error tells them apart. Those without one
--- only waited, as behind a breaker. They count for the earliest error, so that one outage is one group.
+-- Events that expired share one fingerprint, so they are grouped by the class of their last error. An event
+-- without an error only waited, for example behind a breaker. It is counted with the earliest error, so that one
+-- outage is one group.
 --
 -- Returns one row per group; see DeadJobs for the columns.
 -- Index   jobs_completed_unsuccessful, in every partition, and pgjobs_steps_pkey
@@ -29,7 +31,7 @@ older AS NOT MATERIALIZED (
     SELECT @death_columns(recent)
     FROM recent
     WHERE EXISTS (SELECT FROM unread)
-        -- The sum keeps the planner from walking the ids again.
+        -- Adding 0 keeps the planner from walking the ids again.
         AND recent.id + 0 <= (SELECT unread.id FROM unread)
 ),
 examined AS (
@@ -123,7 +125,7 @@ FROM @count_up_to(
 
 -- observe/list_refused_jobs: count, by name, the unfinished jobs that workers requeued because they can't run them.
 --
--- fingerprint  text         how the fingerprints of such attempts start
+-- fingerprint  text         the prefix of the fingerprints of such attempts
 -- since        timestamptz  only attempts that finished after this time
 -- most         int          maximum number of attempts to read
 -- limit        int          maximum number of names
@@ -164,7 +166,7 @@ SELECT job.job_name,
     bool_or(refused.has_more) AS has_more
 FROM refused
 JOIN jobs_active AS job ON job.id = refused.job_id
-    -- Not if it has been moved to another name since.
+    -- Leave out a job that has been given another name since.
     AND job.job_name = refused.job_name
 WHERE job.status IN ('retryable', 'pending')
 GROUP BY job.job_name

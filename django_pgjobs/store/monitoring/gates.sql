@@ -89,7 +89,8 @@ CROSS JOIN LATERAL room_of_limit(%(gate)s::text, clock.now) AS room
 -- tenant_id  bigint  of the blocked job
 -- job_name   text
 --
--- Returns the `id` of a job like it that waits for a wider limit, or of one for which the permits add up, or null.
+-- Returns the `id` of a job with the same tenant and name that waits for a wider limit, or else of a job for which
+-- permits are being saved, or null.
 -- Index   pgjobs_tickets_gate, jobs_active_lines
 SELECT coalesce(
     (

@@ -9,7 +9,7 @@
 -- counted          int       count each tenant's pending jobs up to this number
 -- most             int       list this many of each kind, first those that have jobs
 --
--- A cap is listed only if it is among the late ones.
+-- A cap is listed only if its tenant is in `late_tenants`, or its gate in `late_gates`.
 --
 -- Returns one row per hold; see StoredHold for the columns.
 -- Index   pgjobs_limit_overrides_pkey, jobs_active_claim, admin_audit_log_subject
@@ -21,7 +21,8 @@ WITH overridden AS (
     FROM unnest(%(waiting_gates)s::text[]) AS asked (gate)
     CROSS JOIN LATERAL pgjobs_overridden_gates(asked.gate, asked.gate || chr(1), 1) AS found (gate)
 ),
--- Of a pause, only the 0 is kept: another number may be a customer's plan, with an audit entry of its own.
+-- For a paused key, report only the number that is 0. The other may be the customer's regular plan, which has
+-- its own audit entry.
 holds AS (
     (
         SELECT 'change limit' AS act,
@@ -91,7 +92,7 @@ CROSS JOIN LATERAL (
         LIMIT %(counted)s::integer
     ) AS bounded
 ) AS backlog
--- The latest entry that wrote one of the numbers.
+-- The latest audit entry that set one of these numbers says who did it and why.
 LEFT JOIN LATERAL (
     SELECT log.actor, log.reason, log.acted_at
     FROM admin_audit_log AS log

@@ -164,7 +164,8 @@ LIMIT 1
 -- prefix  text      the start of the comment that workers prepend to each query of a job
 -- waited  interval  ignore a query that started less than this long ago
 --
--- The second waiter for a row is blocked by the first, so this follows the line to its head.
+-- The second session that waits for a row is blocked by the first, so this follows the chain to the session
+-- that holds the lock.
 --
 -- Returns at most one row; see Locker for the columns.
 SELECT wait.pid,

@@ -76,7 +76,7 @@ kept AS (
         AND floor.epoch < (SELECT jobs_epoch_low.last_value FROM jobs_epoch_low)
     LIMIT %(walked)s::integer
 ),
--- Positions are collected in arrays, so that a tenant does not have to scan those of all the others.
+-- Each tenant's positions in the index are collected in arrays, so that later lookups don't scan those of all tenants.
 placed AS MATERIALIZED (
     SELECT place.tenant_id,
         min(place.scheduled_at) AS first_at,

@@ -4,8 +4,8 @@
 -- limit               int       at least 1
 -- skipped             int       the number of workers on earlier pages
 --
--- Returns one row per worker; see WorkerRow for the columns. Those about its longest job and its leases are null
--- if it has no jobs.
+-- Returns one row per worker; see WorkerRow for the columns. The columns about its longest job and its leases are
+-- null if it has no jobs.
 -- Index   jobs_active_running
 WITH held AS MATERIALIZED (
     SELECT jobs_active.locked_by,

@@ -210,7 +210,8 @@ events AS MATERIALIZED (
     WHERE sampled.status NOT IN ('pending', 'running')
         AND sampled.scheduled_at > %(since)s::timestamptz
     UNION ALL
-    -- A dead worker still looks alive, and its leases last. A live one corrects this with its next heartbeat.
+    -- A dead worker whose last heartbeat is now in the future looks alive, and its leases don't expire. A live worker
+    -- corrects the time with its next heartbeat.
     SELECT job.job_name, job.id, job_workers.heartbeat_at
     FROM job_workers
     JOIN jobs_active AS job ON job.locked_by = job_workers.worker_id

@@ -8,7 +8,7 @@
 -- microseconds  bigint[]
 -- release       text      the release of this process
 --
--- It also adds them to the current half hour of each job name.
+-- The numbers are also added to each job name's row in pgjobs_job_periods for the current half hour.
 --
 -- Returns nothing.
 -- Locks   those pgjobs_job_periods rows, waiting, in the order of their names.
@@ -266,7 +266,8 @@ ORDER BY counted.queue_name
 -- day     timestamptz  the start of the partition that `since` is in
 -- period  interval     the length of a period
 --
--- No index orders the history by time, so the sample walks down the ids: 700 steps for the span, and 300 of margin.
+-- No index orders the history by time, so the sample steps down through the ids at even intervals. About 700 steps
+-- cover the jobs of these periods, and up to 300 more are a margin.
 --
 -- Returns `completed`, `failed` and `wait` (null if no job was sampled) for each period, oldest first.
 -- Index   queue_minutes_pkey, jobs_completed_pkey

@@ -8,7 +8,8 @@
 -- Returns one row per gate and queue, the longest wait first; see BlockedJobs for the columns.
 -- Index   jobs_active_lines, jobs_active_held_by, jobs_active_pkey
 
--- Loose index scan. After enough gates of one family it jumps to the next, so that a million groups hide no limit.
+-- Loose index scan. A family is the gates of one limit or breaker, or all gates of another kind. After `gates_each`
+-- gates of a family, the scan jumps to the next one, so that a million groups can't hide a limit.
 WITH RECURSIVE walk AS (
     SELECT ''::text COLLATE "C" AS gate,
         ''::text COLLATE "C" AS family_end,
@@ -28,7 +29,8 @@ WITH RECURSIVE walk AS (
         FROM jobs_active
         WHERE jobs_active.held_by > CASE
                 WHEN walk.step = 0 OR mod(walk.step, %(gates_each)s::integer) > 0 THEN walk.gate
-                -- A paused tenant's keys must not hide the other tenants: twice, it jumps only to the next tenant.
+                -- A paused tenant's keys must not hide the other tenants. So the first two jumps within a limit go
+                -- only to the next tenant.
                 WHEN starts_with(walk.gate, @LIMIT_GATE) AND walk.step < 3 * %(gates_each)s::integer
                 THEN coalesce(substring(walk.gate FROM '^([^/]*/tenant -?[0-9]+),') || '-', walk.family_end)
                 ELSE walk.family_end
@@ -68,7 +70,8 @@ sampled AS (
         first.meta,
         count(*) OVER (PARTITION BY gates.gate) AS read
     FROM gates
-    -- A backlog stays at its key's limit while its first job waits for a wider one, which is then the cause.
+    -- If the first job of a key's backlog waits for a wider limit, report that limit as the cause, although the backlog
+    -- is blocked at the key's limit.
     LEFT JOIN LATERAL (
         @tickets_at_wider_limits(gates.gate)
             AND ticket.expires_at < statement_timestamp()
@@ -281,7 +284,7 @@ ORDER BY asked.gate, attempt.fingerprint, attempt.finished_at DESC
 -- limit     int          maximum number of errors
 -- target    interval     the target of a queue that sets none
 -- tenants   bigint[]     only these tenants' attempts; null for all
--- examined  int          look for those among this many of each error's latest attempts
+-- examined  int          look for these tenants' attempts among this many of each error's latest attempts
 --
 -- Returns one row per error and job name; see Failures for the columns.
 -- Index   job_attempts_fingerprint, jobs_completed_job, in every partition, jobs_active_pkey and pgjobs_steps_pkey
@@ -338,7 +341,7 @@ grouped AS MATERIALIZED (
             CASE WHEN attempt.outcome = 'snoozed' THEN steps.retries ELSE attempt.attempt END AS attempts,
             jobs_active.queue_name
         FROM jobs_active
-        -- Attempts count from the latest finished step.
+        -- A finished step resets the job's attempts, so only later failures count.
         CROSS JOIN LATERAL (
             SELECT max(step.finished_at) FILTER (WHERE @is_progress(step)) AS finished_at,
                 max(step.retries) FILTER (WHERE step.result IS NULL) AS retries,

@@ -93,7 +93,7 @@ WHERE chain.id IS NOT NULL
 LIMIT %(most)s::integer
 
 
--- observe/find_earliest_start: find how far back list_snoozing_jobs has to read attempts, so that it plans no older partition.
+-- observe/find_earliest_start: find how far back list_snoozing_jobs must read, so that it can skip older partitions.
 --
 -- snoozes  int  as for list_snoozing_jobs
 -- walked   int
@@ -128,7 +128,7 @@ SELECT job.job_name,
 FROM examined AS job
 CROSS JOIN LATERAL (
     SELECT greatest(job.started_at, max(step.finished_at)) AS at,
-        -- A wait for a job on another shard snoozes once a minute.
+        -- A wait for a job on another shard snoozes once a minute, so leave out the jobs that are in a wait.
         bool_or(step.kind <> 'step' AND step.finished_at IS NULL AND step.claim >= job.claims - 1) AS is_waiting
     FROM pgjobs_steps AS step
     WHERE step.job_id = job.id
@@ -214,7 +214,7 @@ alike AS (
             FROM job_attempts AS attempt
             WHERE attempt.job_id = denied.id AND attempt.finished_at > %(since)s::timestamptz
             ORDER BY attempt.claim DESC
-            -- With their growing delays, this many span more than half of the default target.
+            -- The delays grow with each denial, so 20 attempts span more than half of the default target.
             LIMIT 20
         ) AS recent
         WHERE recent.is_in_streak

@@ -113,7 +113,8 @@ WITH lost AS (
     ) AS attempt
     WHERE attempt.outcome = 'lost'
     UNION ALL
-    -- The reaper has yet to end these. A replacement shows that their worker is dead, not just busy.
+    -- Add the attempts that the reaper has yet to end. A newer worker on the same queue shows that their worker is
+    -- dead, not just busy.
     SELECT job_workers.worker_id,
         jobs_active.id,
         jobs_active.job_name,
@@ -143,7 +144,7 @@ crashed AS (
     WHERE lost.job_name <> ALL (%(muted_names)s::text[])
     GROUP BY lost.worker_id
 ),
--- Muted jobs count here, because they took memory too.
+-- Muted jobs count here, because they used the worker's memory too.
 in_flight AS (
     SELECT lost.worker_id,
         count(DISTINCT lost.job_id)::integer AS jobs

@@ -53,8 +53,9 @@ FROM hold
 
 -- move/list_claimers: list the open transactions that may be claims, because they read caps and write jobs.
 --
--- A statement acquires these locks before it takes its snapshot. So a claim that is not listed sees every
--- cap that has been committed so far. The same goes for a message and a tenant's hold, so senders are listed too.
+-- A statement acquires its table locks before it takes its snapshot. So a claim that is not listed sees every cap
+-- that has been committed so far. Transactions that send messages are listed too, because they must see a tenant's
+-- hold in the same way.
 --
 -- Returns `virtualtransaction` of each.
 SELECT held.virtualtransaction
@@ -336,7 +337,8 @@ schedules AS (
         next_run_at = NULL
     RETURNING here.id
 ),
--- The runs that came along must wait for those of the row that was here.
+-- If a schedule was merged with one that exists here, its moved jobs get the id of that one, so that the runs from both
+-- shards wait for each other.
 merged AS MATERIALIZED (
     SELECT kept.tenant_id, kept.id AS former_id, here.id
     FROM @taken_rows(cron_schedules, %(schedules)s::text[])

@@ -6,7 +6,7 @@
 -- need_prefix(): the start of every need_name.
 'pgjobs: needed '
 
--- need_name(child, workflow): the job_name of the enqueues that have resolved to a workflow's child.
+-- need_name(child, workflow): the job_name of the records that another enqueue has returned a workflow's child.
 (@need_prefix() || @child || '/' || @workflow)
 
 -- forward_name(): the job_name of the requests that have yet to be copied to the other shards.
@@ -38,7 +38,8 @@
 )
 
 -- cancelled_with(job): the id of a workflow whose request cancels a job, or null.
--- A job is spared if an enqueue that isn't cancelled itself has resolved to it, or to one of its ancestors.
+-- The job is spared if another enqueue has returned it, or one of its ancestors, as a duplicate. That doesn't apply if
+-- a request cancels that enqueue's own workflow too.
 (
     SELECT cause.id::bigint
     FROM @cancelling_workflows(@job.meta, @job.tenant_id) AS cause
@@ -49,7 +50,7 @@
                 SELECT @need_name(line.id, cause.id)
                 FROM jsonb_array_elements_text(coalesce(@job.meta -> 'ancestors', '[]') || to_jsonb(@job.id)) AS line (id)
             ))
-            -- The keys of other rows aren't JSON.
+            -- CASE guards the cast, because the keys of other kinds of rows aren't JSON.
             AND CASE WHEN starts_with(need.job_name, @need_prefix()) THEN NOT EXISTS
                 @cancelling_workflows(split_part(need.idempotency_key, '#', 1)::jsonb, need.tenant_id)
             END
@@ -57,7 +58,8 @@
     LIMIT 1
 )
 
--- overruling(job, meta): the meta of a redriven job, to which and to whose new children earlier requests don't apply.
+-- overruling(job, meta): the meta for a redriven job. It lists the existing requests under `overruled`, so that they
+-- apply neither to the job nor to its new children.
 coalesce((
     SELECT coalesce(@meta, '{}') || jsonb_build_object('overruled', jsonb_agg(DISTINCT request.token))
     FROM @few(ARRAY(SELECT jsonb_array_elements_text(@job.meta -> 'workflows')) || @job.id::text) AS workflow (id)

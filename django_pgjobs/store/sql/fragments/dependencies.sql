@@ -11,7 +11,8 @@
 -- A hook belongs to one end of the job, which is saved in the dependency, so a redrive doesn't affect it.
 (NOT @edge.is_batch AND @edge.status IS NOT NULL)
 
--- is_cancelled_by_parents(job): whether a row of jobs_completed was cancelled by its verdict, and not manually.
+-- is_cancelled_by_parents(job): whether a row of jobs_completed was cancelled because of its parents'
+-- outcomes, and not manually.
 (@job.error_class IS NOT DISTINCT FROM 'django_pgjobs.exceptions.DependencyNotMet')
 
 -- unneeded(): the fingerprint of a fallback that was cancelled because nothing failed, and of the jobs after it.
@@ -21,7 +22,8 @@
 -- `ended` is a row of jobs_completed, or what is saved of one in job_dependencies or pgjobs_batch_outcomes.
 (@ended.fingerprint IS NOT DISTINCT FROM @unneeded())
 
--- fingerprint_if_cancelled(job, since): for is_unneeded, so that all other members are counted in the index alone.
+-- fingerprint_if_cancelled(job, since): the fingerprint of a cancelled job, for is_unneeded; null for other jobs.
+-- It is looked up separately, so that an index-only scan can count all other members of a batch.
 CASE WHEN @job.status = 'cancelled' THEN (
     SELECT same.fingerprint
     FROM jobs_completed AS same
@@ -31,7 +33,7 @@ CASE WHEN @job.status = 'cancelled' THEN (
 -- has_failed(ended): whether a job counts as a failure for its batch and its dependents.
 (@ended.status > 'completed' AND NOT @is_unneeded(@ended))
 
--- outcome(ended): success, failure or unneeded; null if the status is.
+-- outcome(ended): success, failure or unneeded; null if the status is null.
 CASE
     WHEN @has_failed(@ended) THEN 'failure'
     WHEN @ended.status = 'completed' THEN 'success'
@@ -54,7 +56,7 @@ END
 ((SELECT held.id FROM jobs_active AS held WHERE held.held_by = @gate ORDER BY held.tenant_id LIMIT 1) IS NOT NULL)
 
 -- batch_outcome(id): one row with the `outcome` of a finished batch, and the `job_id` that decides it, if known.
--- A batch has failed if any member has, in the history or no longer.
+-- A batch has failed if any member has failed, even one that has left the history.
 SELECT CASE
         WHEN count(*) > 0
             OR (SELECT true FROM pgjobs_batch_outcomes AS kept WHERE kept.batch_id = @id AND @has_failed(kept) LIMIT 1)
@@ -66,13 +68,18 @@ SELECT CASE
 FROM pgjobs_read_members(@id, with_successes => false) AS ended
 WHERE @has_failed(ended)
 
--- unmet_gate(edge, parent, ending): an aggregate, for the gate of a parent that had to succeed but has this outcome.
+-- unmet_gate(edge, parent, ending): an aggregate that gives the gate of a parent that had to succeed, but whose
+-- outcome is `ending`.
 min(@parent_gate(@edge)) FILTER (WHERE @edge.wants = 'success' AND @parent.outcome = @ending)
 
--- verdicts(ids): judge the jobs in an array, whose parents have all finished. One without a row runs in any case.
--- Gives `id`, `reason` (why it must not run, or null), `cause_id` (the parent that the reason names), `is_unneeded` (that
--- is no failure), `failed_id` (a job that had to succeed and failed, if known) and `is_fallback`
--- (it needs a failure that a redrive could still undo).
+-- verdicts(ids): decide whether the jobs in an array may run, now that their parents have all finished.
+-- A job for which this gives no row runs whatever their outcomes are. The columns are:
+--     id           the job
+--     reason       why it must not run; null if it may
+--     cause_id     the parent that the reason names
+--     is_unneeded  not running the job is no failure
+--     failed_id    a job that had to succeed and failed, if known
+--     is_fallback  the job needs a failure that a redrive could still undo
 WITH edges AS MATERIALIZED (
     SELECT edge.job_id, edge.parent_id, edge.is_batch, edge.wants, @outcome(edge) AS saved
     FROM job_dependencies AS edge
@@ -129,7 +136,7 @@ ARRAY(
 -- is_under_way(job): whether it is too late to make a job wait for its parents again.
 (@job.status = 'running' OR @job.started_at IS NOT NULL AND @has_progress(@job))
 
--- fallbacks(ids): the `id` of each job in an array, with the `fallback_id` of each job that its failure has let go.
+-- fallbacks(ids): the `id` of each job in an array, with the `fallback_id` of each job that its failure has unblocked.
 SELECT failed.id,
     edge.job_id AS fallback_id
 FROM @finished_rows(@ids) AS failed

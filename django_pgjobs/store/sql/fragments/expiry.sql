@@ -18,15 +18,17 @@ END
 -- expiry_reason(job): the error message for a row of jobs_active that has expired.
 'Expired: not started by ' || @job.expires_at::text || '.' || coalesce(' It was held by ' || @job.held_by || '.', '')
 
--- is_ending(attempt, generation): whether a row of job_attempts is of that generation, and no plain requeue.
+-- is_ending(attempt, generation): whether a row of job_attempts is from that generation, and isn't a
+-- requeue without an error.
 (@attempt.generation = @generation AND (@attempt.outcome <> 'released' OR @attempt.error_class IS NOT NULL))
 
 -- last_ending(job): the latest recorded attempt since a job's last redrive, other than a plain requeue, for a FROM clause.
 pgjobs_last_ending(@job.id, @job.generation, @job.claims - (@job.status = 'running')::integer)
 
 -- is_late_retry(job, time): whether a row of jobs_active would start over, at a time, after its expiry.
--- A plain snooze is no retry, except after a failed step, and clears the counts of free retries in `outages`.
--- A job with a checkpoint, a receipt, a finished step or a wait doesn't start over.
+-- A plain snooze doesn't count as a retry, unless a step has failed. It also clears the counts of free retries in
+-- `outages`, so a job that has such counts is being retried.
+-- A job with a checkpoint, a receipt, a finished step or a wait continues its work, so it doesn't start over.
 -- CASE keeps the planner from turning the lookups into joins.
 (
     @job.expires_at <= @time

@@ -1,6 +1,6 @@
 -- The names of gates. Their prefixes, such as @JOB_GATE, come from schema/gate_names.py.
 
--- group_gate(tenant, key): the gate of a tenant's group; null if the key is.
+-- group_gate(tenant, key): the gate of a tenant's group; null if the key is null.
 (@GROUP_GATE || @tenant || '/' || @key)
 
 -- parent_gate(edge): the gate of the job or batch that a row of job_dependencies waits for.

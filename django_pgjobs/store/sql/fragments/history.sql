@@ -30,7 +30,8 @@ CASE
     -- The function has nothing to do for an ordinary success, so skip the call.
     WHEN jobs_completed.status = 'completed' AND NOT @is_watched(jobs_completed) AND jobs_completed.group_key IS NULL THEN NULL
     WHEN @with_hook THEN pgjobs_after_end(jobs_completed)
-    -- It reads the status only to decide whether to enqueue the hook.
+    -- pgjobs_after_end reads the status only to decide whether to enqueue the hook, so passing
+    -- 'completed' skips the hook.
     ELSE pgjobs_after_end(jsonb_populate_record(jobs_completed, '{"status": "completed"}'))
 END
 

@@ -39,8 +39,8 @@ coalesce(nullif(ARRAY(SELECT jsonb_array_elements_text(@aliases -> @name)), '{}'
 (SELECT entry.id, entry.meta FROM @index_entry(@tenant, @name, @key) AS entry WHERE NOT entry.is_expired)
 
 -- unfinished_holder(tenant, name, key): the id of the unfinished job that a duplicate enqueue returns, or null.
--- A job that only shares the key doesn't count while it is uncertain that it will run. Of several, it is the
--- newest without parents, or else with parents, and last of all one that is superseded.
+-- A job that shares the key outside the unique index doesn't count while it is uncertain that it will run. If there are
+-- several jobs, this prefers the newest without parents, then the newest with parents, then a superseded one.
 (
     SELECT coalesce(
         max(holder.id) FILTER (WHERE holder.meta -> 'former_key' IS NULL AND coalesce(holder.idempotency_key, @key) = @key),
@@ -63,10 +63,10 @@ coalesce(nullif(ARRAY(SELECT jsonb_array_elements_text(@aliases -> @name)), '{}'
     HAVING count(*) > 0
 )
 
--- predecessor_of(job): the id of the job whose cancellation this one was enqueued to follow, or null.
+-- predecessor_of(job): the id of the job that was being cancelled when this one was enqueued with its key, or null.
 (@job.meta ->> 'predecessor')::bigint
 
--- is_standing_by(job): whether a job has a predecessor, and has yet to learn if it is needed.
+-- is_standing_by(job): whether a job waits for its predecessor, whose outcome decides if the job is needed.
 ((@job.meta ? 'predecessor' AND @is_parent_gate(@job.held_by)) IS TRUE)
 
 -- standing_by_for(id): an array of the unfinished jobs whose predecessor is this one.
@@ -140,7 +140,7 @@ ARRAY(
 (SELECT period.job_id FROM @key_period(@tenant, @name, @key) AS period WHERE @keeps_key(period.job_id, @since))
 
 -- key_holder(tenant, name, key): the id of the job that keeps an existing job from taking a key, or null.
--- Only an enqueue takes a key from an expired job.
+-- An expired job counts too, because only an enqueue may take the key from one.
 coalesce(
     @unfinished_holder(@tenant, @name, @key),
     (SELECT entry.id FROM @index_entry(@tenant, @name, @key) AS entry),
@@ -154,7 +154,8 @@ coalesce(starts_with(@job.meta ->> 'key_gate', @DEBOUNCE_GATE), false)
 coalesce(@job.meta ->> 'key_gate', @key_gate(@job.tenant_id, @job.job_name, @key_of(@job)))
 
 -- successor_of(job): the id of the job whose arguments have superseded those of this one, or null.
--- job_keys has that job under the key's gate, from the time of its replace or, with debounce, of its start.
+-- The successor is recorded in job_keys under the key's gate, with the time of its replace or, with
+-- debounce, of its start.
 -- For a replace of several jobs, see store.keys.keep_latest.
 (
     SELECT latest.job_id
@@ -171,7 +172,7 @@ coalesce(@job.meta ->> 'key_gate', @key_gate(@job.tenant_id, @job.job_name, @key
     WHERE latest.job_id <> @job.id
         AND CASE
             WHEN @job.meta ? 'former_key' THEN true
-            -- Its arguments can change until it starts or gets a message.
+            -- A debounced job's arguments can change until it starts or gets a message.
             WHEN @is_debounced(@job) AND @job.generation = 0
                 THEN (latest.taken_at, latest.job_id) > (coalesce(@job.started_at, @job.created_at), @job.id)
                     OR latest.job_id > @job.id AND @has_message(@job)
@@ -189,7 +190,8 @@ coalesce(@job.meta ->> 'key_gate', @key_gate(@job.tenant_id, @job.job_name, @key
 -- replacement_of(job): the successor that `replace` has given a job, or null. A job without a key costs no lookup.
 CASE WHEN @key_of(@job) IS NOT NULL AND NOT @is_debounced(@job) THEN @successor_of(@job) END
 
--- next_runs(job): the `id` of each unfinished next run of a job. That of a superseded job can only be its successor.
+-- next_runs(job): the `id` of each unfinished next run of a job. A superseded job's only possible next
+-- run is its successor.
 (
     SELECT candidate.id
     FROM (
@@ -221,7 +223,8 @@ nullif(
 
 -- keep_successors(deleted, is_sharer): save the outcomes of deleted jobs that have superseded unfinished ones.
 -- hand_over_dependents needs them. Each is stored under the negated id of the superseded job, which no batch has.
--- That job is running, at its gate, or debounced. `is_sharer` chooses the rows of job_places to search for the last.
+-- The superseded job is running, blocked at the superseded gate, or debounced. `is_sharer` is a condition that selects
+-- the rows of job_places in which to look for debounced ones.
 INSERT INTO pgjobs_batch_outcomes (batch_id, job_id, status, fingerprint, job_name, result)
 SELECT -outdated.id, successor.id, successor.status, successor.fingerprint, successor.job_name, successor.result
 FROM (
@@ -246,7 +249,8 @@ generate_series(0, 15) AS slot
 -- redriven_key(job): the key that a row of jobs_completed gets in the unique index when it is redriven.
 coalesce(@job.idempotency_key, @job.meta ->> 'expired_key', @key_of(@job))
 
--- contested_key(job): of the jobs in one redrive that have this key in common, only the first comes back.
+-- contested_key(job): the key by which the jobs of one redrive conflict. Of those that share it, only
+-- the first is redriven.
 CASE WHEN @job.started_at IS NULL THEN @redriven_key(@job) ELSE @key_of(@job) END
 
 -- redrive_conflict(job, aliases): the id of the job that keeps a row of jobs_completed from being redriven, or null.

@@ -1,4 +1,4 @@
--- Why a job ended, also for the rows of releases up to 0.6, which have no end_reason and say it only in English.
+-- Why a job ended. This also covers the rows of releases up to 0.6, which have no end_reason, only an error message.
 -- No other code parses a job's stored message. The texts are those that these releases wrote, so never reword them.
 
 -- end_columns(job): the columns of jobs_completed that these fragments read.

@@ -3,8 +3,8 @@
 -- narrowed(wide, narrow): which of two overrides applies. The narrower one does, but it can't lift a pause.
 CASE WHEN @wide = 0 THEN 0 ELSE coalesce(@narrow, @wide) END
 
--- limit_rule(gate): the numbers that apply at a limit's gate. No row if the limit is unknown. That of a
--- schedule is built in, so it isn't listed with the declared ones, and has no overrides.
+-- limit_rule(gate): the numbers that apply at a limit's gate. No row if the limit is unknown.
+-- A schedule's limit is built in, so it has no row in `limits` and no overrides.
 (
     SELECT declared.name,
         coalesce(@narrowed(declared.at_a_time_override, own.concurrency), declared.at_a_time) AS concurrency,
@@ -21,8 +21,10 @@ CASE WHEN @wide = 0 THEN 0 ELSE coalesce(@narrow, @wide) END
     WHERE starts_with(@gate, @SCHEDULE_GATE)
 )
 
--- taken_by(cost, room): how many `seats` and `uses` a job takes of a usable_room. Each number caps the cost separately,
--- so that a job that costs more than it can still start, and pays the other in full.
+-- taken_by(cost, room): how many concurrency permits (`seats`) and rate permits (`uses`) a job
+-- takes from a usable_room.
+-- The concurrency and the rate each cap the cost separately. So a job that costs more than one of them allows can still
+-- start, and pays its full cost to the other.
 (SELECT least(@cost, @room.concurrency) AS seats, least(@cost, @room.per_period) AS uses)
 
 -- limit_room(gate, time): the columns of room_of_limit.
@@ -31,7 +33,7 @@ CASE WHEN @wide = 0 THEN 0 ELSE coalesce(@narrow, @wide) END
     FROM @limit_usage(@gate, @time)
 )
 
--- room_columns(): what is left of a limit_usage. `is_open` is false if the limit is set to 0.
+-- room_columns(): the free capacity of a limit, computed from limit_usage. `is_open` is false if the limit is set to 0.
 -- Only older releases read `most`. They cap a job's cost at it for both numbers, so it must stay the lower one.
 rule.at_a_time - inside.cost AS seats,
     rule.per_period - coalesce(last.total - first.total + first.cost, 0) AS uses,
@@ -73,7 +75,8 @@ LEFT JOIN LATERAL (
     LIMIT 1
 ) AS first ON true
 
--- last_use_to_expire(gate, room, others, time): the use after whose period no more than `others` permits of a rate are in use.
+-- last_use_to_expire(gate, room, others, time): the use that must expire before at most `others` permits
+-- of a rate are in use.
 (
     SELECT counted.used_at, counted.total
     FROM limit_uses AS counted

@@ -10,7 +10,8 @@ CASE WHEN @is_shared_limit(@gate) THEN 2 WHEN @gate ~ '^[^/]*/tenant -?[0-9]+$' 
 -- limit_order(gate): the order in which a job waits for its limits, narrowest first. The name only breaks ties (rule 5).
 (@limit_breadth(@gate), @gate)
 
--- is_wider_limit(other, gate): whether all jobs of a name and tenant at a limit's gate share this other one, if one of them does.
+-- is_wider_limit(other, gate): whether `other` is the gate of a wider limit than `gate`.
+-- If one job at `gate` needs that limit, so do all jobs there with the same name and tenant.
 (starts_with(@other, @LIMIT_GATE) AND @limit_breadth(@other) > @limit_breadth(@gate))
 
 -- is_budget(room): whether a usable_room has an hourly or daily rate.
@@ -26,12 +27,14 @@ CASE WHEN @is_shared_limit(@gate) THEN 2 WHEN @gate ~ '^[^/]*/tenant -?[0-9]+$' 
     WHERE (SELECT NOT @is_held_elsewhere(holder) FROM jobs_active AS holder WHERE holder.id = claimed.job_id)
 )
 
--- gives_way(job, room, time): whether other tenants pass a job that doesn't fit. Saving up for most of a budget
--- stops them for hours, so that begins only once the job has waited for a whole period (rule 4).
+-- gives_way(job, room, time): whether other tenants may pass a job that doesn't fit. Saving more than half of an
+-- hourly or daily rate for one job stops the others for hours, so that begins only once the job has waited for a
+-- whole period (rule 4).
 (@is_budget(@room) AND @job.cost > greatest(@room.per_period / 2, 1) AND @job.scheduled_at > @time - @room.period)
 
--- ticket_lifetime(room): how long the permits of a usable_room are set aside for an unblocked job. That is briefly,
--- because they are idle if no worker claims it, except where its next turn may be hours away (rule 3).
+-- ticket_lifetime(room): how long the permits of a usable_room are held for an unblocked job. The time is
+-- short, because the permits are idle if no worker claims the job. It is longer if the job's next turn may be
+-- hours away (rule 3).
 CASE WHEN @room.concurrency IS NULL AND @is_budget(@room) THEN interval '3 s' ELSE interval '250 ms' END
 
 -- tickets_at(gate, since, time): a limit's latest tickets that expire after `since`, with their jobs. A ticket counts
@@ -90,10 +93,10 @@ WHERE ticket.held_by IS NOT NULL
 -- line_state(gate, room, reserved, after, time): what the line leaves of a usable_room, of which some permits are `reserved`.
 --     last_tenant    the tenant that had the last turn, or `after` if none is known
 --     next_id        the blocked job whose turn it is; null if there is none
---     seats, uses    the permits that no ticket or reservation sets aside
---     is_saving      that job needs more than that, so the permits add up for it
+--     seats, uses    the concurrency permits and rate permits that no ticket or reservation holds
+--     is_saving      that job needs more than those, so permits are being saved for it
 --     spare_seats, spare_uses    what other jobs can take without delaying that job
---     awaited_cost   the highest cost that permits are set aside or saved for
+--     awaited_cost   the highest cost that permits are held or saved for
 --     tenant_ids     the tenants that have tickets
 --     expires_at     when the first ticket expires
 (
@@ -103,7 +106,8 @@ WHERE ticket.held_by IS NOT NULL
         unclaimed.uses,
         (lacks.seats OR lacks.uses) IS TRUE AS is_saving,
         CASE WHEN lacks.seats THEN least(unclaimed.seats, 0) ELSE unclaimed.seats END AS spare_seats,
-        -- Rule 4, backfilling: the job starts when a certain use expires, and may not need all that is free by then.
+        -- Rule 4, backfilling: the job starts when a certain use expires. Other jobs may take the permits
+        -- that it won't need then.
         CASE
             WHEN lacks.uses AND unclaimed.uses > 0 THEN least(unclaimed.uses, coalesce((
                 SELECT awaited.total - (@room.total - lacks.others)
@@ -167,7 +171,8 @@ WINDOW line AS (PARTITION BY request.gate ORDER BY NOT request.has_reserved, req
 -- is_in_line_by_name(job, gate, tenant): whether a job is among a tenant's at a limit, in the terms of jobs_active_line_names.
 starts_with(@job.held_by, @LIMIT_GATE) AND coalesce(@job.held_by, '') = @gate AND @job.tenant_id = @tenant
 
--- lock_next_in_line(quotas, condition): for each row of `quotas`, lock the most urgent of each `job` that meets a condition.
+-- lock_next_in_line(quotas, condition): for each row of `quotas`, lock up to its `quota` of jobs, most urgent first.
+-- `condition` selects them, and refers to each as `job`.
 SELECT @quotas.gate, @quotas.step, @quotas.tenant_id, locked.id, locked.job_name, locked.priority, locked.claim_order,
     locked.scheduled_at,
     coalesce(locked.held_cost, 1) AS cost,

@@ -9,7 +9,8 @@ coalesce(@message.topic, @message.name)
 -- is_resumed_by(step, topic): whether a message resumes a wait. A deploy may have added its name to the topics.
 (@step.topics IS NOT NULL OR @awaits(@step, @topic))
 
--- stream_lock(job_id, topic): the key of the advisory lock that the senders of a name's later messages share.
+-- stream_lock(job_id, topic): the key of the advisory lock that senders share, for every message of a
+-- topic after its first.
 -- The class is 'jmsg' in ASCII. The buckets keep a transaction with many recipients from filling the lock table.
 1785557863, hashtext(@job_id || '/' || @topic) & 511
 
@@ -30,7 +31,8 @@ CASE WHEN @job.result IS NULL THEN 'null' WHEN @has_reader THEN @job.result END
 -- is_spare(job): whether a row of jobs_completed was not needed because its predecessor has done the work.
 ((@job.end_reason = @UNNEEDED_END AND coalesce(@job.cause_id, @predecessor_of(@job)) = @predecessor_of(@job)) IS TRUE)
 
--- spare_successors(ids): `id`, `completed_at` and `batch_id` of the finished jobs whose work those in an array have done.
+-- spare_successors(ids): `id`, `completed_at` and `batch_id` of the finished successors that were not needed, because a
+-- job in the array has done their work.
 (
     SELECT job.id, job.completed_at, job.batch_id
     FROM @finished_rows(ARRAY(

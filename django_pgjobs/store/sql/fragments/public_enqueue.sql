@@ -19,7 +19,8 @@ coalesce(
 )::bigint,
 job_name, queue, idempotency_key, group_key, arguments, payload_version
 
--- free_public_key(): take the key from the `job` that holds it. The caller appends when.
+-- free_public_key(): take the key from the `job` that holds it. The caller appends the condition
+-- under which to do that.
 UPDATE jobs_active AS job
 SET idempotency_key = NULL,
     meta = coalesce(job.meta, '{}') || jsonb_build_object('expired_key', job.idempotency_key)

@@ -1,4 +1,4 @@
--- What the steps of a job tell its operator.
+-- What a job's steps show about its retries, and about what a redrive would do.
 
 -- is_retrying_step(job): whether a row of jobs_active waits for the next try of a step, as in observability.jobs.steps.
 (@job.status = 'retryable' AND (

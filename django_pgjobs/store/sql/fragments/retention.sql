@@ -59,7 +59,7 @@ LIMIT %(limit)s::integer
 FOR UPDATE SKIP LOCKED
 
 -- latest_ends(name, most): the status and times of a job name's latest jobs that finished after `since`.
--- It includes the successes that a retention has deleted early, so that a reader's verdict doesn't depend on that.
+-- It includes the successes that a shorter retention has deleted early, so that the result doesn't depend on retention.
 (
     (
         SELECT past.id, past.status, past.started_at, past.locked_at, past.completed_at
@@ -82,7 +82,7 @@ FOR UPDATE SKIP LOCKED
 (@value ~* %(text)s::text)
 
 -- json_mentions(value): the same for the values and keys in jsonb. The first condition only saves time.
--- It can't judge a value with a backslash, chr(92), because the cast has escaped that value once more.
+-- That condition can't rule out a value with a backslash, chr(92), because the cast to text escapes the value again.
 (
     (@value::text ~* %(text)s::text OR strpos(@value::text, chr(92)) > 0)
     AND EXISTS (

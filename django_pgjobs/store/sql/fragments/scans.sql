@@ -4,7 +4,8 @@
 -- which the planner prefers while the table is nearly empty. A worker would keep that plan as the table fills.
 @job.id = ANY (ARRAY[@id])
 
--- has_status(job, wanted): for a job that is looked up by id. The cast keeps the planner from walking a partial index instead.
+-- has_status(job, wanted): whether a job that is looked up by id has a status. The cast keeps the planner from walking
+-- a partial index instead.
 @job.status::text = @wanted
 
 -- next_value(table, column, after): one step of a loose index scan: the lowest value of a column above another.
@@ -20,10 +21,11 @@
 (%(tenants)s::bigint[] IS NULL OR @row.tenant_id = ANY (%(tenants)s::bigint[]))
 
 -- is_customers_fault(job): whether a job is a customer's webhook, and its latest failure, if any, wasn't the site's.
--- The planner expects few rows to have a key. With IS NOT NULL it would expect nearly all, and choose scans.
+-- With `?`, the planner expects few rows to match. With IS NOT NULL it would expect nearly all, and choose scans.
 ((@job.meta -> 'data' ? 'pgjobs_for_customer' AND NOT @job.meta ? 'own_error') IS TRUE)
 
--- is_customers_matter(job): whether a report leaves a job out. Only one on `tenants` includes customers' faults.
+-- is_customers_matter(job): whether a report leaves a job out because its failure is a customer's fault.
+-- A report that is limited to `tenants` includes such jobs.
 (%(tenants)s::bigint[] IS NULL AND @is_customers_fault(@job))
 
 -- latest_errors(fingerprint): the clauses that read the attempts with an error that match a filter, newest first.
@@ -62,5 +64,6 @@ UNION
     LIMIT %(walked)s::integer
 )
 
--- few(array): the elements of an array, as rows. The planner expects one, or a large batch would start the JIT compiler.
+-- few(array): the elements of an array, as rows. It makes the planner expect one row, so that a large array doesn't
+-- start the JIT compiler.
 (SELECT unnest((SELECT @array)) LIMIT (SELECT NULL::bigint))

@@ -14,7 +14,8 @@ attempt = 1, max_attempts = 1
 -- has_used_only_attempt(job): whether that start is recorded, so that the running job must not run again.
 (@runs_once(@job) AND @job.attempt = 1)
 
--- commits_durably(): true. A start that the server could forget would let the job run twice.
+-- commits_durably(): always true, and makes the commit synchronous. If the server could lose the record of a start, the
+-- job could run twice.
 (current_setting('synchronous_commit') IN ('on', 'remote_apply') OR set_config('synchronous_commit', 'on', true) = 'on')
 
 -- task_state(job, keys, lifetime): the columns that say if a Celery task may start. `keys` are its id and stamps.
