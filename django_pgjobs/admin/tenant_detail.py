@@ -26,11 +26,11 @@ from .common.base import LinkedAdmin, may_see_payloads
 from .common.links import admin_url
 from .common.pagers import Pager
 from .common.timeouts import with_timeout
-from .gates.limit_pages import COUNT_AT_MOST, read_limits_of
+from .gates.limit_pages import COUNT_AT_MOST, read_tenant_limits
 from .jobs.columns import COLUMNS, RETRY_COLUMNS, Column
 from .jobs.facts import read_facts
 from .jobs.filters import JobFilter
-from .jobs.list_page import TITLES, offers_retry, read_page_in_time, rows_of
+from .jobs.list_page import TITLES, job_rows, offers_retry, read_page_in_time
 from .jobs.lists import FAILED_BEFORE
 from .jobs.paging import Page, read_page
 from .jobs.tables import visible_jobs, visible_rows
@@ -141,7 +141,7 @@ def _build_section(
         read_facts, jobs, shows_payloads=shows, is_limited=is_limited, have_failed=have_failed
     )
     facts = with_timeout(read) if jobs else None
-    rows = rows_of(request, jobs, columns, facts and replace(facts, tenant_names=names))
+    rows = job_rows(request, jobs, columns, facts and replace(facts, tenant_names=names))
     return Section(title, url, job_page, columns, rows, offers_retry(request, jobs))
 
 
@@ -168,6 +168,6 @@ def _read_limits(page: LinkedAdmin, request: HttpRequest, tenant: int) -> dict[s
         "config": row or TenantConfig(quota_weight=get_settings().default_quota_weight),
         "settings_url": settings_url(request, tenant, row is not None) if may_edit else "",
         "quotas": () if quotas is None else quotas.filter(tenant_id=tenant),
-        "limits": with_timeout(lambda: read_limits_of(request, tenant)) if sees_limits else (),
+        "limits": with_timeout(lambda: read_tenant_limits(request, tenant)) if sees_limits else (),
         "counted": COUNT_AT_MOST,
     }

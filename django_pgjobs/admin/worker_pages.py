@@ -23,7 +23,7 @@ from .common.timeouts import with_timeout
 from .confirmations.base import Prompt, RowConfirmation
 from .jobs.lists import BY_STATUS
 from .jobs.tables import visible_jobs
-from .overview.hosts import Slots, claiming_workers, slots_of, workers_with_liveness
+from .overview.hosts import Slots, claiming_workers, worker_slots, workers_with_liveness
 from .workers import JobWorkerAdmin
 
 _WORKERS_AT_MOST: Final = 100
@@ -117,7 +117,7 @@ def read_worker(page: JobWorkerAdmin, request: HttpRequest, worker: JobWorker) -
     context: dict[str, Any] = {
         "title": _("Worker %(worker)s") % {"worker": worker_name(worker)},
         "worker": workers_with_liveness().filter(pk=worker.pk).first() or worker,
-        "slots": slots_of(worker),
+        "slots": worker_slots(worker),
         "may_see_jobs": jobs is not None,
         "jobs": None,
         "may_manage": page.has_manage_permission(request),
@@ -148,7 +148,7 @@ def _read_workers(pager: Pager) -> Paged[WorkerRow]:
 def _with_slots(worker_rows: list[WorkerRow]) -> list[tuple[WorkerRow, list[Slots]]]:
     rows = JobWorker.objects.in_bulk([worker.worker_id for worker in worker_rows])
     return [
-        (worker, slots_of(rows[worker.worker_id]))
+        (worker, worker_slots(rows[worker.worker_id]))
         for worker in worker_rows
         if worker.worker_id in rows
     ]

@@ -82,14 +82,14 @@ _FOR_ONE_JOB: Final = {
 }
 
 
-def label_of(action: str) -> str:
+def action_label(action: str) -> str:
     """Return an action in the past tense, such as "paused queue". Unknown names are kept."""
     return str(_LABELS.get(action, action))
 
 
-def sentence_of(entry: AuditEntry) -> str:
+def describe_entry(entry: AuditEntry) -> str:
     """Describe an entry, such as "paused queue email" or "cancelled jobs #17, #18"."""
-    label = label_of(entry.act)
+    label = action_label(entry.act)
     subject = entry.subject
     if not subject and (ids := entry.details.get("ids")):
         subject = ", ".join(map(str, ids[:_IDS_SHOWN])) + (" …" if len(ids) > _IDS_SHOWN else "")

@@ -33,7 +33,7 @@ from ..common.tenant_labels import read_labels
 from ..common.timeouts import with_timeout
 from ..jobs.filters import PERIODS
 from ..overview.pauses import read_redrive_pauses
-from .labels import label_of, sentence_of
+from .labels import action_label, describe_entry
 
 #: Entries per page.
 _PAGE_SIZE: Final = 100
@@ -159,7 +159,7 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
         is_of_people=is_of_people,
         shows_origins=shows_origins,
         actors=sorted({actor for actor, _action in actors_and_actions} | {name_of(None)}),
-        actions=sorted({(label_of(action), action) for _actor, action in actors_and_actions}),
+        actions=sorted({(action_label(action), action) for _actor, action in actors_and_actions}),
         periods=[(name, title) for name, (_period, title) in _PERIODS.items()],
         rows=[(entry, bulk_actions.get(entry.pk)) for entry in page_entries[:_PAGE_SIZE]],
         tenant_names=_read_tenant_names(request, page_entries[:_PAGE_SIZE]),
@@ -186,7 +186,7 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
     return page.render(
         request,
         "pgjobs/entry.html",
-        title=capfirst(with_labels(sentence_of(entry), tenant_names)),
+        title=capfirst(with_labels(describe_entry(entry), tenant_names)),
         tenant_names=tenant_names,
         entry=entry,
         shows_origins=_may_see_origins(request),

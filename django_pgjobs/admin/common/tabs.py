@@ -63,7 +63,7 @@ TABS: Final = (
 _JOB_NAME_PAGES: Final = ("_names", "_name", "_pause-job", "_resume-job", "_enqueue")
 
 
-def tabs_of(request: HttpRequest) -> Iterator[ShownTab]:
+def visible_tabs(request: HttpRequest) -> Iterator[ShownTab]:
     """Yield the tabs that the user may see, except those of unused features."""
     overview = url_of_overview(request)
     yield ShownTab(

@@ -14,7 +14,7 @@ from ...observability.jobs.holds import reason_of
 from ...observability.tenant_keys import names_or_keys
 from ...observability.tenant_names import label_of, with_labels
 from ...translation import gettext as _
-from ..audit.labels import reason_to_stop, sentence_of
+from ..audit.labels import describe_entry, reason_to_stop
 from ..jobs.search import prefixed
 from ..overview.page import overview
 from . import markup
@@ -22,7 +22,7 @@ from .base import may_see_payloads
 from .links import admin_url, url_of_overview, without_dead_links, without_forbidden_links
 from .nonces import nonce_attribute
 from .shards import shard_links
-from .tabs import tabs_of, tenant_url
+from .tabs import tenant_url, visible_tabs
 from .tenancy import shows_tenants
 
 register = template.Library()
@@ -38,7 +38,7 @@ register.filter("figure", markup.figure)
 register.filter("job_name", markup.job_name)
 register.filter("nonce_attribute", nonce_attribute)
 register.filter("reason_to_stop", reason_to_stop)
-register.filter("sentence", sentence_of)
+register.filter("sentence", describe_entry)
 register.filter("shorten", markup.shorten)
 register.filter("shows_tenants", shows_tenants)
 register.filter("tenant_label", label_of)
@@ -90,7 +90,7 @@ def pgjobs_url(context: template.RequestContext, model: str, *page_and_args: Any
 @register.inclusion_tag("pgjobs/includes/tabs.html", takes_context=True)
 def pgjobs_tabs(context: dict[str, Any]) -> dict[str, Any]:
     """Show the tabs that the user may see, and the shards."""
-    tabs = list(tabs_of(context["request"]))
+    tabs = list(visible_tabs(context["request"]))
     section = next((tab for tab in tabs if tab.current), tabs[0]).url.partition("?")[0]
     return {"tabs": tabs, "shards": shard_links(context["request"], section)}
 

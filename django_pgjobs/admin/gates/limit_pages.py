@@ -133,7 +133,7 @@ def read_usage(request: HttpRequest, name: str) -> dict[str, Any]:
     }
 
 
-def read_limits_of(request: HttpRequest, tenant: int) -> Paged[LimitLine]:
+def read_tenant_limits(request: HttpRequest, tenant: int) -> Paged[LimitLine]:
     """Return a tenant's usage of the limits that are declared with ``per_tenant``."""
     return _read_limits(request, _tenant_ranges(tenant))
 

@@ -36,7 +36,7 @@ from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.markup import NONE, distance, error_location, moment, short_class, shorten
 from .facts import Facts, is_unusual
-from .lists import MEANINGS, State, Suspension, state_of
+from .lists import MEANINGS, State, Suspension, list_state
 
 #: The number of characters of a job's arguments that the list shows.
 _PREVIEW_LENGTH: Final = 100
@@ -63,7 +63,7 @@ class Column:
     css: str = ""
 
 
-def preview_of(job: Any) -> str:
+def preview_arguments(job: Any) -> str:
     """Format the arguments of a job in a list. An outbox event shows its type and destination."""
     payload = job.small_payload
     if job.job_name in EVENT_JOBS and isinstance(payload, dict):
@@ -269,7 +269,7 @@ def state_badge(
     status: str, *, is_waiting: bool = False, is_retrying_step: bool = False
 ) -> SafeString:
     """Return a state's label in its color."""
-    state = state_of(status, is_waiting=is_waiting, is_retrying_step=is_retrying_step)
+    state = list_state(status, is_waiting=is_waiting, is_retrying_step=is_retrying_step)
     color = JobStatus.FAILED if state == Suspension.STEP_RETRY else status
     html = '<span class="pg-state pg-{}" title="{}">{}</span>'
     return format_html(html, color, MEANINGS[state], state.label)

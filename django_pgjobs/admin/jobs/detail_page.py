@@ -58,7 +58,7 @@ from .columns import error_text, progress_bar
 from .counts import Count, count_jobs
 from .facts import find_usual_times
 from .handler_state import read_handler_state
-from .headlines import headline_of, is_task_retry
+from .headlines import is_task_retry, job_headline
 from .list_page import TITLES
 from .relatives import find_schedule, link_jobs, read_relatives
 from .tables import find_visible_job, visible_jobs
@@ -200,7 +200,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         job=job,
         tenant_names=names_of_jobs([job], shows_payloads=shows_payloads),
         headline=workflow.headline()
-        or headline_of(
+        or job_headline(
             job,
             attempts,
             usual,

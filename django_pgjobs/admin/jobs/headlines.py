@@ -36,7 +36,7 @@ class Headline:
     details: list[str]
 
 
-def headline_of(
+def job_headline(
     job: ActiveJob | CompletedJob,
     attempts: Sequence[JobAttempt],
     usual: UsualTime | None,
@@ -81,7 +81,7 @@ def headline_of(
     return Headline(_("%(state)s for %(time)s.") % {"state": state, "time": time}, [*reasons[:1]])
 
 
-def headline_of_wait(job: ActiveJob | CompletedJob, wait: JobStep) -> Headline:
+def wait_headline(job: ActiveJob | CompletedJob, wait: JobStep) -> Headline:
     """Return the headline of a job that is suspended in a step."""
     details = [describe_deadline(wait, datetime.now(job.created_at.tzinfo))]
     if wait.deadline:
@@ -89,7 +89,7 @@ def headline_of_wait(job: ActiveJob | CompletedJob, wait: JobStep) -> Headline:
     return Headline(f"{describe_wait(wait)}.", details)
 
 
-def headline_of_step_retry(job: ActiveJob | CompletedJob, step: JobStep) -> Headline:
+def step_retry_headline(job: ActiveJob | CompletedJob, step: JobStep) -> Headline:
     """Return the headline of a job that waits for the next try of a step."""
     time_left = max(timedelta(0), job.scheduled_at - datetime.now(job.created_at.tzinfo))
     text = _("Step '%(step)s' failed. Retries in %(time)s.")

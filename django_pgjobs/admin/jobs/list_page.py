@@ -35,7 +35,7 @@ from ..confirmations.bulk import (
     RESCHEDULE,
     BulkConfirmation,
 )
-from .columns import COLUMNS, Column, preview_of
+from .columns import COLUMNS, Column, preview_arguments
 from .counts import Count, count_jobs
 from .facts import Facts, read_facts
 from .filters import JobFilter, JobFilterForm
@@ -293,7 +293,7 @@ def _title(form: JobFilterForm, status: State | None, page: Page | None) -> str:
     return sentence % {"count": count, "text": typed}
 
 
-def rows_of(
+def job_rows(
     request: HttpRequest, jobs: list[Any], columns: tuple[Column, ...], facts: Facts | None
 ) -> list[tuple[Any, ...]]:
     """Return each job with its URL, its arguments and its cells."""
@@ -302,7 +302,7 @@ def rows_of(
         (
             job,
             admin_url(request, job._meta.model_name, "change", job.pk),
-            preview_of(job) if shows_payloads else "",
+            preview_arguments(job) if shows_payloads else "",
             [(column.css, column.cell(job, facts)) for column in columns] if facts else [],
         )
         for job in jobs
@@ -330,7 +330,7 @@ def _rows_context(
     facts = facts and replace(facts, tenant_names=names)
     return {
         "columns": COLUMNS[status],
-        "rows": rows_of(request, page.jobs, COLUMNS[status], facts),
+        "rows": job_rows(request, page.jobs, COLUMNS[status], facts),
         "tenant_names": names,
         "offers_retry": offers_retry(request, page.jobs),
         "next": _query_string(request, after=page.next) if page.next else None,

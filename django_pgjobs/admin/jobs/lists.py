@@ -55,7 +55,7 @@ class Suspension(models.TextChoices):
 State: TypeAlias = JobStatus | Suspension
 
 
-def state_of(status: str, *, is_waiting: bool, is_retrying_step: bool) -> State:
+def list_state(status: str, *, is_waiting: bool, is_retrying_step: bool) -> State:
     """Return the state under which a job is listed: its status, unless it is suspended."""
     if is_waiting:
         return Suspension.WAITING
@@ -67,7 +67,7 @@ def find_states(jobs: Sequence[BaseJob]) -> list[State]:
     waits = find_waits(jobs)
     retries = find_step_retries(jobs)
     return [
-        state_of(job.status, is_waiting=job.pk in waits, is_retrying_step=job.pk in retries)
+        list_state(job.status, is_waiting=job.pk in waits, is_retrying_step=job.pk in retries)
         for job in jobs
     ]
 

@@ -154,7 +154,7 @@ def _may_view(request: HttpRequest, hold: StoredHold) -> bool:
     return may(request.user, f"django_pgjobs.view_{model}")
 
 
-def tenant_of(hold: StoredHold) -> int | None:
+def hold_tenant(hold: StoredHold) -> int | None:
     """Return the tenant that a hold applies to, if any."""
     tenant, _arguments = split_key(hold.subject.partition("/")[2])
     return hold.tenant_id or tenant

@@ -100,7 +100,7 @@ def _summarize_host(name: str, workers: list[Any]) -> Host:
     )
 
 
-def slots_of(worker: JobWorker) -> list[Slots]:
+def worker_slots(worker: JobWorker) -> list[Slots]:
     """Return the slots as of the last heartbeat. Queues with the same numbers are listed once."""
     queues: dict[tuple[int, int], list[str]] = {}
     for queue in worker.queues:
@@ -112,4 +112,4 @@ def slots_of(worker: JobWorker) -> list[Slots]:
 
 def count_slots(worker: JobWorker) -> int:
     """Estimate how many slots a worker's queues can use in all. It errs toward ``concurrency``."""
-    return min(int(worker.concurrency), sum({slots.total for slots in slots_of(worker)}))
+    return min(int(worker.concurrency), sum({slots.total for slots in worker_slots(worker)}))

@@ -52,11 +52,11 @@ from ..common.timeouts import cached, with_timeout
 from ..errors import read_recent_errors
 from ..job_names.figures import DAY, HOUR, WEEK, Span, read_week
 from ..jobs.lists import Suspension
-from ..queues.rows import QueueFigures, read_figures, rows_of
+from ..queues.rows import QueueFigures, queue_rows, read_figures
 from ..schedules.states import in_state
 from .fixes import Fix, fix_for, is_visible, name_to_pause
 from .heartbeat import is_heartbeat_withheld
-from .holds import HealthDataWithHolds, describe_holds, read_with_holds, tenant_of, visible_holds
+from .holds import HealthDataWithHolds, describe_holds, hold_tenant, read_with_holds, visible_holds
 from .hosts import read_hosts
 from .totals import read_totals
 from .unreached import read_unreached_steps
@@ -123,7 +123,7 @@ def _read_names(
 ) -> dict[int, str]:
     """Return the names or keys of the tenants of problems and holds, with one query for keys."""
     tenants = find_hashed_tenants(problems, health)
-    tenants.update(filter(None, map(tenant_of, visible_holds(request, health))))
+    tenants.update(filter(None, map(hold_tenant, visible_holds(request, health))))
     if not tenants:
         return {}
     return with_timeout(lambda: read_labels(request, (), tenants)) or {}
@@ -269,7 +269,7 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         "retrying_state": _retrying_state(health) if health else "",
         "is_heartbeat_withheld": health is not None and is_heartbeat_withheld(),
         "sees": sees,
-        "queues": rows_of(health.queues, figures, request) if health else None,
+        "queues": queue_rows(health.queues, figures, request) if health else None,
         "may_pause": may(user, PAUSE_QUEUE),
         "errors": read_recent_errors(request) if sees["errors"] else None,
         "hosts": with_timeout(read_hosts) if sees["workers"] else None,

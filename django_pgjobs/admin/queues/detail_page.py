@@ -29,8 +29,8 @@ from ..common.links import admin_url
 from ..common.timeouts import with_timeout
 from ..job_names.figures import HOUR
 from ..jobs.facts import find_usual_times
-from ..overview.hosts import Slots, slots_of, workers_with_liveness
-from .rows import QueueRow, read_figures, row_of
+from ..overview.hosts import Slots, worker_slots, workers_with_liveness
+from .rows import QueueRow, queue_row, read_figures
 
 if TYPE_CHECKING:
     from .model_admin import QueueConfigAdmin
@@ -131,7 +131,7 @@ def _read_row(name: str, request: HttpRequest) -> QueueRow:
     states = read_queue_states(
         get_connection(), unresponsive_after=get_settings().unresponsive_after, queue=name
     )
-    return row_of(next(iter(states), QueueState(name)), read_figures(), request)
+    return queue_row(next(iter(states), QueueState(name)), read_figures(), request)
 
 
 def _hour_chart(hour: QueueHistory) -> Chart | None:
@@ -177,6 +177,6 @@ def _read_workers(name: str) -> list[QueueWorker]:
     return [
         QueueWorker(worker, jobs[worker.pk], ", ".join(sorted(set(worker.queues) - {name})), slots)
         for worker in workers_with_liveness().order_by("hostname", "pid")[:_WORKERS_AT_MOST]
-        for slots in slots_of(worker)
+        for slots in worker_slots(worker)
         if name in slots.queues
     ]

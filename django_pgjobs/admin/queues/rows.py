@@ -98,13 +98,13 @@ class QueueRow:
         return sum(self.hour.dead) if self.hour else 0
 
 
-def rows_of(
+def queue_rows(
     states: Iterable[QueueState], figures: QueueFigures, request: HttpRequest
 ) -> list[QueueRow]:
     """Return a row for each queue, sorted by name."""
     states_by_name = {state.queue_name: state for state in states}
     return [
-        row_of(states_by_name.get(name, QueueState(name)), figures, request)
+        queue_row(states_by_name.get(name, QueueState(name)), figures, request)
         for name in sorted(states_by_name.keys() | figures.hours.keys() | figures.blocked.keys())
     ]
 
@@ -116,10 +116,10 @@ def read_rows(request: HttpRequest) -> list[QueueRow]:
         limit=COUNT_AT_MOST,
         unresponsive_after=get_settings().unresponsive_after,
     )
-    return rows_of(states, read_figures(), request)
+    return queue_rows(states, read_figures(), request)
 
 
-def row_of(state: QueueState, figures: QueueFigures, request: HttpRequest) -> QueueRow:
+def queue_row(state: QueueState, figures: QueueFigures, request: HttpRequest) -> QueueRow:
     """Return the row of one queue."""
     name = state.queue_name
     hour = figures.hours.get(name)

@@ -13,8 +13,8 @@ from ...observability.jobs import repairs
 from ...observability.jobs.steps import find_failed_step, find_step_retries, find_wait
 from ...states import JobStatus
 from ..common.pagers import Paged
-from ..jobs.headlines import Headline, headline_of_step_retry, headline_of_wait
-from ..jobs.lists import State, state_of
+from ..jobs.headlines import Headline, step_retry_headline, wait_headline
+from ..jobs.lists import State, list_state
 from .actions import REDRIVE_FROM
 from .timeline import Row, action_url, read_timeline
 
@@ -48,13 +48,13 @@ class Workflow:
         """The state whose list has the job."""
         is_waiting = self.wait is not None
         is_retrying = self.retried is not None
-        return state_of(self.job.status, is_waiting=is_waiting, is_retrying_step=is_retrying)
+        return list_state(self.job.status, is_waiting=is_waiting, is_retrying_step=is_retrying)
 
     def headline(self) -> Headline | None:
         """Return the headline of a job that is at a wait or in a step's backoff."""
         if self.wait:
-            return headline_of_wait(self.job, self.wait)
-        return headline_of_step_retry(self.job, self.retried) if self.retried else None
+            return wait_headline(self.job, self.wait)
+        return step_retry_headline(self.job, self.retried) if self.retried else None
 
     def find_fatal_step(self) -> JobStep | None:
         """Return the step whose failure has made the job dead, if any."""
