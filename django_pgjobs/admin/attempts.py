@@ -11,7 +11,7 @@ from django.urls import reverse
 from django.utils.html import format_html
 from django.utils.safestring import SafeString
 
-from ..administration.access.tenants import tenants_of
+from ..administration.access.tenants import tenant_scope
 from ..models import ActiveJob, CompletedJob, JobAttempt
 from ..translation import gettext_lazy as _
 from .common.base import ReadOnlyAdmin
@@ -77,7 +77,7 @@ class JobAttemptAdmin(ReadOnlyAdmin):
         """Link to jobs only if the user may view them, and hide workers from tenant users."""
         pages = [self.admin_site._registry.get(model) for model in (ActiveJob, CompletedJob)]
         visible = [page for page in pages if page and page.has_view_permission(request)]
-        is_limited = tenants_of(request.user) is not None
+        is_limited = tenant_scope(request.user) is not None
         rest = [name for name in self.list_display[1:] if name != "worker_id" or not is_limited]
         return (_job_link(self.admin_site.name, visible[0].model) if visible else "job_id", *rest)
 

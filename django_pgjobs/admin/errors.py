@@ -14,7 +14,7 @@ from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.text import Truncator
 
 from ..administration.access.actors import may
-from ..administration.access.tenants import tenants_of
+from ..administration.access.tenants import tenant_scope
 from ..administration.operations import REDRIVE_JOB
 from ..administration.operations.mutes import MUTE_ERROR, mute, unmute
 from ..conf import get_settings
@@ -118,7 +118,7 @@ def _read_page(request: HttpRequest, period: timedelta, job: str | None) -> Page
 def read_errors(request: HttpRequest, **options: Any) -> list[ErrorRow] | None:
     """Return the error groups for the ``read_error_groups`` options, or None on a timeout."""
     settings = get_settings()
-    options["tenants"] = tenants_of(request.user)
+    options["tenants"] = tenant_scope(request.user)
 
     def read() -> tuple[list[ErrorGroup], dict[str, int]]:
         connection = connections[settings.database]

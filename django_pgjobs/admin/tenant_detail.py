@@ -15,7 +15,7 @@ from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils import timezone
 
-from ..administration.access.tenants import is_own, tenants_of
+from ..administration.access.tenants import is_own, tenant_scope
 from ..conf import get_settings
 from ..models import ActiveJob, CompletedJob, CronSchedule, Limit, Quota, TenantConfig
 from ..observability.tenant_keys import names_or_keys
@@ -134,7 +134,7 @@ def _build_section(
 ) -> Section:
     jobs = job_page.jobs if job_page else []
     shows = may_see_payloads(request)
-    is_limited = tenants_of(request.user) is not None
+    is_limited = tenant_scope(request.user) is not None
     have_failed = status == JobStatus.FAILED
     columns = RETRY_COLUMNS if have_failed else COLUMNS[status]
     read = partial(

@@ -7,7 +7,7 @@ from typing import Any
 
 from django.http import HttpRequest
 
-from ..administration.access.tenants import tenants_of
+from ..administration.access.tenants import tenant_scope
 from ..conf import get_connection, get_settings
 from ..observability.durations import age_of
 from ..observability.tenant_keys import names_or_keys
@@ -39,7 +39,7 @@ class TenantLine:
 
 def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     """Return the tenants that have jobs, and the settings of others."""
-    tenants = tenants_of(request.user)
+    tenants = tenant_scope(request.user)
     pager = Pager(request, TENANTS_AT_MOST)
     rows = cached(request, lambda: _read_tenants(tenants, pager), "tenants", tenants, pager.number)
     busy = [row.tenant_id for row in rows or ()]

@@ -13,7 +13,7 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 
-from ..administration.access.tenants import is_own, tenants_of
+from ..administration.access.tenants import is_own, tenant_scope
 from ..conf import get_settings
 from ..observability import tenant_names
 from ..observability.tenant_keys import names_or_keys
@@ -44,7 +44,7 @@ def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         matches, end = _search(request, text, BIGINT.start if after is None else after)
     if after is None and (by_id := tenant_in(text)) is not None and is_own(request.user, by_id):
         matches = list(dict.fromkeys([by_id, *matches]))
-    if after is None and (by_key := find_string_tenant(text, tenants_of(request.user))):
+    if after is None and (by_key := find_string_tenant(text, tenant_scope(request.user))):
         matches = list(dict.fromkeys([*matches, by_key]))
     urls = {
         tenant: with_shard(tenant_url(request, tenant), shard_of_tenant(tenant))
@@ -79,7 +79,7 @@ def _search(request: HttpRequest, text: str, after: int) -> tuple[list[int], int
 
 def _known_tenants(request: HttpRequest, after: int, limit: int) -> set[int]:
     """Return at least the next ``limit`` of the user's tenants, from all shards."""
-    if (own := tenants_of(request.user)) is not None:
+    if (own := tenant_scope(request.user)) is not None:
         return set(own)
     if (ids := tenant_names.ids_of_model(after, limit)) is not None:
         return ids

@@ -24,7 +24,7 @@ from ..models.workers import is_unresponsive
 from ..shards import on_shard
 from ..store.environment import cancel_copied_jobs, read_environment
 from ..terminal import note_progress
-from .access.actors import name_of
+from .access.actors import actor_name
 from .access.audit import record
 from .access.system_actors import SystemActor
 from .access.visibility import require_all_rows
@@ -111,7 +111,7 @@ def _adopt_shard(actor: SystemActor, adoption: Adoption) -> None:
     # Stop schedules and bulk actions first: if maintenance is running, they add new jobs.
     paused = _pause_schedules()
     unfinished = BulkAct.objects.filter(ended_at=None)
-    stopped = unfinished.update(ended_at=Now(), stopped={"by": name_of(actor)})
+    stopped = unfinished.update(ended_at=Now(), stopped={"by": actor_name(actor)})
     cancelled = _cancel_jobs()
     # Otherwise the copy would send the original's alerts, and report its workers as lost.
     AlertState.objects.all().delete()

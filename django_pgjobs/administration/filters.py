@@ -116,7 +116,7 @@ class UnfinishedFilter(_Filter):
             after_id=after_id,
             until_id=until_id,
             limit=EXAMINED_AT_MOST,
-            **parameters_of(self, tenants),
+            **filter_parameters(self, tenants),
         )
 
 
@@ -189,7 +189,7 @@ class UnsuccessfulFilter(_Filter):
             fingerprint=self.fingerprint,
             error_classes=self.error_classes.split(",") if self.error_classes else None,
             own_only=self.fault is not None,
-            **parameters_of(self, tenants),
+            **filter_parameters(self, tenants),
         )
 
 
@@ -257,7 +257,7 @@ def may_continue(found: FoundJobs) -> bool:
     return found.examined >= EXAMINED_AT_MOST
 
 
-def parameters_of(
+def filter_parameters(
     wanted: UnfinishedFilter | UnsuccessfulFilter, tenants: frozenset[int] | None
 ) -> FilterParams:
     """Return a filter's values as statement parameters, limited to ``tenants`` if given."""

@@ -30,7 +30,7 @@ _HTTP_TIMEOUT: Final = 10
 _LONGEST_SUBJECT: Final = 200
 
 
-def channels_of(settings: PgJobsSettings) -> dict[str, Channel]:
+def configured_channels(settings: PgJobsSettings) -> dict[str, Channel]:
     """Return the channels that the project uses, by name. Without any, alerts aren't set up."""
     has_receivers = signals.problem_started.receivers or signals.problem_ended.receivers
     emails: Sequence[str] = settings.alert_emails

@@ -325,7 +325,7 @@ def _track_growth(
     if not problems:
         return []
     keys = {problem.key for problem in problems}
-    largest_first = sorted(parts_of(problems), key=lambda part: -part.size)
+    largest_first = sorted(with_consequences(problems), key=lambda part: -part.size)
     main = next(part for part in largest_first if part.key in keys)
     text, detail = _redacted(main)
     if main.size > incident.peak:
@@ -431,7 +431,7 @@ class Growth:
 
     def measure(self, problems: Sequence[Problem], now: datetime, quiet: timedelta) -> None:
         """Record the incident's problems at a check. ``quiet`` is the length of a quiet spell."""
-        parts = parts_of(problems)
+        parts = with_consequences(problems)
         size = sum(part.size for part in parts)
         keys = {problem.key for problem in problems}
         losses = [part for part in parts if part.kind in _LOSSES]
@@ -478,6 +478,6 @@ class Growth:
         self.earlier = None
 
 
-def parts_of(problems: Sequence[Problem]) -> list[Problem]:
+def with_consequences(problems: Sequence[Problem]) -> list[Problem]:
     """Return the problems and their consequences."""
     return [part for problem in problems for part in (problem, *problem.consequences)]

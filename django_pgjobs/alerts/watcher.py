@@ -52,7 +52,7 @@ from ..store.connections.sessions import Session, SessionOptions, new_process_id
 from ..store.execute import expecting_no_rows
 from ..translation import gettext as _
 from .alert import Alert
-from .channels import channels_of, reporters_among, request
+from .channels import configured_channels, reporters_among, request
 from .ledger import Ledger
 from .outages import Outages
 from .senders import Sender, start_call
@@ -96,7 +96,7 @@ class Watcher:
         self._is_stopping = False
         self._senders = {
             name: Sender(name, channel, interval=self._interval, on_end=self._woken.set)
-            for name, channel in channels_of(settings).items()
+            for name, channel in configured_channels(settings).items()
         }
         self._reporters = reporters_among(self._senders)
         #: The server's clock and the monotonic one, at the last check.
@@ -348,19 +348,19 @@ def _log_heartbeat(call: Future[None]) -> None:
         logger.warning("The request to PGJOBS['ALERT_HEARTBEAT_URL'] failed: %s", error)
 
 
-def watchers_of(shards: Iterable[PgJobsSettings], *, maintains: bool = False) -> list[Watcher]:
+def create_watchers(shards: Iterable[PgJobsSettings], *, maintains: bool = False) -> list[Watcher]:
     """Return a watcher for each database, or none if the project doesn't use alerts."""
     return [
         Watcher(shard, maintains=maintains)
         for shard in shards
-        if channels_of(shard) or shard.alert_heartbeat_url
+        if configured_channels(shard) or shard.alert_heartbeat_url
     ]
 
 
 @contextmanager
 def alert_threads(shards: Iterable[PgJobsSettings], *, maintains: bool = False) -> Iterator[None]:
     """Run the watchers of these databases during a block."""
-    watchers = watchers_of(shards, maintains=maintains)
+    watchers = create_watchers(shards, maintains=maintains)
     threads = [
         threading.Thread(target=watcher.run, name="pgjobs-alerts", daemon=True)
         for watcher in watchers

@@ -125,7 +125,7 @@ class EmbeddedWorker:
             return
         flush_each_line()
         # These import the models, and wsgi.py imports this module before Django is set up.
-        from ..alerts.watcher import watchers_of  # noqa: PLC0415
+        from ..alerts.watcher import create_watchers  # noqa: PLC0415
         from ..maintenance.maintainer import Maintainer  # noqa: PLC0415
 
         try:
@@ -143,7 +143,7 @@ class EmbeddedWorker:
         LogCapture.start(self.options.settings, registry)
         served = self.options.served if self.maintains else []
         maintainers = [Maintainer.from_settings(settings, registry) for settings in served]
-        watchers = watchers_of(self.options.served, maintains=self.maintains)
+        watchers = create_watchers(self.options.served, maintains=self.maintains)
         self._loops = [*maintainers, *watchers]
         work = partial(self._work, sends_alerts=bool(watchers))
         threads = [self._thread("pgjobs-embedded", work)]

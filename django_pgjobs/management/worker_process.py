@@ -18,7 +18,7 @@ import psycopg
 from django.core.management.base import CommandError
 from django.db import connections
 
-from ..alerts.watcher import alerts_on_demand, watchers_of
+from ..alerts.watcher import alerts_on_demand, create_watchers
 from ..conf import PgJobsSettings, get_settings
 from ..definitions.registry import registry
 from ..maintenance.maintainer import Maintainer
@@ -138,7 +138,7 @@ def run_worker(
             worker_id=worker.worker_id,
             options=options,
             maintains=maintains,
-            sends_alerts=bool(watchers_of(reached)),
+            sends_alerts=bool(create_watchers(reached)),
             # A supervisor or a timer starts workers in production, whatever DEBUG says.
             may_sync=reloads or (maintains and lifeline is None and not options.until_empty),
         )

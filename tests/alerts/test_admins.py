@@ -8,7 +8,7 @@ import pytest
 from django.core.management import CommandError, call_command
 from django.test.utils import _TestState
 
-from django_pgjobs.alerts.watcher import watchers_of
+from django_pgjobs.alerts.watcher import create_watchers
 from django_pgjobs.conf import get_settings
 from tests.alerts.watching import received
 
@@ -33,7 +33,7 @@ def send_test_alert():
 
 
 def assert_has_no_alerts():
-    assert watchers_of([get_settings()]) == []
+    assert create_watchers([get_settings()]) == []
     with pytest.raises(CommandError, match="No alerts"):
         send_test_alert()
 
@@ -45,7 +45,7 @@ def test_alerts_go_to_admins(production, settings, mailoutbox, admin):
     send_test_alert()
 
     assert [one.to for one in mailoutbox] == [[ANN]]
-    assert len(watchers_of([get_settings()])) == 1
+    assert len(create_watchers([get_settings()])) == 1
 
 
 def test_a_heartbeat_url_is_no_channel(production, settings, mailoutbox, web):

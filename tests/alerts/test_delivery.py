@@ -14,10 +14,10 @@ from django.db import connections
 
 from django_pgjobs import signals
 from django_pgjobs.alerts import Alert
-from django_pgjobs.alerts.channels import channels_of
+from django_pgjobs.alerts.channels import configured_channels
 from django_pgjobs.alerts.ledger import Delivery
 from django_pgjobs.alerts.senders import Sender
-from django_pgjobs.alerts.watcher import Watcher, watchers_of
+from django_pgjobs.alerts.watcher import Watcher, create_watchers
 from django_pgjobs.conf import PgJobsSettings, get_settings
 from django_pgjobs.observability.status.health import read_health_data
 from django_pgjobs.store.alerts import save_alerts, take_alerts
@@ -160,7 +160,7 @@ def test_a_delivery_that_hangs_is_abandoned_and_retried():
 
 
 def test_names_cannot_break_a_header_or_mention_a_channel(watch, web, mailoutbox):
-    for channel in channels_of(get_settings()).values():
+    for channel in configured_channels(get_settings()).values():
         channel(ALERT)
 
     assert "&lt;!channel&gt;\n&amp;" in web.texts[0]
@@ -181,7 +181,7 @@ def test_an_alert_names_the_site_and_links_to_it(web, mailoutbox, settings, give
     settings.ALLOWED_HOSTS = ["*", "localhost", "10.0.0.1", ".shop.example"]
     settings.PGJOBS = settings.PGJOBS | {"ALERT_ADMIN_URL": given}
 
-    for channel in channels_of(get_settings()).values():
+    for channel in configured_channels(get_settings()).values():
         channel(ALERT)
 
     assert "(shop.example)" in mailoutbox[0].subject
@@ -211,7 +211,7 @@ def test_an_alert_is_sent_without_a_link_if_the_urlconf_is_broken(watch, web, se
 
 
 def test_nothing_runs_without_a_setting_or_a_receiver():
-    assert watchers_of([PgJobsSettings()]) == []
+    assert create_watchers([PgJobsSettings()]) == []
 
 
 def test_the_test_alert_uses_every_channel_and_names_the_one_that_fails(watch, web, mailoutbox):

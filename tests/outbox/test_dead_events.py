@@ -55,7 +55,7 @@ def test_a_redrive_by_newer_fields_lists_its_jobs_for_older_releases(db, fields)
 
     action.refresh_from_db()
     assert action.wanted == {"filter": "chosen", "ids": [own]}
-    assert requests.filter_of(action) == wanted
+    assert requests.requested_filter(action) == wanted
     assert ActiveJob.objects.get().pk == own
 
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from ...administration.access.actors import shown
+from ...administration.access.actors import display_actor_name
 from ...models import AuditEntry
 from ...schema.gate_names import gate_label
 from ...states import JobStatus
@@ -126,7 +126,7 @@ def _describe_filter(subject: str) -> str:
 def reason_to_stop(stopped: Mapping[str, Any]) -> str:
     """Explain why a bulk action stopped early."""
     if "by" in stopped:
-        return _("Stopped by %(actor)s.") % {"actor": shown(stopped["by"])}
+        return _("Stopped by %(actor)s.") % {"actor": display_actor_name(stopped["by"])}
     if "dead" in stopped:
         return _("Stopped because %(dead)d of the first %(of)d jobs died again.") % stopped
     return _("Stopped because %(failed)d of %(of)d jobs failed again.") % stopped

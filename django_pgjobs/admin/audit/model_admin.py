@@ -9,7 +9,7 @@ from django.db import models
 from django.db.models import Q
 from django.http import HttpRequest, HttpResponse
 
-from ...administration.access.tenants import tenants_of
+from ...administration.access.tenants import tenant_scope
 from ...models import AuditEntry
 from ..common.base import ReadOnlyAdmin
 from ..lazy import views
@@ -24,7 +24,7 @@ class AuditEntryAdmin(ReadOnlyAdmin):
     def get_queryset(self, request: HttpRequest) -> models.QuerySet[Any]:
         """Return the entries that concern only the user's tenants."""
         entries = super().get_queryset(request)
-        tenants = tenants_of(request.user)
+        tenants = tenant_scope(request.user)
         if tenants is None:
             return entries
         # An empty list of tenants is a subset of every user's tenants. Show such an entry only to

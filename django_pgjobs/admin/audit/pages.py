@@ -15,9 +15,9 @@ from django.utils import timezone
 from django.utils.text import capfirst
 
 from ...administration import bulk
-from ...administration.access.actors import may, name_of
-from ...administration.access.tenants import tenants_of
-from ...administration.bulk.work import count_ends
+from ...administration.access.actors import actor_name, may
+from ...administration.access.tenants import tenant_scope
+from ...administration.bulk.work import count_recent_outcomes
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
 from ...observability.tenant_names import tenant_in, with_labels
@@ -142,7 +142,7 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
     if "csv" in request.GET:
         return export_log(matching, shows_origins=shows_origins)
     # Unlike <>, two ranges can use the index on the actor when nearly all entries are by code.
-    by_people = Q(actor__lt=name_of(None)) | Q(actor__gt=name_of(None))
+    by_people = Q(actor__lt=actor_name(None)) | Q(actor__gt=actor_name(None))
     is_of_people = request.GET.keys() <= {"before"}
     page_entries = list(
         (matching.filter(by_people) if is_of_people else matching)[: _PAGE_SIZE + 1]
@@ -158,7 +158,7 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
         form=form,
         is_of_people=is_of_people,
         shows_origins=shows_origins,
-        actors=sorted({actor for actor, _action in actors_and_actions} | {name_of(None)}),
+        actors=sorted({actor for actor, _action in actors_and_actions} | {actor_name(None)}),
         actions=sorted({(action_label(action), action) for _actor, action in actors_and_actions}),
         periods=[(name, title) for name, (_period, title) in _PERIODS.items()],
         rows=[(entry, bulk_actions.get(entry.pk)) for entry in page_entries[:_PAGE_SIZE]],
@@ -221,7 +221,7 @@ def _stop(page: ReadOnlyAdmin, request: HttpRequest, entry: AuditEntry) -> HttpR
 
 def _may_see_origins(request: HttpRequest) -> bool:
     """Return whether the user may see hostnames and IP addresses. That requires all tenants."""
-    return tenants_of(request.user) is None
+    return tenant_scope(request.user) is None
 
 
 def _flatten_details(entry: AuditEntry) -> dict[str, Any]:
@@ -245,5 +245,7 @@ def _read_progress(action: BulkAct) -> Progress:
     remaining = action.total - action.done - action.skipped
     rate = action.rate if action.ended_at is None and remaining > 0 else None
     return Progress(
-        action, count_ends(action), timedelta(seconds=remaining / rate) if rate else None
+        action,
+        count_recent_outcomes(action),
+        timedelta(seconds=remaining / rate) if rate else None,
     )

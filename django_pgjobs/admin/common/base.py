@@ -21,7 +21,7 @@ from django.utils.text import capfirst
 
 from ...administration.access.actors import is_in_tenant_scope
 from ...administration.access.audit import audit_origin, record
-from ...administration.access.tenants import is_own, tenants_of, within
+from ...administration.access.tenants import is_own, tenant_scope, within
 from ...conf import get_settings
 from ...definitions.definition import is_text
 from ...shards import shard_of_tenant
@@ -131,7 +131,7 @@ class GuardedAdmin(Admin):
         """Return the rows of the tenants that the user is limited to."""
         rows: models.QuerySet[Any] = super().get_queryset(request)
         is_of_tenant = any(field.name == "tenant_id" for field in self.opts.fields)
-        return within(rows, tenants_of(request.user)) if is_of_tenant else rows
+        return within(rows, tenant_scope(request.user)) if is_of_tenant else rows
 
     def has_view_permission(self, request: HttpRequest, obj: Any = None) -> bool:
         """Also hide data that all tenants share from users who are limited to some tenants."""
@@ -315,7 +315,7 @@ class ConfigAdmin(GuardedAdmin):
     def get_changeform_initial_data(self, request: HttpRequest) -> dict[str, Any]:
         """Start with the tenant of a limited user, or with none if they have several."""
         initial: dict[str, Any] = super().get_changeform_initial_data(request)
-        if (user_tenants := tenants_of(request.user)) is not None:
+        if (user_tenants := tenant_scope(request.user)) is not None:
             initial.setdefault("tenant_id", min(user_tenants) if len(user_tenants) == 1 else None)
         return initial
 

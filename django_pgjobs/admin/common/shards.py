@@ -17,7 +17,7 @@ from django.db import NotSupportedError
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 from django.utils.http import urlencode
 
-from ...administration.access.tenants import tenants_of
+from ...administration.access.tenants import tenant_scope
 from ...conf import first_shard, get_settings, get_shards
 from ...exceptions import ShardUnavailable
 from ...observability.tenant_names import tenant_in
@@ -64,7 +64,7 @@ def shard_of_page(request: HttpRequest) -> str:
         and _is_tenant_page(request)
     ):
         return shard_of_tenant(tenant)
-    if alias is None and (tenants := tenants_of(request.user)):
+    if alias is None and (tenants := tenant_scope(request.user)):
         return shard_of_tenant(min(tenants))
     return alias or first_shard()
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 import django
 from django import template
 
-from ...administration.access.actors import shown
+from ...administration.access.actors import display_actor_name
 from ...observability.durations import duration
 from ...observability.jobs.holds import reason_of
 from ...observability.tenant_keys import names_or_keys
@@ -27,7 +27,7 @@ from .tenancy import shows_tenants
 
 register = template.Library()
 
-register.filter("actor", shown)
+register.filter("actor", display_actor_name)
 register.filter("bounded", markup.bounded)
 register.filter("breakable", markup.breakable)
 register.filter("clock", markup.clock)

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from django.http import HttpRequest
 
-from ...administration.access.tenants import tenants_of
+from ...administration.access.tenants import tenant_scope
 from ...observability.tenant_keys import names_or_keys
 from ...observability.tenant_names import hashes_in, with_labels
 from .base import may_see_payloads
@@ -17,7 +17,7 @@ def read_labels(
 ) -> dict[int, str]:
     """Return the labels that the user may see, for the tenants in ``texts`` and in ``others``."""
     tenants = hashes_in(texts).union(others)
-    if tenants and (own := tenants_of(request.user)) is not None:
+    if tenants and (own := tenant_scope(request.user)) is not None:
         # A user can write any number into a text, such as the name of a schedule.
         tenants &= own
     return names_or_keys(tenants, shows_payloads=may_see_payloads(request))

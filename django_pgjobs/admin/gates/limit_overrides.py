@@ -9,7 +9,11 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 
-from ...administration.operations.limit_keys import declarations_of, override_key, stored_key
+from ...administration.operations.limit_keys import (
+    find_limit_declarations,
+    override_key,
+    stored_key,
+)
 from ...administration.operations.limits import COLUMNS
 from ...conf import get_connection, get_shards
 from ...definitions.definition import is_text
@@ -158,7 +162,7 @@ def read_override(limit: Limit, key: str) -> dict[str, Any]:
 
 
 def _form_for_new_key(data: Any, limit: Limit) -> OverrideForm:
-    for declaration in declarations_of(limit.name):
+    for declaration in find_limit_declarations(limit.name):
         if declaration.per_tenant or declaration.by:
             return NewOverrideForm(data, declaration)
     raise Http404("No job declares this limit with per_tenant or by.")

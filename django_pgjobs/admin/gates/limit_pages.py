@@ -13,7 +13,7 @@ from django.utils import timezone
 
 from ...administration.access.actors import may
 from ...administration.operations import MANAGE_BREAKER
-from ...administration.operations.limit_keys import declarations_of
+from ...administration.operations.limit_keys import find_limit_declarations
 from ...administration.operations.limits import CHANGE_LIMIT
 from ...conf import get_connection
 from ...definitions.gates.keys import shared_key, split_key
@@ -122,7 +122,7 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
 def read_usage(request: HttpRequest, name: str) -> dict[str, Any]:
     """Return the template context that shows one limit's usage."""
     ranges = _ranges_with_subkeys(name, "/")
-    declarations = declarations_of(name)
+    declarations = find_limit_declarations(name)
     return {
         "is_per_tenant": any(limit.per_tenant for limit in declarations),
         "has_keys": any(limit.by for limit in declarations),

@@ -9,7 +9,7 @@ from typing import Final
 
 from django.db.models import Model, Q
 
-from ...administration.operations.limit_keys import declarations_of
+from ...administration.operations.limit_keys import find_limit_declarations
 from ...conf import get_connection
 from ...definitions.gates.limits import Limit
 from ...models import ActiveJob
@@ -26,7 +26,7 @@ _FOUND_AT_MOST: Final = 100
 
 def find_prefixes(name: str, text: str) -> list[str]:
     """Return the prefixes of a limit's gates in which a part of the key starts with ``text``."""
-    declarations = declarations_of(name)
+    declarations = find_limit_declarations(name)
     open_string = json.dumps(text, ensure_ascii=False).removesuffix('"')
     starts = {
         text,

@@ -11,7 +11,7 @@ from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 
 from ...administration import operations
 from ...administration.access.actors import User
-from ...administration.access.tenants import tenants_of
+from ...administration.access.tenants import tenant_scope
 from ...administration.enqueue_notes import describe_input, warn_of_options, warn_of_start
 from ...administration.operations.enqueueing import ENQUEUE_JOB, enqueue_job
 from ...conf import get_settings
@@ -157,7 +157,7 @@ class _Enqueue(Confirmation[ArgumentsForm]):
         }
         job = registry.get(request.GET["job"])
         values = arguments.cleaned_data["arguments"]
-        user_tenants = tenants_of(request.user) or ()
+        user_tenants = tenant_scope(request.user) or ()
         if "tenant" in options:
             options["tenant"] = with_entered_key(options["tenant"], form["tenant"].data)
         elif len(user_tenants) == 1 and job.tenant_by is None:

@@ -13,7 +13,7 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.utils import timezone
 
 from ...administration.access.actors import may
-from ...administration.access.tenants import tenants_of
+from ...administration.access.tenants import tenant_scope
 from ...conf import get_connection, get_settings
 from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry
@@ -208,7 +208,7 @@ def _read_sources(
     tables = visible_jobs(page.admin_site, request)
     active = tables[ActiveJob]
     history = tables.get(CompletedJob)
-    sees_all = tenants_of(request.user) is None and not any(
+    sees_all = tenant_scope(request.user) is None and not any(
         is_narrowed(jobs, request) for jobs in tables.values()
     )
     key = ("job names", name, None if sees_all else request.user.pk)

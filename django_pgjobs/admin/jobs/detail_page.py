@@ -12,7 +12,7 @@ from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponse
 
 from ...administration.access.actors import display_message, may
-from ...administration.access.tenants import tenants_of
+from ...administration.access.tenants import tenant_scope
 from ...administration.operations.cloning import options_of_copy
 from ...celery.display import as_text, show_call
 from ...celery.messages import read_call, task_id_of
@@ -147,7 +147,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     steps = workflow.rows
     attempts = newest[::-1]
     status = JobStatus(job.status)
-    tenants = tenants_of(request.user)
+    tenants = tenant_scope(request.user)
     is_running = status == JobStatus.RUNNING
     is_waiting = status not in FINAL and not is_running
     diagnosis = (

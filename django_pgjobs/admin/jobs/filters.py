@@ -14,7 +14,7 @@ from django.db import models
 from django.utils import timezone
 
 from ...administration.access.actors import User
-from ...administration.access.tenants import tenants_of
+from ...administration.access.tenants import tenant_scope
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...models import CompletedJob, JobWorker, QueueConfig
@@ -50,7 +50,7 @@ def known_queues(configured: Iterable[str]) -> list[str]:
 
 def suggested_queues(user: User) -> list[str]:
     """Return the queues that a form suggests. An undeclared one may be another tenant's."""
-    if tenants_of(user) is not None:
+    if tenant_scope(user) is not None:
         return known_queues(())
     served = JobWorker.objects.values_list("queues", flat=True)
     return known_queues(set(QueueConfig.objects.values_list("pk", flat=True)).union(*served))
@@ -163,7 +163,7 @@ class JobFilterForm(forms.Form):
         super().__init__(data)
         self.shows_payloads = shows_payloads
         fields: dict[str, Any] = self.fields
-        fields["tenant"].among = self._tenants = tenants_of(user)
+        fields["tenant"].among = self._tenants = tenant_scope(user)
         fields["job"].offer(_("Any job"), sorted(registry.names), data.get("job"))
         for bound in self:
             bound.field.widget.attrs.setdefault("aria-label", bound.label)

@@ -15,7 +15,7 @@ from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
 from django.urls import NoReverseMatch
 from django.utils.text import Truncator
 
-from ...administration.access.tenants import tenants_of
+from ...administration.access.tenants import tenant_scope
 from ...models.steps import JobStep
 from ...observability.tenant_keys import names_of_jobs
 from ...states import FINAL, JobStatus
@@ -102,7 +102,7 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
     if not jobs:
         raise PermissionDenied
     shows_payloads = may_see_payloads(request)
-    is_limited = tenants_of(request.user) is not None
+    is_limited = tenant_scope(request.user) is not None
     form = JobFilterForm(request.GET, shows_payloads=shows_payloads, user=request.user)
     problem = _error_text(form)
     status = None if problem else form.state

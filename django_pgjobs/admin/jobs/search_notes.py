@@ -10,7 +10,7 @@ from django.http import HttpRequest
 from django.utils.http import urlencode
 from django.utils.text import Truncator
 
-from ...administration.access.tenants import tenants_of
+from ...administration.access.tenants import tenant_scope
 from ...conf import get_settings, get_shards
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob
@@ -121,7 +121,7 @@ def _list_gaps(request: HttpRequest, wanted: JobFilter, tables: dict[Any, Any]) 
         yield Note(_("You don't have permission to view unfinished jobs."))
     if CompletedJob not in tables:
         yield Note(_("You don't have permission to view finished jobs."))
-    if tenants_of(request.user) is not None:
+    if tenant_scope(request.user) is not None:
         yield Note(_("Only the jobs of your tenants were searched."))
     if wanted.search.terms and wanted.shows_payloads:
         yield Note(

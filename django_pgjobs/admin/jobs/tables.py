@@ -15,7 +15,7 @@ from django.contrib.admin import AdminSite
 from django.db import models
 from django.http import HttpRequest
 
-from ...administration.access.tenants import tenants_of, within
+from ...administration.access.tenants import tenant_scope, within
 from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_among
@@ -60,7 +60,7 @@ def find_visible_job(
 
 def is_narrowed(jobs: models.QuerySet[Any], request: HttpRequest) -> bool:
     """Return whether a project's ``get_queryset`` filters by more than the user's tenants."""
-    usual = within(jobs.model.objects.all(), tenants_of(request.user))
+    usual = within(jobs.model.objects.all(), tenant_scope(request.user))
     return bool(jobs.query.where != usual.query.where)
 
 

@@ -11,7 +11,7 @@ from django.http import HttpRequest
 from django.utils import timezone
 
 from ...administration.access.actors import may
-from ...administration.access.tenants import tenants_of
+from ...administration.access.tenants import tenant_scope
 from ...administration.operations import (
     CANCEL_JOB,
     MANAGE_BREAKER,
@@ -251,7 +251,7 @@ def _filter_of_lost_jobs(problem: Problem, request: HttpRequest) -> dict[str, st
     if problem.error_classes:
         query |= {"job": problem.job_name, "error_classes": problem.error_classes}
     # For a user who is limited to some tenants, problems count the customers' faults too.
-    if problem.job_name in EVENT_JOBS and tenants_of(request.user) is None:
+    if problem.job_name in EVENT_JOBS and tenant_scope(request.user) is None:
         query["fault"] = "site"
     return query
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 import psycopg
 from django.http import HttpRequest
 
-from ...administration.access.actors import may, shown
+from ...administration.access.actors import display_actor_name, may
 from ...administration.operations.limits import CHANGE_LIMIT
 from ...administration.operations.tenant_caps import CHANGE_TENANT
 from ...conf import PgJobsSettings
@@ -73,7 +73,7 @@ class HoldNotice:
         jobs = counted(self.jobs, has_more=self.has_more)
         sentences = [_("Waiting jobs: %(jobs)s.") % {"jobs": jobs}]
         if self.actor and self.age is not None:
-            values = {"actor": shown(self.actor), "time": duration(self.age)}
+            values = {"actor": display_actor_name(self.actor), "time": duration(self.age)}
             sentences.append(_("Set by %(actor)s %(time)s ago.") % values)
         if self.ends_in is not None:
             time_left = duration(max(self.ends_in, timedelta(0)))

@@ -12,8 +12,8 @@ from django.http import HttpRequest
 from django.utils.translation import get_language
 
 from ...administration.access.actors import Actor, may
-from ...administration.access.tenants import tenants_of, within
-from ...administration.bulk.requests import filter_of
+from ...administration.access.tenants import tenant_scope, within
+from ...administration.bulk.requests import requested_filter
 from ...administration.filters import UnsuccessfulFilter
 from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_connection, get_settings
@@ -172,7 +172,7 @@ def _label_with_shard(alias: str, problem: Problem, fix: Fix | None) -> ProblemW
 
 
 def _only_problems(request: HttpRequest) -> dict[str, Any]:
-    tenants = tenants_of(request.user)
+    tenants = tenant_scope(request.user)
     refusal = find_write_problem(get_connection())
     is_standby = refusal is not None and refusal.kind is Kind.STANDBY
     problems: list[Problem] | None
@@ -241,7 +241,7 @@ def _visible(problems: Iterable[Problem], request: HttpRequest) -> Iterator[Prob
 
 def _overview(request: HttpRequest) -> dict[str, Any]:
     user = request.user
-    sees_all = tenants_of(request.user) is None
+    sees_all = tenant_scope(request.user) is None
     sees = {
         "queues": sees_all and may(user, "django_pgjobs.view_activejob"),
         "errors": may(user, "django_pgjobs.view_jobattempt"),
@@ -373,7 +373,7 @@ def _retrying_state(health: HealthData) -> str:
 
 def read_next_schedules(user: Actor) -> list[NextSchedule]:
     """Return the next schedules of the tenants that the user may see, soonest first."""
-    visible = within(in_state(CronSchedule.objects.all(), "active"), tenants_of(user))
+    visible = within(in_state(CronSchedule.objects.all(), "active"), tenant_scope(user))
     schedules = list(
         visible.annotate(stored_key=_TENANT_KEY).order_by("next_run_at")[:_SCHEDULES_AT_MOST]
     )
@@ -434,7 +434,7 @@ class Redrive:
 
     def covers(self, problem: Problem) -> bool:
         """Return whether it is certain to reach all the dead jobs of a problem."""
-        job_filter = filter_of(self.action)
+        job_filter = requested_filter(self.action)
         asked_at = aware(self.action.asked_at)
         if not problem.advice or problem.age is None or problem.last_age is None:
             return False
@@ -457,7 +457,7 @@ def read_redrives(request: HttpRequest) -> list[Redrive]:
     if not may(request.user, "django_pgjobs.view_completedjob"):
         return []
     rows = BulkAct.objects.filter(act="redrive", ended_at=None)
-    tenants = tenants_of(request.user)
+    tenants = tenant_scope(request.user)
     if tenants is not None:
         rows = rows.filter(tenants__within=sorted(tenants)).exclude(tenants__within=[])
     if not (actions := list(rows.order_by("pk")[:_REDRIVES_AT_MOST])):

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from django.http import HttpRequest
 
 from ...administration.access.actors import may
-from ...administration.access.tenants import tenants_of
+from ...administration.access.tenants import tenant_scope
 from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_connection
 from ...models import ActiveJob, BulkAct, QueueConfig
@@ -51,7 +51,7 @@ def describe_paused_queue(request: HttpRequest, name: str, reason: str) -> Pause
 
 
 def _notice(request: HttpRequest, text: str, reason: str, url: str) -> PauseNotice:
-    sees_all = tenants_of(request.user) is None
+    sees_all = tenant_scope(request.user) is None
     may_resume = may(request.user, PAUSE_QUEUE)
     return PauseNotice(text, reason if sees_all else "", url if may_resume else "")
 

@@ -12,7 +12,7 @@ from typing import Final
 from django.http import HttpRequest
 
 from ...administration.access.actors import may
-from ...administration.access.tenants import tenants_of, within
+from ...administration.access.tenants import tenant_scope, within
 from ...conf import get_connection, get_settings
 from ...models import CompletedJob
 from ...models.steps import unreached_steps
@@ -50,7 +50,7 @@ def read_unreached_steps(request: HttpRequest) -> list[UnreachedSteps]:
 
 def _read(request: HttpRequest) -> list[UnreachedSteps]:
     since = read_now(get_connection()) - DEAD_WITHIN
-    recent = within(unreached_steps(), tenants_of(request.user)).filter(unreached_at__gt=since)
+    recent = within(unreached_steps(), tenant_scope(request.user)).filter(unreached_at__gt=since)
     rows = list(recent.order_by("-unreached_at").values_list("job_id", "name")[:_STEPS_READ])
     if not (steps := dict(rows)):
         return []

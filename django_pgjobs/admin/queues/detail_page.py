@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 
-from ...administration.access.actors import may, shown
+from ...administration.access.actors import display_actor_name, may
 from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_connection, get_settings
 from ...definitions.definition import queue_problems
@@ -166,7 +166,11 @@ def _read_pending(name: str, request: HttpRequest) -> list[PendingRow]:
 def _read_actions(name: str) -> list[tuple[datetime, str, str]]:
     entries = AuditEntry.objects.filter(subject=name, act__in=_ACTIONS)
     return [
-        (entry.acted_at, _ACTIONS[entry.act] % {"actor": shown(entry.actor)}, entry.reason)
+        (
+            entry.acted_at,
+            _ACTIONS[entry.act] % {"actor": display_actor_name(entry.actor)},
+            entry.reason,
+        )
         for entry in entries.order_by("-pk")[:_ACTIONS_AT_MOST]
     ]
 

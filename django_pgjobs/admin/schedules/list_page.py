@@ -18,7 +18,7 @@ from django.utils import timezone
 from django.utils.formats import date_format
 
 from ...administration.access.actors import User
-from ...administration.cron.schedule_warnings import warnings_of
+from ...administration.cron.schedule_warnings import list_schedule_warnings
 from ...administration.cron.upcoming import is_active, list_upcoming
 from ...administration.operations import schedules
 from ...conf import get_connection
@@ -158,7 +158,7 @@ def _schedule_line(
         last=Run(runs[0], _run_label(runs[0])) if runs else None,
         chart=_chart(schedule.name, runs) if runs else None,
         pause=None if schedule.enabled else pauses.get((schedule.name, schedule.tenant_id)),
-        warnings=warnings_of(schedule),
+        warnings=list_schedule_warnings(schedule),
     )
 
 

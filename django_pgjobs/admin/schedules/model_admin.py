@@ -18,7 +18,7 @@ from django.utils.formats import date_format
 from django.utils.html import format_html, format_html_join
 
 from ...administration.access.actors import User, may
-from ...administration.cron.schedule_warnings import warnings_of
+from ...administration.cron.schedule_warnings import list_schedule_warnings
 from ...administration.cron.upcoming import is_active, list_upcoming, local_dates
 from ...conf import get_connection
 from ...definitions.schedules.dates import warn_of_past_end
@@ -83,7 +83,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         status = [
             name
             for name in self.readonly_fields
-            if obj and (name != "warnings" or warnings_of(obj))
+            if obj and (name != "warnings" or list_schedule_warnings(obj))
         ]
         fields = [*status, *ScheduleForm.Meta.fields]
         if obj and not self.has_change_permission(request, obj):
@@ -168,7 +168,9 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     @admin.display(description=gettext_lazy("warnings"))
     def warnings(self, schedule: CronSchedule) -> str:
         """Return the reasons why the schedule may not do what was intended."""
-        return format_html_join("", '<div class="pg-alarm">{}</div>', zip(warnings_of(schedule)))
+        return format_html_join(
+            "", '<div class="pg-alarm">{}</div>', zip(list_schedule_warnings(schedule))
+        )
 
     @admin.display(description=gettext_lazy("declared by"))
     def declared_by(self, schedule: CronSchedule) -> str:
@@ -233,7 +235,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         super().save_model(request, obj, form, change)
         if mistake := find_capital_m(form.data.get("cron_expression", "")):
             self.message_user(request, mistake.translated, messages.WARNING)
-        for warning in [*warnings_of(obj), *warn_of_past_end(obj.dates[1])]:
+        for warning in [*list_schedule_warnings(obj), *warn_of_past_end(obj.dates[1])]:
             self.message_user(request, warning, messages.WARNING)
         if is_pause:
             views.waiting_runs.warn_of_waiting_runs(self, request, [obj])

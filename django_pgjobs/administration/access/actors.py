@@ -8,7 +8,7 @@ from typing import Final, Protocol, TypeAlias
 from ...exceptions import OperationError, PermissionRequired
 from ...translation import gettext as _
 from .system_actors import SystemActor
-from .tenants import tenants_of
+from .tenants import tenant_scope
 
 
 class User(Protocol):
@@ -60,7 +60,7 @@ def may(actor: Actor, permission: str) -> bool:
 
 def is_in_tenant_scope(actor: Actor, permission: str) -> bool:
     """Return whether the permission applies per tenant, or the actor can access all tenants."""
-    return permission.rpartition("_")[2] in _PER_TENANT or tenants_of(actor) is None
+    return permission.rpartition("_")[2] in _PER_TENANT or tenant_scope(actor) is None
 
 
 def require(actor: Actor, permission: str) -> None:
@@ -74,19 +74,19 @@ def require(actor: Actor, permission: str) -> None:
         raise OperationError(f"The acting user must be a user object, not {actor!r}.")
     if actor is None or may(actor, permission):
         return
-    user = f"User {name!r}" if (name := name_of(actor)) else "An anonymous user"
+    user = f"User {name!r}" if (name := actor_name(actor)) else "An anonymous user"
     text = f"{user} lacks the permission {permission}."
     if actor.has_perm(permission):
         text = f"{user} is limited to some tenants, but {permission} affects them all."
     raise PermissionRequired(text, permission=permission)
 
 
-def name_of(actor: Actor) -> str:
+def actor_name(actor: Actor) -> str:
     """Return the actor's name as it is stored in the audit log and on jobs."""
     return str(actor.get_username()) if actor is not None else _SYSTEM
 
 
-def shown(name: str) -> str:
+def display_actor_name(name: str) -> str:
     """Return a stored actor name for display. Usernames are returned unchanged."""
     # Translators: stands in for a username, as in "Paused by application code".
     return _("application code") if name == _SYSTEM else name

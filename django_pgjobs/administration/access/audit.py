@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from typing import Any, Final, Protocol
 
 from ...models import AuditEntry
-from .actors import Actor, name_of
+from .actors import Actor, actor_name
 from .system_actors import SystemActor
 
 #: The maximum number of job ids stored in one entry.
@@ -61,7 +61,7 @@ def record(
     """
     id_details = {} if ids is None else {"ids": list(ids[:_MAX_IDS])}
     entry: AuditEntry = AuditEntry.objects.create(
-        actor=name_of(actor),
+        actor=actor_name(actor),
         origin=_origin.get() or socket.gethostname(),
         act=act,
         subject=subject,

@@ -8,7 +8,7 @@ An admin page enforces the scope like this:
 - It gets rows from ``page.get_queryset(request)``, never from ``Model.objects``.
 - It checks permissions with ``actors.may(request.user, permission)``, never with ``has_perm``.
   A limited user has no access to what all tenants share: queues, workers, limits and breakers.
-- It passes ``tenants=tenants_of(request.user)`` to queries for statistics. A figure that can't be
+- It passes ``tenants=tenant_scope(request.user)`` to queries for statistics. A figure that can't be
   broken down by tenant is hidden from limited users.
 - It changes jobs through ``administration``, which treats other tenants' jobs as nonexistent.
 
@@ -37,7 +37,7 @@ Rows = TypeVar("Rows", bound=models.QuerySet[Any])
 _CACHE: Final = "_pgjobs_tenants"
 
 
-def tenants_of(actor: Actor) -> frozenset[int] | None:
+def tenant_scope(actor: Actor) -> frozenset[int] | None:
     """Return the tenants that the actor is limited to, or None if they can access all.
 
     Raises:
@@ -59,7 +59,7 @@ def tenants_of(actor: Actor) -> frozenset[int] | None:
 
 def is_own(actor: Actor, tenant_id: int | None) -> bool:
     """Return whether the actor may change a tenant's data. None means data shared by all."""
-    tenants = tenants_of(actor)
+    tenants = tenant_scope(actor)
     return tenants is None or tenant_id in tenants
 
 
@@ -73,7 +73,7 @@ def find_foreign_tenant(
     Raises:
         InvalidPayload: the actor is limited, and the argument can't be a tenant.
     """
-    if tenants_of(actor) is None:
+    if tenant_scope(actor) is None:
         return None
     tenant = tenant_of_arguments(definition, arguments)
     return None if tenant == 0 or is_own(actor, tenant) else tenant

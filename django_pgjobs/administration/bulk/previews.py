@@ -15,13 +15,13 @@ from ...store.administer import count_unfinished_jobs
 from ...store.execute import JobId
 from ...store.monitoring.server import read_in_time
 from ..access.actors import Actor
-from ..access.tenants import tenants_of
+from ..access.tenants import tenant_scope
 from ..filters import (
     ChosenJobs,
     JobFilter,
     UnfinishedFilter,
     UnsuccessfulFilter,
-    parameters_of,
+    filter_parameters,
     search,
 )
 from ..operations.forecasts import RUNNING, names_with_hooks
@@ -114,7 +114,7 @@ def preview_shard(
 
     def batches() -> Iterator[list[JobId]]:
         nonlocal checked
-        for found in search(get_connection(), wanted, tenants=tenants_of(actor)):
+        for found in search(get_connection(), wanted, tenants=tenant_scope(actor)):
             # An empty batch is yielded too, so that the deadline is checked.
             for ids in list(batched(found.ids, BATCH)) or [[]]:
                 yield ids
@@ -133,7 +133,7 @@ def count_jobs(actor: Actor, wanted: JobFilter) -> Preview:
     """Count the matching jobs on the current shard, without checking which would be skipped."""
     if not isinstance(wanted, UnfinishedFilter):
         return _count_in_batches(actor, wanted)
-    values = parameters_of(wanted, tenants_of(actor))
+    values = filter_parameters(wanted, tenant_scope(actor))
     count = partial(
         count_unfinished_jobs, get_connection(), limit=COUNT_AT_MOST, samples=_SAMPLES, **values
     )
@@ -157,7 +157,7 @@ def _count_in_batches(actor: Actor, wanted: JobFilter) -> Preview:
     samples: list[JobId] = []
     is_complete = True
     started = monotonic()
-    for batch in search(get_connection(), wanted, tenants=tenants_of(actor)):
+    for batch in search(get_connection(), wanted, tenants=tenant_scope(actor)):
         # Don't time out before the first match: the preview would say that no job matches.
         if count >= COUNT_AT_MOST or (count and monotonic() - started > _SECONDS):
             is_complete = False

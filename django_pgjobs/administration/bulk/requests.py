@@ -17,9 +17,9 @@ from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
 from ...shards import on_shard, shards_in_reach
 from ...store.administer import list_bulk_actions, read_last_id
-from ..access.actors import Actor, name_of, require
+from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
-from ..access.tenants import tenants_of
+from ..access.tenants import tenant_scope
 from ..all_shards import on_all_shards, shard_of_row
 from ..filters import (
     ChosenJobs,
@@ -103,7 +103,7 @@ def ask(
         row: BulkAct = BulkAct.objects.create(
             id=entry.pk,
             act=act,
-            asked_by=name_of(actor),
+            asked_by=actor_name(actor),
             reason=reason,
             wanted=stored_filter,
             options=stored_options,
@@ -131,7 +131,7 @@ def _list_for_older_releases(
     return ChosenJobs(tuple(job_id for batch in batches for job_id in batch.ids))
 
 
-def filter_of(action: BulkAct) -> JobFilter:
+def requested_filter(action: BulkAct) -> JobFilter:
     """Return the requested filter, even if the ``wanted`` column has a list of its jobs."""
     return from_json(action.options.get("filter", action.wanted))
 
@@ -162,7 +162,7 @@ def _stop_parts(actor: Actor, is_part: Q, reason: str) -> bool:
     for entry in AuditEntry.objects.filter(is_part, pk__in=list_bulk_actions(get_connection())):
         with transaction.atomic(using=get_connection().alias):
             if unfinished.filter(pk=entry.pk).update(
-                ended_at=Now(), stopped={"by": name_of(actor)}
+                ended_at=Now(), stopped={"by": actor_name(actor)}
             ):
                 action = f"stop to {entry.act}"
                 is_stopped = True
@@ -172,7 +172,7 @@ def _stop_parts(actor: Actor, is_part: Q, reason: str) -> bool:
 
 def _matchable_tenants(actor: Actor, wanted: JobFilter) -> frozenset[int] | None:
     """Return the tenants whose jobs a filter can match; None for all."""
-    allowed = tenants_of(actor)
+    allowed = tenant_scope(actor)
     tenant = getattr(wanted, "tenant", None)
     if tenant is None:
         return allowed
@@ -181,7 +181,7 @@ def _matchable_tenants(actor: Actor, wanted: JobFilter) -> frozenset[int] | None
 
 def is_visible(actor: Actor, act: BulkAct) -> bool:
     """Return whether a bulk action affects only tenants in the actor's scope."""
-    tenants = tenants_of(actor)
+    tenants = tenant_scope(actor)
     return tenants is None or (act.tenants is not None and tenants.issuperset(act.tenants))
 
 

@@ -17,7 +17,7 @@ from ..filters import UnsuccessfulFilter, may_continue
 from ..operations.selection import BATCH
 from .kinds import KINDS
 from .pace import Batch, Pace, next_batch
-from .requests import filter_of
+from .requests import requested_filter
 
 
 def work_on(act_id: int) -> int:
@@ -34,7 +34,7 @@ def work_on(act_id: int) -> int:
         act = unfinished.select_for_update(skip_locked=True).first()
         if act is None:
             return 0
-        outcomes = count_ends(act)
+        outcomes = count_recent_outcomes(act)
         pace = Pace(rate=act.rate, trial=act.trial, tolerance=act.tolerance)
         batch = next_batch(pace, outcomes, done=act.done, elapsed=act.now - act.stepped_at)
         if batch.stopped:
@@ -42,7 +42,7 @@ def work_on(act_id: int) -> int:
         return _process(act, batch, now=act.now) if batch.size else 0
 
 
-def count_ends(act: BulkAct) -> OutcomeCounts:
+def count_recent_outcomes(act: BulkAct) -> OutcomeCounts:
     """Return the outcomes of the jobs that a bulk action has redriven most recently."""
     if not act.watched:
         return OutcomeCounts()
@@ -77,7 +77,7 @@ def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
 
 def _find_next_jobs(act: BulkAct) -> FoundJobs:
     """Return the next jobs that matched when the action was requested."""
-    wanted = filter_of(act)
+    wanted = requested_filter(act)
     tenants = None if act.tenants is None else frozenset(act.tenants)
     if isinstance(wanted, UnsuccessfulFilter):
         # A job that died after the request may be one that this action has already redriven.

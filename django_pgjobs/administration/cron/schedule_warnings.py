@@ -31,7 +31,7 @@ _COLUMNS: Final = (
 _NO_KEY: Final = (EncryptionKeyMissing, ImproperlyConfigured)
 
 
-def warnings_of(schedule: CronSchedule) -> list[str]:
+def list_schedule_warnings(schedule: CronSchedule) -> list[str]:
     """Return the warnings about a schedule's job and its expression."""
     if schedule.removed_at is not None or schedule.has_ended:
         return []

@@ -25,7 +25,7 @@ from ...store.gates.unblocking import record_changes
 from ...store.redrives import RedrivenJob
 from ..access.actors import Actor, require
 from ..access.audit import record
-from ..access.tenants import tenants_of
+from ..access.tenants import tenant_scope
 from .cancellations import CANCEL_JOB, Cancellation, cancel, cancel_with_children
 from .reasons import as_reason
 from .selection import BATCH
@@ -59,7 +59,7 @@ def begin_cancellation(actor: Actor, batch_id: int, *, reason: str) -> list[JobI
     """
     require(actor, CANCEL_JOB)
     reason = as_reason(reason)
-    tenants = tenants_of(actor)
+    tenants = tenant_scope(actor)
     with on_shard_of(batch_id), transaction.atomic(using=get_connection().alias):
         _refuse_atomic_member(batch_id)
         if not mark_batch_cancelled(get_connection(), batch_id, tenants=tenants):
@@ -87,7 +87,7 @@ def _refuse_atomic_member(batch_id: int) -> None:
 def _next_members(actor: Actor, batch_id: int, *, after_id: int) -> list[JobId]:
     with on_shard_of(batch_id):
         return list_unfinished_members(
-            get_connection(), batch_id, tenants=tenants_of(actor), after_id=after_id, limit=BATCH
+            get_connection(), batch_id, tenants=tenant_scope(actor), after_id=after_id, limit=BATCH
         )
 
 

@@ -11,7 +11,7 @@ from ...conf import get_connection
 from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...store.breakers import BreakerChange, change_breaker, declare_breakers
-from ..access.actors import Actor, name_of, require
+from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
 from ..all_shards import on_shards_that_know
 from .reasons import as_reason, attribution
@@ -57,7 +57,7 @@ def probe_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
         from_states=["open"],
         state="half_open",
         reason=attribution("Probed", actor, reason),
-        changed_by=name_of(actor),
+        changed_by=actor_name(actor),
         pause=timedelta(0),
     )
     with transaction.atomic(using=get_connection().alias):
@@ -78,7 +78,7 @@ def _change_breaker(actor: Actor, name: str, state: str, reason: str) -> None:
         from_states=["closed", "open", "half_open"],
         state=state,
         reason=text,
-        changed_by=name_of(actor),
+        changed_by=actor_name(actor),
     )
     with transaction.atomic(using=get_connection().alias):
         if not change_breaker(get_connection(), change):

@@ -27,7 +27,7 @@ from ...store.keys import find_next_runs, unlink_next_runs
 from ...store.shards.ids import find_known_ids
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
-from ..access.tenants import tenants_of
+from ..access.tenants import tenant_scope
 from ..all_shards import on_shards_of_jobs
 from ..filters import UnfinishedFilter, require_selection
 from .reasons import as_reason, attribution
@@ -201,7 +201,7 @@ def cancel_with_children(actor: Actor, ids: Iterable[int], *, reason: str = "") 
     cancellation = cancel(actor, ids, reason=reason)
     named_ids = [*cancellation.cancelled, *cancellation.requested, *cancellation.skipped]
     token = token_urlsafe(6)
-    tenants = tenants_of(actor)
+    tenants = tenant_scope(actor)
     with on_shard(None):
         known_ids = ask_each(
             lambda: find_known_ids(get_connection(), within_reach(actor, named_ids))

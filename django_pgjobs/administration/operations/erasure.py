@@ -32,7 +32,7 @@ from ...store.gates.overrides import erase_overrides, may_override_keys
 from ...terminal import note_progress
 from ..access.actors import Actor, require
 from ..access.audit import record
-from ..access.tenants import tenants_of
+from ..access.tenants import tenant_scope
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
 from ..privacy.blanks import find_blanks, is_blank, is_blank_tag
@@ -174,7 +174,7 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     check_reason(reason)
     require_all_rows()
     connection = get_connection()
-    tenants = tenants_of(actor)
+    tenants = tenant_scope(actor)
     search = Search(persons, tenants)
     erasure = Erasure()
     search.tenant_keys.erase_from_schedules()

@@ -28,7 +28,7 @@ from ...store.monitoring.jobs import find_locker
 from ...store.redrives import redrive_jobs
 from ..access.actors import Actor, require
 from ..access.audit import record
-from ..access.tenants import tenants_of, within
+from ..access.tenants import tenant_scope, within
 from ..all_shards import shard_of_row
 from .batches import resume_batches
 from .cancellations import CANCEL_JOB, cancel_next_runs, send_cancelled
@@ -94,7 +94,7 @@ def force_stop(actor: Actor, job_id: int, *, run_again: bool = False, reason: st
 def find_running(actor: Actor, job_id: int) -> ActiveJob | None:
     """Return a job if it is running and in the actor's tenant scope."""
     running = ActiveJob.objects.filter(pk=job_id, status=JobStatus.RUNNING)
-    job: ActiveJob | None = within(running, tenants_of(actor)).defer("payload", "meta").first()
+    job: ActiveJob | None = within(running, tenant_scope(actor)).defer("payload", "meta").first()
     return job
 
 

@@ -31,7 +31,7 @@ from ...store.gates.dependencies import (
 )
 from ...store.maintenance.deleted_runs import list_deleted_fallbacks
 from ...store.redrives import check_redrives, find_expiring_jobs
-from ..privacy.erased_tasks import outline_of
+from ..privacy.erased_tasks import task_outline
 from ..renaming import SUPERSEDED
 from .moves import check_destination, movable, plan_moves
 from .redrives import MAX_DEPENDENTS
@@ -179,7 +179,7 @@ def find_lost_chord_members(ids: list[JobId]) -> list[JobId]:
     """Return the Celery tasks that lead to a chord which our result backend doesn't have."""
     groups: dict[JobId, str] = {}
     for job in CompletedJob.objects.filter(pk__in=ids, meta__has_key=TASK_ID).defer("log"):
-        task = outline_of(job) or {}
+        task = task_outline(job) or {}
         for step in (task, *(link["options"] for link in task.get("chain") or ())):
             if step.get("chord"):
                 groups[JobId(job.pk)] = step.get("group") or step.get("group_id") or ""

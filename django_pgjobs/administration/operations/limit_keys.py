@@ -27,7 +27,7 @@ from .limits import CHANGE_LIMIT, read_numbers, store_declared
 from .reasons import check_reason
 
 
-def declarations_of(name: str) -> list[Limit]:
+def find_limit_declarations(name: str) -> list[Limit]:
     """Return each job's declaration of a limit. They can differ in ``by`` and ``per_tenant``."""
     return [limit for job in registry for limit in job.limits if limit.name == name]
 
@@ -43,7 +43,7 @@ def stored_key(limit: Limit | str, *, tenant: Any = ..., key: Any = ...) -> str:
         tenant_id = plain_tenant(tenant)
         if problems := tenant_problems(tenant_id):
             raise OperationError(problems[0])
-    declarations = [limit] if isinstance(limit, Limit) else declarations_of(limit)
+    declarations = [limit] if isinstance(limit, Limit) else find_limit_declarations(limit)
     if not declarations:
         limit_names = sorted(declared.name for declared in registry.limits())
         suggestion = suggest(str(limit), limit_names)

@@ -9,7 +9,7 @@ from django.db import connections, transaction
 from ...conf import get_connection, get_settings
 from ...definitions.attempts.errors import families_of
 from ...store.monitoring.errors import mute_error, unmute_error
-from ..access.actors import Actor, name_of, require
+from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
 from ..all_shards import on_all_shards
 from .reasons import check_reason
@@ -34,7 +34,7 @@ def mute(actor: Actor, fingerprint: str, *, reason: str = "") -> None:
         mute_error(
             get_connection(),
             fingerprint,
-            muted_by=name_of(actor),
+            muted_by=actor_name(actor),
             release=release,
         )
         record(actor, "mute error", fingerprint, reason=reason)

@@ -18,7 +18,7 @@ from ...models.job_names import JobPause
 from ...parsing import Duration, ParseError, parse_duration
 from ...producer.waking import wake_queues
 from ...store.pauses import read_job_pauses, release_resumed_jobs
-from ..access.actors import Actor, name_of, require
+from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
 from ..all_shards import on_all_shards
 from ..job_names import JobOrName, names_of_job
@@ -64,7 +64,7 @@ def pause(
         QueueConfig.objects.filter(pk=queue_name).update(
             paused=True,
             paused_at=Now(),
-            paused_by=name_of(actor),
+            paused_by=actor_name(actor),
             pause_reason=reason,
             paused_until=until,
         )
@@ -172,7 +172,7 @@ def pause_job(
     check_until(until)
     values = {
         "job_names": list(names),
-        "paused_by": name_of(actor),
+        "paused_by": actor_name(actor),
         "pause_reason": reason,
         "paused_until": until,
     }

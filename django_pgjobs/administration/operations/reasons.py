@@ -7,7 +7,7 @@ from typing import Final
 from ...definitions.definition import is_text
 from ...exceptions import OperationError
 from ...parsing import plain_label, short_repr
-from ..access.actors import Actor, name_of
+from ..access.actors import Actor, actor_name
 
 _REASON_BYTES: Final = 10_000
 
@@ -41,4 +41,4 @@ def attribution(verb: str, actor: Actor, reason: str) -> str:
         OperationError: the reason can't be stored.
     """
     check_reason(reason)
-    return f"{verb} by {name_of(actor)}" + (f": {reason}" if reason else ".")
+    return f"{verb} by {actor_name(actor)}" + (f": {reason}" if reason else ".")

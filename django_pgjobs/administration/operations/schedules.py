@@ -41,9 +41,9 @@ from ...store.enqueue import find_declaration
 from ...store.execute import JobId
 from ...store.schedules import find_held_slots, fire_slots, list_unfinished_jobs
 from ...store.shards.ids import list_held_tenants
-from ..access.actors import Actor, name_of, require
+from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
-from ..access.tenants import find_foreign_tenant, is_own, tenants_of, within
+from ..access.tenants import find_foreign_tenant, is_own, tenant_scope, within
 from ..all_shards import read_all_shards, shard_of_row
 from ..cron.saving_mistakes import check_current_tenant, warn_of_passed_start
 from ..cron.schedule_columns import (
@@ -307,7 +307,7 @@ def delete_schedule(
 
 
 def _refuse_if_tenant_has_name(actor: Actor, name: str) -> None:
-    tenants = tenants_of(actor)
+    tenants = tenant_scope(actor)
 
     def is_in_use() -> bool:
         rows = CronSchedule.objects.using(get_settings().database).exclude(tenant_id=0)
@@ -339,7 +339,8 @@ def _delete_on_shard(actor: Actor, name: str, tenant_id: int, reason: str) -> bo
 def _require_tenant_access(actor: Actor, tenant_id: int, permission: str) -> None:
     if not is_own(actor, tenant_id):
         raise PermissionRequired(
-            f"{name_of(actor)} doesn't have access to tenant {tenant_id}.", permission=permission
+            f"{actor_name(actor)} doesn't have access to tenant {tenant_id}.",
+            permission=permission,
         )
 
 
@@ -363,7 +364,7 @@ def _locked(actor: Actor, schedule_id: int) -> Iterator[CronSchedule]:
         on_shard(shard_of_row(CronSchedule, schedule_id)),
         transaction.atomic(using=get_settings().database),
     ):
-        rows = within(CronSchedule.objects.all(), tenants_of(actor))
+        rows = within(CronSchedule.objects.all(), tenant_scope(actor))
         row = rows.select_for_update().filter(pk=schedule_id).first()
         if row is None:
             raise ScheduleNotFound(f"Schedule {schedule_id!r} doesn't exist.")

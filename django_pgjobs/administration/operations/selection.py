@@ -23,7 +23,7 @@ from ...store.administer import (
 )
 from ...store.execute import JobId
 from ..access.actors import Actor
-from ..access.tenants import tenants_of
+from ..access.tenants import tenant_scope
 from ..all_shards import is_id, on_all_shards
 from ..filters import JobFilter, search
 
@@ -61,7 +61,7 @@ def within_reach(actor: Actor, ids: list[JobId]) -> list[JobId]:
 
     The result can't go stale, because a job's tenant never changes.
     """
-    tenants = tenants_of(actor)
+    tenants = tenant_scope(actor)
     if tenants is None:
         return ids
     in_scope = set(find_chosen_jobs(get_connection(), ids, tenants=tenants).ids)
@@ -75,7 +75,7 @@ def find_batches(actor: Actor, wanted: JobFilter, *, size: int = BATCH) -> Itera
     for alias in aliases:
         # If one of several shards is down, process the others before raising.
         with noting_outage(alias, errors) if len(aliases) > 1 else nullcontext():
-            for batch in search(connections[alias], wanted, tenants=tenants_of(actor)):
+            for batch in search(connections[alias], wanted, tenants=tenant_scope(actor)):
                 yield from batched(batch.ids, min(size, BATCH))
     if errors:
         raise ShardUnavailable(errors)
@@ -98,7 +98,7 @@ def count_matching(actor: Actor = None, wanted: JobFilter | None = None) -> int:
     if wanted is None:
         wanted = cast(JobFilter, actor)
         actor = None
-    batches = search(get_connection(), wanted, tenants=tenants_of(actor))
+    batches = search(get_connection(), wanted, tenants=tenant_scope(actor))
     return sum(len(batch.ids) for batch in batches)
 
 

@@ -56,7 +56,7 @@ def find_task_ids(ids: list[JobId]) -> list[str]:
     task_ids = [str(meta[TASK_ID]) for meta in tasks.values_list("meta", flat=True)]
     # Celery copies an error to the rest of the task's chain, and to the body of its chord.
     for job in tasks.filter(status=JobStatus.DEAD):
-        outline = outline_of(job, with_custom=True) or {}
+        outline = task_outline(job, with_custom=True) or {}
         parts = walk([outline.get("chain"), outline.get("chord")])
         task_ids += [
             str(part["task_id"]) for part in parts if isinstance(part, dict) and "task_id" in part
@@ -74,7 +74,7 @@ def keeping_outlines(ids: list[JobId], texts: Texts) -> Iterator[None]:
     waiting = ActiveJob.objects.filter(pk__in=list(hooks), job_name=SETTLE)
     parents = [hooks[hook_id] for hook_id in waiting.values_list("pk", flat=True)]
     jobs = CompletedJob.objects.filter(pk__in=parents)
-    outlines = {job.pk: outline_of(job, with_custom=True) for job in jobs}
+    outlines = {job.pk: task_outline(job, with_custom=True) for job in jobs}
     yield
     for job_id, outline in outlines.items():
         stored = json.dumps(outline, ensure_ascii=False, default=str)
@@ -83,7 +83,7 @@ def keeping_outlines(ids: list[JobId], texts: Texts) -> Iterator[None]:
             job.update(meta=(job.get().meta or {}) | {OUTLINE: json.loads(stored)})
 
 
-def outline_of(
+def task_outline(
     job: ActiveJob | CompletedJob,
     *,
     with_custom: bool = False,

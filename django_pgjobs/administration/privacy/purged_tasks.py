@@ -24,7 +24,7 @@ from ...schema.job_meta import TASK_ID
 from ...states import SETTLE, SETTLE_QUEUE, JobStatus
 from ...store.execute import JobId
 from ...store.gates.hooks import find_hook_jobs
-from .erased_tasks import outline_of
+from .erased_tasks import task_outline
 
 
 class _Hook(JobDefinition):
@@ -84,6 +84,6 @@ def _enqueue_hooks(tasks: list[ActiveJob | CompletedJob]) -> None:
 def _encode(task: ActiveJob | CompletedJob) -> str:
     """Return a task's outline, with the arguments of its errbacks if JSON can hold them."""
     with suppress(ImportError, TypeError, ValueError):
-        outline = outline_of(task, with_custom=True, with_errback_arguments=True)
+        outline = task_outline(task, with_custom=True, with_errback_arguments=True)
         return str(import_module("kombu.utils.json").dumps(outline))
-    return json.dumps(outline_of(task, with_custom=True), default=str)
+    return json.dumps(task_outline(task, with_custom=True), default=str)

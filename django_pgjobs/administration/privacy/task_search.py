@@ -129,7 +129,7 @@ class _Call:
     kwargs: Any
 
 
-def parameters_of(name: str) -> Sequence[str]:
+def task_parameter_names(name: str) -> Sequence[str]:
     """Return the names of a task's positional parameters, or none if the task is unknown."""
     # An erasure must not miss the arguments of a task that only workers import.
     registry.discover_as_worker()
@@ -145,7 +145,7 @@ def _read_arguments(value: Any) -> Iterator[tuple[str | None, Any]]:
                 args = [element] if value.task == "celery.map" else element
                 yield from _read_arguments(_Call(task, args, {}))
         case _Call(task, [*args], dict(kwargs)):
-            yield from name_arguments(args, kwargs, parameters_of(str(task))).items()
+            yield from name_arguments(args, kwargs, task_parameter_names(str(task))).items()
             if str(task) not in registry:
                 yield from ((None, argument) for argument in args)
         case {"task": task, "args": args, "kwargs": kwargs}:

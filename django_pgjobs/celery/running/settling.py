@@ -15,7 +15,7 @@ from celery.exceptions import TaskRevokedError, WorkerLostError
 from django.db import connections
 from kombu.utils import json
 
-from ...administration.privacy.erased_tasks import outline_of
+from ...administration.privacy.erased_tasks import task_outline
 from ...definitions.arguments.encryption import stored_arguments
 from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.errors import class_path
@@ -45,7 +45,7 @@ def settle_task(app: Any, context: JobContext) -> None:
     is_private = is_erased or was_cancelled_by_erasure(
         connections[context.database], JobId(job.pk)
     )
-    outline = outline_of(job, with_custom=True) if is_private else None
+    outline = task_outline(job, with_custom=True) if is_private else None
     if (task_id := outline["id"] if outline else task_id_of(job.meta)) is None:
         return
     task = app.tasks.get(job.job_name)
@@ -57,7 +57,7 @@ def settle_task(app: Any, context: JobContext) -> None:
         # Use the outline even if the message remains: result_extended would store its arguments.
         _revoke(backend, outline, "erased")
     elif task is None and job.status == JobStatus.CANCELLED:
-        _revoke(backend, outline_of(job, with_custom=True), "revoked")
+        _revoke(backend, task_outline(job, with_custom=True), "revoked")
     else:
         _report(app, backend, context, job, task_id)
 

@@ -11,7 +11,7 @@ from typing import Any
 from celery import bootsteps, signals
 from django.db.backends.signals import connection_created
 
-from ...alerts.watcher import alert_threads, watchers_of
+from ...alerts.watcher import alert_threads, create_watchers
 from ...conf import PgJobsSettings, get_settings
 from ...management.preflight import wait_for_schemas
 from ...management.worker_process import maintenance_threads
@@ -107,7 +107,7 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
                 worker_id=worker.worker_id,
                 options=worker.options,
                 maintains=TransportOptions.parse(app.conf.broker_transport_options).maintain,
-                sends_alerts=bool(watchers_of(reached)),
+                sends_alerts=bool(create_watchers(reached)),
                 celery_tasks=worker.tasks,
                 celery_connections=worker.extra_connections,
             )

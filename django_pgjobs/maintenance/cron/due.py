@@ -105,7 +105,7 @@ def decide(schedule: DueSchedule, *, is_unfinished: bool) -> Decision:
     )
 
 
-def jitter_of(schedule: DueSchedule, slot: datetime) -> timedelta:
+def jitter_delay(schedule: DueSchedule, slot: datetime) -> timedelta:
     """Return the delay of the job for a scheduled time.
 
     It is less than the schedule's jitter, spread evenly over schedules and times, and always the

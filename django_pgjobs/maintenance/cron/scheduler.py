@@ -39,7 +39,7 @@ from ...store.schedules import (
     skip_slots,
 )
 from ..service import Report
-from .due import Decision, decide, jitter_of
+from .due import Decision, decide, jitter_delay
 from .successors import as_successor, hold_successors
 
 logger = logging.getLogger("django_pgjobs.maintenance")
@@ -172,7 +172,7 @@ class Scheduler:
                 # A run that has already waited for the previous job gets no further delay.
                 jitter=timedelta(0)
                 if slot == schedule.queued_slot_at
-                else jitter_of(schedule, slot),
+                else jitter_delay(schedule, slot),
                 missed=decision.missed if (slot,) == first else None,
                 declared=declared,
             )
@@ -254,7 +254,7 @@ def _extra_tries(decisions: _Decisions, holders: Mapping[int, JobId]) -> dict[Jo
             # A time that the overlap policy lets through may still meet a unique key.
             job_id = holders.get(schedule.id) if decision.fire else schedule.last_job_id
             if job_id is not None:
-                tries[job_id] = slot + jitter_of(schedule, slot)
+                tries[job_id] = slot + jitter_delay(schedule, slot)
     return tries
 
 

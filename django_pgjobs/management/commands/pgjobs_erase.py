@@ -15,7 +15,7 @@ from django.db import DatabaseError
 
 from ...administration.operations.erasure import Erasure, Person, erase, preview
 from ...administration.privacy.blanks import find_blanks, is_blank_tag
-from ...administration.privacy.task_search import parameters_of
+from ...administration.privacy.task_search import task_parameter_names
 from ...definitions.registry import registry
 from ...exceptions import OperationError, ShardUnavailable
 from ...observability.database.schema import require_schema
@@ -261,7 +261,7 @@ def _read_list(options: dict[str, Any], *, may_be_empty: bool) -> ErasureList | 
 def _find_misspellings(persons: list[Person]) -> Iterator[str]:
     """Yield a warning for each likely mistake, which the matches of other options would hide."""
     parameters = {name for job in registry for name in job.call_signature.parameters}
-    parameters |= {name for job in registry for name in parameters_of(job.name)}
+    parameters |= {name for job in registry for name in task_parameter_names(job.name)}
     for person in persons:
         for name in person.arguments.keys() - parameters:
             # It may be the field of a typed argument.

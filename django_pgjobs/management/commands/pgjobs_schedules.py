@@ -14,7 +14,7 @@ from django.core.management.base import CommandError
 from django.db.models import QuerySet
 
 from ...administration.cron.declared_schedules import compare, synchronize
-from ...administration.cron.schedule_warnings import warnings_of
+from ...administration.cron.schedule_warnings import list_schedule_warnings
 from ...administration.cron.upcoming import is_active, list_upcoming, local_dates
 from ...administration.cron.waiting_runs import list_waiting_runs
 from ...administration.operations.schedules import pause_schedule, resume_schedule, run_schedule
@@ -257,7 +257,7 @@ def _schedule_facts(schedule: CronSchedule, count: int) -> dict[str, Any]:
         "removed": schedule.removed_at is not None,
         "paused": not schedule.enabled,
         "problem": problem,
-        "warnings": warnings_of(schedule),
+        "warnings": list_schedule_warnings(schedule),
         "next": times,
     }
 

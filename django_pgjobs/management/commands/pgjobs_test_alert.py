@@ -14,7 +14,7 @@ from django.core.management.base import CommandError
 from django.db import connections
 
 from ...alerts import Alert
-from ...alerts.channels import Channel, channels_of, reporters_among, request
+from ...alerts.channels import Channel, configured_channels, reporters_among, request
 from ...alerts.senders import DEADLINE, start_call
 from ...conf import get_settings, get_shards
 from ..shard_command import PrintingCommand
@@ -44,7 +44,7 @@ class Command(PrintingCommand):
             database=settings.database,
             started_at=datetime.now(UTC),
         )
-        channels = channels_of(settings)
+        channels = configured_channels(settings)
         heartbeat_url = settings.alert_heartbeat_url
         if not (channels or heartbeat_url):
             admins = " Alerts go to ADMINS only if DEBUG is off." if settings.alert_admins else ""

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Final
 
-from ...administration.access.actors import shown
+from ...administration.access.actors import display_actor_name
 from ...models import ActiveJob, Breaker
 from ...schema.gate_names import (
     BATCH,
@@ -126,7 +126,7 @@ def explain_job_pause(connection: Executor, job: ActiveJob) -> Hold | None:
     values = {
         "job": pause.job_name,
         "time": span(pause.paused_for),
-        "actor": shown(pause.paused_by),
+        "actor": display_actor_name(pause.paused_by),
         "reason": pause.pause_reason,
         "left": span(max(pause.resumes_in or timedelta(0), timedelta(0))),
     }

@@ -10,7 +10,7 @@ from typing import Any, Final
 from django.db.models import QuerySet
 from django.utils.text import Truncator
 
-from ...administration.access.actors import shown
+from ...administration.access.actors import display_actor_name
 from ...conf import get_connection, get_settings
 from ...definitions.attempts.errors import was_refused
 from ...definitions.registry import registry
@@ -184,7 +184,7 @@ def find_pause(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         )
         values = {
             "queue": queue.pk,
-            "actor": shown(queue.paused_by),
+            "actor": display_actor_name(queue.paused_by),
             "time": span(snapshot.now - (queue.paused_at or snapshot.now)),
         }
         sentences = [text % values]

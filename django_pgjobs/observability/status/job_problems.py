@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import Final
 
 from ... import exceptions
-from ...administration.access.actors import shown
+from ...administration.access.actors import display_actor_name
 from ...conf import get_settings
 from ...definitions.attempts.errors import http_status_in
 from ...definitions.registry import registry
@@ -126,7 +126,7 @@ def _paused_queue(queue: QueueState, age: timedelta) -> Problem:
         queue,
         age,
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
-        paused % {"actor": shown(queue.paused_by), "time": time},
+        paused % {"actor": display_actor_name(queue.paused_by), "time": time},
         f"“{queue.pause_reason}”" if queue.pause_reason else "",
         remedy(_("Resume the queue when it is safe to run its jobs.")),
         kind=Kind.PAUSED_QUEUE,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from ...administration.access.actors import shown
+from ...administration.access.actors import display_actor_name
 from ...states import JobStatus
 from ...store.monitoring import stuck
 from ...store.monitoring.gates import ExhaustedLimit
@@ -247,7 +247,7 @@ def paused_job_problem(pause: JobPauseState, blocked: Blocked) -> Problem:
     return _blocked(
         blocked,
         text % {"name": name, "jobs": jobs},
-        by % {"actor": shown(pause.paused_by), "time": duration(pause.paused_for)},
+        by % {"actor": display_actor_name(pause.paused_by), "time": duration(pause.paused_for)},
         f"“{pause.pause_reason}”" if pause.pause_reason else "",
         remedy(resume, name=name).applied_by(Action.RESUME_JOBS, job=name),
         kind=Kind.PAUSED_JOB,

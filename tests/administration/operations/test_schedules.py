@@ -9,7 +9,10 @@ from uuid import uuid4
 import pytest
 from django.db import connection
 
-from django_pgjobs.administration.cron.schedule_warnings import find_warnings, warnings_of
+from django_pgjobs.administration.cron.schedule_warnings import (
+    find_warnings,
+    list_schedule_warnings,
+)
 from django_pgjobs.administration.operations import redrives
 from django_pgjobs.administration.schedules import (
     pause_schedule,
@@ -274,7 +277,7 @@ class TestWarnings:
     def test_an_unknown_job_and_an_uneven_step_are_reported(self, fields, count):
         schedule = CronSchedule(job_name="gone", cron_expression="*/45 * * * *", **fields)
 
-        assert len(warnings_of(schedule)) == count
+        assert len(list_schedule_warnings(schedule)) == count
 
     def test_the_check_leaves_out_paused_and_declared_schedules(self):
         factories.CronScheduleFactory(job_name="gone", enabled=False)

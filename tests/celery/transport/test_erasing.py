@@ -18,7 +18,7 @@ from kombu.utils import json
 from django_pgjobs import operations
 from django_pgjobs.administration import erasure
 from django_pgjobs.administration.operations.cancellations import cancel_because
-from django_pgjobs.administration.privacy.erased_tasks import outline_of
+from django_pgjobs.administration.privacy.erased_tasks import task_outline
 from django_pgjobs.administration.privacy.erasure_search import Search
 from django_pgjobs.celery import ResultBackend
 from django_pgjobs.definitions.arguments.encryption import new_key
@@ -121,7 +121,7 @@ def test_an_outline_has_the_ids_and_options_of_a_canvas_but_no_arguments(app):
         link_error=[errback, tasks.keep.si(to=EMAIL)], chain=[later], group_index=3
     )
 
-    outline = outline_of(ActiveJob.objects.get())
+    outline = task_outline(ActiveJob.objects.get())
 
     (kept,) = outline["errbacks"]
     assert (kept["options"]["queue"], kept["immutable"], outline["group_index"]) == (
