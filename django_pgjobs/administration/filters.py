@@ -14,7 +14,7 @@ from django.utils import timezone
 
 from ..adapters.pickles import unpickled_with_defaults
 from ..conf import get_settings
-from ..definitions.arguments.attributes import ADDED_FIELD, inputs_of
+from ..definitions.arguments.attributes import ADDED_FIELD, constructor_inputs
 from ..definitions.definition import is_text
 from ..exceptions import OperationError
 from ..parsing import from_project_time, make_plain
@@ -169,7 +169,7 @@ class UnsuccessfulFilter(_Filter):
         if is_narrowed and type(self) is UnsuccessfulFilter:
             # If pickled by position, a release without these fields would drop them and select
             # more jobs.
-            return partial(UnsuccessfulFilter, **inputs_of(self)), ()
+            return partial(UnsuccessfulFilter, **constructor_inputs(self)), ()
         return object.__reduce_ex__(self, protocol)
 
     def find(

@@ -12,7 +12,7 @@ from django.utils.translation import gettext_noop
 from ..conf import get_connection, get_settings
 from ..definitions.arguments.dict_order import order_in, with_order
 from ..definitions.arguments.encryption import encrypted_names, stored_arguments, upcast_arguments
-from ..definitions.arguments.files import files_of, read_files
+from ..definitions.arguments.files import read_files, referenced_files
 from ..definitions.arguments.payloads import encode, encode_value
 from ..definitions.arguments.protection import names_to_encrypt
 from ..definitions.definition import JobDefinition
@@ -109,7 +109,7 @@ def _renamed(
         plain = encode_value(bound, "arguments")
         if target.group_of(plain) not in {None, job.group_key}:
             raise _Refused(OTHER_GROUP)
-        if is_trial and files_of(job.payload):
+        if is_trial and referenced_files(job.payload):
             # Building the row would write its large arguments to the storage.
             return RenamedJob(
                 JobId(job.pk), job.tenant_id, "", None, key or target.unique_key_of(plain)

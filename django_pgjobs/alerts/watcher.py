@@ -32,7 +32,7 @@ from typing import Any, Final
 import psycopg
 
 from ..conf import PgJobsSettings, get_shards
-from ..definitions.attempts.denials import ConnectionFailed, denial_of
+from ..definitions.attempts.denials import ConnectionFailed, classify_denial
 from ..definitions.registry import registry
 from ..observability.database.schema import first_line
 from ..observability.log_relay import relayed_logging
@@ -168,7 +168,7 @@ class Watcher:
             return nullcontext(self._session.connection)
         except psycopg.OperationalError as error:
             # In an outage, the worker's session is of no use, and its owner must not be held up.
-            if denial_of(error) is ConnectionFailed:
+            if classify_denial(error) is ConnectionFailed:
                 raise
         return borrow_instead_of(self._session)
 
@@ -278,7 +278,7 @@ class Watcher:
             kind=Kind.UNAVAILABLE,
             is_error=True,
         )
-        if (denial := denial_of(error)) is ConnectionFailed:
+        if (denial := classify_denial(error)) is ConnectionFailed:
             return problem
         return problem.with_detail(*explain_denial(denial))
 

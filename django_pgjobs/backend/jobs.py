@@ -22,7 +22,7 @@ from ..adapters.compat import Task, TaskError, TaskResult, TaskResultStatus
 from ..conf import get_settings
 from ..definitions.arguments.payloads import encode_result
 from ..definitions.attempts.context import JobContext, mark_final_error
-from ..definitions.attempts.errors import class_path, traceback_of
+from ..definitions.attempts.errors import class_path, format_traceback
 from ..definitions.attempts.refusals import with_restart_advice
 from ..definitions.definition import JobDefinition
 from ..definitions.django_tasks import DjangoTaskDefinition
@@ -141,7 +141,7 @@ def send_finished(
         return
     _set(result, status=TaskResultStatus.FAILED)
     result.errors.append(
-        TaskError(exception_class_path=class_path(error), traceback=traceback_of(error))
+        TaskError(exception_class_path=class_path(error), traceback=format_traceback(error))
     )
     try:
         # Receivers read sys.exc_info(), which is empty in the thread that an event loop uses.

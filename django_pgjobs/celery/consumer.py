@@ -18,7 +18,7 @@ from django.db import Error, connections, transaction
 
 from ..conf import get_connection, get_settings
 from ..definitions.arguments.payloads import encode
-from ..definitions.attempts.uids import microseconds_of
+from ..definitions.attempts.uids import epoch_microseconds
 from ..definitions.pools import THREADS
 from ..definitions.registry import registry
 from ..producer.fast_path import insert_one
@@ -133,7 +133,7 @@ def _as_claimed(job: NewJob, job_id: JobId, now: datetime) -> ClaimedJob:
         payload=job.payload,
         payload_version=job.payload_version,
         meta=job.meta and encode(parse_meta(job.meta) | times),
-        created_us=microseconds_of(now),
+        created_us=epoch_microseconds(now),
         shard=get_settings().database,
     )
 

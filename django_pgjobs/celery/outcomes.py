@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import Any, Final
 
 from ..definitions.attempts.context import JobContext, is_final_error
-from ..definitions.attempts.errors import class_path, fingerprint_of, traceback_of
+from ..definitions.attempts.errors import class_path, fingerprint_error, format_traceback
 from ..definitions.attempts.lifecycle import Lifecycle
 from ..definitions.attempts.stderr import message_without_arguments
 from ..outcomes import Snooze
@@ -59,8 +59,8 @@ class TaskLifecycle(Lifecycle):
             ending,
             error_class=class_path(error.error),
             error_message=message_without_arguments(error.error),
-            traceback=traceback_of(error.error),
-            fingerprint=fingerprint_of(error.error),
+            traceback=format_traceback(error.error),
+            fingerprint=fingerprint_error(error.error),
             payload=error.payload,
             max_attempts=error.max_attempts,
         )

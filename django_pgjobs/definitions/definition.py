@@ -23,20 +23,20 @@ from .arguments.protection import encrypt_option, encrypt_problems, redact_probl
 from .arguments.signatures import (
     check_function,
     check_signature,
-    context_parameter_of,
+    find_context_parameter,
     flatten,
-    keywords_of,
-    positionals_of,
+    keyword_parameters,
+    positional_parameters,
     read_signature,
 )
 from .arguments.task_arguments import PARAMETERS
 from .attempts.lifecycle import Lifecycle
-from .gates.breakers import Breaker, RetryBudget, breaker_of, budget_of
-from .gates.keys import encoded_arguments, encoded_defaults, named_key, names_of
-from .gates.limits import Limit, limits_of
-from .gates.uniqueness import policy_of, unique_names
+from .gates.breakers import Breaker, RetryBudget, normalize_breaker, normalize_budget
+from .gates.keys import encoded_arguments, encoded_defaults, named_key, normalize_names
+from .gates.limits import Limit, normalize_limits
+from .gates.uniqueness import build_key_policy, unique_names
 from .pools import THREADS
-from .retries import BackoffPolicy, Exceptions, exceptions_of
+from .retries import BackoffPolicy, Exceptions, normalize_exceptions
 from .tenancy.arguments import tenant_by_problems
 from .validation import (
     MAX_NAME_BYTES,
@@ -156,15 +156,17 @@ class JobDefinition:
         _reject(self, convert_durations(self, *_DURATIONS))
         if isinstance(self.backoff, int | float | str):
             _reject(self, convert_durations(self, "backoff"))
-        object.__setattr__(self, "retry_on", exceptions_of(self.retry_on))
-        object.__setattr__(self, "discard_on", exceptions_of(self.discard_on))
-        object.__setattr__(self, "breaker", breaker_of(self.breaker))
-        object.__setattr__(self, "retry_budget", budget_of(self.retry_budget))
-        object.__setattr__(self, "limits", limits_of(self.limits, self.at_a_time, self.name))
-        object.__setattr__(self, "group_by", names_of(self.group_by))
+        object.__setattr__(self, "retry_on", normalize_exceptions(self.retry_on))
+        object.__setattr__(self, "discard_on", normalize_exceptions(self.discard_on))
+        object.__setattr__(self, "breaker", normalize_breaker(self.breaker))
+        object.__setattr__(self, "retry_budget", normalize_budget(self.retry_budget))
+        object.__setattr__(
+            self, "limits", normalize_limits(self.limits, self.at_a_time, self.name)
+        )
+        object.__setattr__(self, "group_by", normalize_names(self.group_by))
         object.__setattr__(self, "encrypt", encrypt_option(self.encrypt))
-        object.__setattr__(self, "redact", names_of(self.redact))
-        object.__setattr__(self, "key_policy", policy_of(self))
+        object.__setattr__(self, "redact", normalize_names(self.redact))
+        object.__setattr__(self, "key_policy", build_key_policy(self))
         is_implied = self.unique_by is None and self.key_policy is not None
         object.__setattr__(self, "has_implied_key", is_implied)
         if self.unique_by is not None or is_implied:
@@ -176,8 +178,8 @@ class JobDefinition:
         _reject(self, encrypt_problems(self, signature))
         _reject(self, hook_argument_problems(self))
         object.__setattr__(self, "_defaults", self._key_defaults())
-        object.__setattr__(self, "_keywords", keywords_of(signature))
-        object.__setattr__(self, "_positionals", positionals_of(signature))
+        object.__setattr__(self, "_keywords", keyword_parameters(signature))
+        object.__setattr__(self, "_positionals", positional_parameters(signature))
         object.__setattr__(self, "context_parameter", context_parameter)
         object.__setattr__(self, "is_async", inspect.iscoroutinefunction(self.function))
 
@@ -422,7 +424,7 @@ class JobDefinition:
 
 
 def _plain_names(value: Any) -> Any:
-    names = names_of(value)
+    names = normalize_names(value)
     return tuple(map(plain, names)) if isinstance(names, tuple) else names
 
 
@@ -431,7 +433,7 @@ def _enqueue_signature(definition: JobDefinition) -> tuple[inspect.Signature, st
     if definition.chunk is not None:
         return signature_of_jobs(definition.name, definition.function, definition.schema), None
     signature = read_signature(definition.function)
-    context_parameter = context_parameter_of(signature)
+    context_parameter = find_context_parameter(signature)
     if context_parameter is not None:
         parameters = list(signature.parameters.values())[1:]
         signature = signature.replace(parameters=parameters)

@@ -18,7 +18,7 @@ from ..exceptions import InvalidPayload
 from .arguments.codec import TUPLE, split_tag
 from .arguments.signatures import read_signature
 from .arguments.task_arguments import ARGS, KWARGS, WRAPPER, is_wrapped, name_arguments
-from .arguments.typed_text import text_of
+from .arguments.typed_text import format_input_text
 from .definition import JobDefinition
 
 
@@ -95,7 +95,9 @@ class DjangoTaskDefinition(JobDefinition):
 
     def from_person(self, entered: Mapping[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:
         """Keep what was read as a UUID, a date or the like as text, because a task takes JSON."""
-        arguments: dict[str, Any] = json.loads(json.dumps(dict(entered), default=text_of))
+        arguments: dict[str, Any] = json.loads(
+            json.dumps(dict(entered), default=format_input_text)
+        )
         return arguments
 
     def bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:

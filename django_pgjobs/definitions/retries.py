@@ -193,7 +193,7 @@ def chosen_delay(
     return min(max(delay, timedelta(0)), LONGEST_DURATION)
 
 
-def exceptions_of(value: Any) -> Exceptions:
+def normalize_exceptions(value: Any) -> Exceptions:
     """Normalize one exception class or an iterable of them to a tuple."""
     if isinstance(value, Iterable) and not isinstance(value, (str, type)):
         return tuple(value)

@@ -12,7 +12,7 @@ from ..conf import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_
 from ..exceptions import InvalidHandler
 from ..parsing import short_repr
 from .arguments.signatures import (
-    context_parameter_of,
+    find_context_parameter,
     read_signature,
 )
 from .gates.breakers import guard_problems
@@ -149,7 +149,7 @@ def _timeout_problems(definition: JobDefinition) -> list[str]:
         and not (isinstance(timeout, timedelta) and timeout > timedelta(0))
     ]
     signature = read_signature(definition.function)
-    if definition.progress_timeout is not None and context_parameter_of(signature) is None:
+    if definition.progress_timeout is not None and find_context_parameter(signature) is None:
         problems.append(
             "progress_timeout requires a handler that takes the context and calls "
             "context.progress()."

@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from ..conf import get_connection
-from ..definitions.attempts.errors import families_of
+from ..definitions.attempts.errors import fingerprint_families
 from ..store.execute import Executor
 from ..store.monitoring.errors import BARS, ErrorGroup, count_failed_jobs, read_error_groups
 
@@ -61,7 +61,8 @@ def is_muted(fingerprint: str | None, dead: int, muted: Mapping[str, int]) -> bo
     that was muted in this release to its count at that time.
     """
     before = next(
-        (muted[family] for family in families_of(fingerprint or "") if family in muted), None
+        (muted[family] for family in fingerprint_families(fingerprint or "") if family in muted),
+        None,
     )
     return before is not None and dead < escalation_threshold(before)
 

@@ -20,7 +20,7 @@ from aiokafka.errors import (
 )
 
 from ..adapters import Assumption
-from ..definitions.attempts.faults import blame, fault_of
+from ..definitions.attempts.faults import blame, find_fault
 from ..parsing import Duration
 from ..schema.faults import Fault
 from .deadlines import DEFAULT_SECONDS, deadline, seconds_of, send_concurrently
@@ -85,7 +85,7 @@ class Kafka(AsyncTarget):
         # A failed batch leaves a gap in an idempotent producer's sequence numbers, after which
         # the broker rejects everything that it sends to that partition. An event that was refused
         # before it joined a batch leaves no gap, so other chunks can keep using the producer.
-        if unacknowledged or any(error and fault_of(error) is None for error in errors):
+        if unacknowledged or any(error and find_fault(error) is None for error in errors):
             await self._producers.discard(producer)
         return errors
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 from django.db import connections, transaction
 
 from ..conf import get_settings
-from ..definitions.arguments.dict_order import order_of
+from ..definitions.arguments.dict_order import describe_key_order
 from ..definitions.arguments.files import offload
 from ..definitions.arguments.inputs import encode_call
 from ..definitions.attempts.persistence import is_in_transaction
@@ -109,7 +109,7 @@ def new_job(
         job.payload = _offload_payload(job.payload, definition)
     has_kwargs = not arguments.keys() <= definition.signature.parameters.keys()
     # Read the key order after encryption, so that meta reveals nothing about encrypted arguments.
-    if (order := order_of(job.payload, has_kwargs=has_kwargs)) is not None:
+    if (order := describe_key_order(job.payload, has_kwargs=has_kwargs)) is not None:
         job.meta = meta_with_order(job.meta, order)
     return job
 

@@ -13,7 +13,7 @@ from ..definitions.arguments.encryption import (
     encrypt_arguments,
     encrypted_names,
 )
-from ..definitions.arguments.files import files_of, read_files, write_files
+from ..definitions.arguments.files import read_files, referenced_files, write_files
 from ..definitions.arguments.payloads import encode
 from ..definitions.attempts.context import running_job
 from ..definitions.definition import JobDefinition
@@ -89,4 +89,4 @@ def _reencrypt_payload(tenant: int, job: NewJob) -> str:
         return job.payload
     arguments = decrypt_arguments(arguments, job_name=job.job_name, tenant_id=job.tenant_id)
     arguments = encrypt_arguments(arguments, names, job_name=job.job_name, tenant_id=tenant)
-    return encode(stored | write_files(arguments, files_of(stored)))
+    return encode(stored | write_files(arguments, referenced_files(stored)))

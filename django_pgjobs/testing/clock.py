@@ -17,7 +17,7 @@ from django.db.models.functions import Cast
 
 from ..adapters.task_objects import Task, is_task, job_names_of
 from ..conf import get_connection, get_settings
-from ..definitions.attempts.uids import microseconds_of, uid_of
+from ..definitions.attempts.uids import derive_uid, epoch_microseconds
 from ..definitions.registry import registry
 from ..definitions.schedules.slots import Defaults
 from ..maintenance.cron.scheduler import Scheduler
@@ -160,7 +160,7 @@ def _pin_uids(jobs: models.QuerySet[Any]) -> None:
     seen = jobs.filter(claims__gt=0).exclude(status="completed")
     for pk, created_at, meta in seen.values_list("pk", "created_at", "meta"):
         if UID not in (meta or {}):
-            uid = uid_of(pk, microseconds_of(created_at))
+            uid = derive_uid(pk, epoch_microseconds(created_at))
             jobs.filter(pk=pk).update(meta=(meta or {}) | {UID: uid})
 
 

@@ -15,7 +15,7 @@ from .. import signals
 from ..conf import get_shards
 from ..definitions.arguments.encryption import read_arguments
 from ..definitions.attempts.context import JobContext, has_seen_stop
-from ..definitions.attempts.errors import BETWEEN
+from ..definitions.attempts.errors import WORKER_FRAME_PATHS
 from ..definitions.attempts.results import read_result
 from ..definitions.registry import registry
 from ..definitions.steps.journal import Journal
@@ -340,6 +340,6 @@ def _explain(run: JobRun) -> str:
 def _handler_traceback(error: BaseException) -> TracebackType | None:
     """Return an exception's traceback without the worker's own frames at the top."""
     trace = error.__traceback__
-    while trace is not None and trace.tb_frame.f_code.co_filename.startswith(BETWEEN):
+    while trace is not None and trace.tb_frame.f_code.co_filename.startswith(WORKER_FRAME_PATHS):
         trace = trace.tb_next
     return trace or error.__traceback__

@@ -13,7 +13,7 @@ from typing import Final
 from django.urls import get_resolver
 from django.utils import autoreload
 
-from ..definitions.attempts.errors import chain_of
+from ..definitions.attempts.errors import error_chain
 
 #: Enough seconds to send an email, and few enough for the developer who is waiting.
 _RELOAD_TIMEOUT: Final = 2.0
@@ -50,7 +50,9 @@ def _find_failed_files() -> set[Path]:
         autoreload.raise_last_exception()
         _ = get_resolver().urlconf_module
     except Exception as error:
-        frames = (frame for cause in chain_of(error) for frame, _ in walk_tb(cause.__traceback__))
+        frames = (
+            frame for cause in error_chain(error) for frame, _ in walk_tb(cause.__traceback__)
+        )
         files = {Path(frame.f_code.co_filename) for frame in frames}
         return {file.resolve() for file in files if file.is_file()}
     return set()

@@ -20,7 +20,7 @@ from pydantic import BaseModel
 from django_pgjobs import Limit
 from django_pgjobs.definitions.arguments.attributes import to_data
 from django_pgjobs.definitions.arguments.codec import _ENCODERS, Typed
-from django_pgjobs.definitions.arguments.typed_text import text_of
+from django_pgjobs.definitions.arguments.typed_text import format_input_text
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations import UnfinishedFilter, cancel_matching, change_limit
 from django_pgjobs.testing import run_jobs
@@ -155,7 +155,7 @@ def test_an_argument_finds_its_job_and_no_other(declare, client_of, kind, seed):
         assert ids_of(ActiveJob.objects.of_job(call).filter(**lookups)) == [job.id], lookups
 
     client = client_of("view_limit", "change_limit")
-    text = str(value) if kind is float else text_of(to_data(value))
+    text = str(value) if kind is float else format_input_text(to_data(value))
     pause_and_run(client, {"arg-value": text})
 
     assert ids_of(ActiveJob.objects.all()) == [job.id]

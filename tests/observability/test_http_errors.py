@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from django_pgjobs.definitions.attempts.errors import fingerprint_of
+from django_pgjobs.definitions.attempts.errors import fingerprint_error
 from django_pgjobs.operations import mute_error, unmute_error
 from tests import factories
 from tests.observability.backlogs import problems_of, set_up_site
@@ -33,13 +33,15 @@ def error(name="ApiError", **attributes):
     ],
 )
 def test_the_status_code_extends_the_fingerprint(attributes, suffix):
-    assert fingerprint_of(error(**attributes)) == fingerprint_of(error()) + suffix
+    assert fingerprint_error(error(**attributes)) == fingerprint_error(error()) + suffix
 
 
 @pytest.mark.parametrize("name", ["S3Error", "ApiError"])
 def test_a_mute_covers_one_status_code_and_an_older_one_all(connection, name):
     set_up_site(connection)
-    bad_input, outage, stored = (fingerprint_of(error(name, status=n)) for n in (400, 401, None))
+    bad_input, outage, stored = (
+        fingerprint_error(error(name, status=n)) for n in (400, 401, None)
+    )
     for fingerprint in (bad_input, outage):
         factories.dead_job(fingerprint=fingerprint)
 
@@ -56,9 +58,11 @@ def test_a_mute_covers_one_status_code_and_an_older_one_all(connection, name):
 def test_a_mute_from_before_the_job_name_counted_still_applies(connection):
     set_up_site(connection)
     for status in (400, 401):
-        factories.dead_job(fingerprint=fingerprint_of(error("ApiError", status=status), "export"))
+        factories.dead_job(
+            fingerprint=fingerprint_error(error("ApiError", status=status), "export")
+        )
 
-    mute_error(fingerprint_of(error("ApiError", status=400)))
+    mute_error(fingerprint_error(error("ApiError", status=400)))
 
     assert ["401" in one.text for one in problems_of(connection)] == [True]
 
@@ -76,7 +80,7 @@ def test_released_mutes_of_a_class_with_digits_apply(
     connection, muted_class, muted_job, is_covered
 ):
     set_up_site(connection)
-    fingerprint = fingerprint_of(error("S3Error", status=400), "export")
+    fingerprint = fingerprint_error(error("S3Error", status=400), "export")
     factories.dead_job(fingerprint=fingerprint)
     # 0.7 hashed the class, and 0.9 the class with the job's name.
     variant = sha256(f"{__name__}.{muted_class}{muted_job}".encode()).hexdigest()[:6]

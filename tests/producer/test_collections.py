@@ -19,7 +19,7 @@ from django_pgjobs.administration.privacy.reencryption import reencrypt
 from django_pgjobs.definitions.arguments import encryption
 from django_pgjobs.definitions.arguments.payloads import decode_value, encode_result, encode_value
 from django_pgjobs.definitions.arguments.typed_text import read_argument
-from django_pgjobs.definitions.gates.keys import key_of
+from django_pgjobs.definitions.gates.keys import arguments_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge
 from django_pgjobs.models import ActiveJob, CronSchedule
@@ -71,7 +71,7 @@ def test_huge_tuples_are_refused_without_being_encoded():
 
 
 def key(value):
-    return key_of({"a": json.loads(encode_value(value, "a"))}, ["a"])
+    return arguments_key({"a": json.loads(encode_value(value, "a"))}, ["a"])
 
 
 def test_equal_values_have_equal_keys():

@@ -13,7 +13,7 @@ from ...definitions.arguments.payloads import decode_stored
 from ...definitions.arguments.signatures import annotation_of
 from ...definitions.arguments.typed_text import read_alternatives, read_json, read_value
 from ...definitions.definition import JobDefinition
-from ...definitions.gates.keys import encoded_argument, key_of
+from ...definitions.gates.keys import arguments_key, encoded_argument
 from ...definitions.gates.limits import Limit
 from ...definitions.registry import registry
 from ...exceptions import InvalidPayload, OperationError
@@ -64,7 +64,9 @@ def _read_for(job: JobDefinition, name: str, text: str) -> dict[str, Any]:
     else:
         values = read_alternatives(job.receiver_of(name), name, text)
     try:
-        return {key_of({name: encoded_argument(value, name)}, [name]): value for value in values}
+        return {
+            arguments_key({name: encoded_argument(value, name)}, [name]): value for value in values
+        }
     except InvalidPayload as error:
         raise ParseError("%(cause)s", cause=error) from None
 

@@ -11,10 +11,10 @@ from django import forms
 from django.http import QueryDict
 
 from ...definitions.arguments.encryption import upcast_arguments
-from ...definitions.arguments.files import files_of
+from ...definitions.arguments.files import referenced_files
 from ...definitions.arguments.inputs import reject_blind_edits
 from ...definitions.arguments.masking import REDACTED, mask_arguments
-from ...definitions.arguments.typed_text import read_argument, text_of
+from ...definitions.arguments.typed_text import format_input_text, read_argument
 from ...definitions.definition import JobDefinition
 from ...definitions.django_tasks import DjangoTaskDefinition
 from ...definitions.registry import registry
@@ -112,7 +112,7 @@ class CloneForm(ArgumentsForm):
 
     def __init__(self, job: BaseJob, data: QueryDict | None = None) -> None:
         self.job = job
-        self.in_files = files_of(job.payload).keys()
+        self.in_files = referenced_files(job.payload).keys()
         super().__init__(registry.load(job.job_name), _read_arguments(job), data)
 
     def _read_files(self) -> dict[str, Any]:
@@ -148,7 +148,7 @@ def _argument_field(
     name: str, original: dict[str, Any], signature: inspect.Signature
 ) -> forms.CharField:
     value = original.get(name)
-    text = "" if value is None else text_of(value)
+    text = "" if value is None else format_input_text(value)
     parameter = signature.parameters.get(name)
     has_default = parameter is not None and parameter.default is not inspect.Parameter.empty
     attrs = (

@@ -17,11 +17,11 @@ from ...administration.access.actors import display_message
 from ...celery.display import summarize, without_secrets
 from ...celery.messages import read_call
 from ...definitions.arguments.encryption import encrypted_names
-from ...definitions.arguments.files import files_of
+from ...definitions.arguments.files import referenced_files
 from ...definitions.arguments.masking import mask, mask_arguments, show_arguments
 from ...definitions.arguments.old_workers import unguard_payload
 from ...definitions.arguments.payloads import decode_stored
-from ...definitions.attempts.progress import progress_of
+from ...definitions.attempts.progress import decode_progress
 from ...exceptions import UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import completed_by
@@ -81,7 +81,7 @@ def preview(payload: Any, job_name: str = "") -> str:
     if not isinstance(payload, dict):
         return "…" if payload is None else str(mask(payload))[:_PREVIEW_LENGTH]
     payload = unguard_payload(payload)
-    hidden = encrypted_names(payload) | files_of(payload).keys()
+    hidden = encrypted_names(payload) | referenced_files(payload).keys()
     try:
         arguments = decode_stored(
             {name: None if name in hidden else value for name, value in payload.items()}
@@ -127,7 +127,7 @@ def progress_text(job: ActiveJob, *, shows_payloads: bool) -> str:
 
     The message can contain private data, but the numbers can't.
     """
-    progress = progress_of(job.progress)
+    progress = decode_progress(job.progress)
     if progress is None:
         return ""
     count = grouped(progress.current)
@@ -141,7 +141,7 @@ def progress_text(job: ActiveJob, *, shows_payloads: bool) -> str:
 
 def progress_bar(job: ActiveJob) -> SafeString:
     """Return a progress bar, or nothing if the total is unknown."""
-    progress = progress_of(job.progress)
+    progress = decode_progress(job.progress)
     if progress is None or progress.percent is None:
         return SafeString()
     return format_html(

@@ -17,10 +17,10 @@ from ...administration.operations.cloning import options_of_copy
 from ...celery.display import as_text, show_call
 from ...celery.messages import read_call, task_id_of
 from ...conf import get_connection, get_settings
-from ...definitions.arguments.code import code_of
+from ...definitions.arguments.code import format_enqueue_code
 from ...definitions.arguments.codec import Typed
 from ...definitions.arguments.encryption import stored_arguments
-from ...definitions.arguments.files import files_of
+from ...definitions.arguments.files import referenced_files
 from ...definitions.arguments.masking import mask, mask_arguments, show_arguments
 from ...definitions.arguments.payloads import decode_stored, unkept_reason
 from ...definitions.arguments.typed_text import display
@@ -399,7 +399,7 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     except (EncryptionKeyMissing, UndecodablePayload) as error:
         return context | {"undecodable": str(error), "arguments": []}
     definition = registry.load(job.job_name)
-    files = files_of(job.payload)
+    files = referenced_files(job.payload)
     masked = show_arguments(job.job_name, arguments)
     if context["task_id"]:
         call = read_call(arguments)
@@ -424,7 +424,7 @@ def _enqueue_code(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> s
     is_plain = Typed not in map(type, arguments.values()) and mask(options) == options
     if not is_plain or mask_arguments(job.job_name, arguments) != arguments:
         return None
-    return code_of(job.job_name, registry.load(job.job_name), arguments, **options)
+    return format_enqueue_code(job.job_name, registry.load(job.job_name), arguments, **options)
 
 
 def explain_missing_log(job: ActiveJob | CompletedJob, attempts: Sequence[JobAttempt]) -> str:

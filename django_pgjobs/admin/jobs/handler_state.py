@@ -8,7 +8,7 @@ from typing import Final
 
 from django.utils import timezone
 
-from ...definitions.attempts.inspections import Inspection, inspection_of
+from ...definitions.attempts.inspections import Inspection, read_inspection
 from ...models import ActiveJob
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
 
@@ -35,7 +35,7 @@ class HandlerState:
 
 def read_handler_state(job: ActiveJob) -> HandlerState | None:
     """Return the state of a running job's handler, or None if nobody has asked for it."""
-    inspection = inspection_of(job)
+    inspection = read_inspection(job)
     is_live = job.inspect_until is not None and job.inspect_until > timezone.now()
     if inspection is None and not is_live:
         return None

@@ -9,7 +9,7 @@ from typing import Final
 
 from ...celery.messages import task_id_of
 from ...definitions.attempts.errors import was_refused
-from ...definitions.attempts.progress import JobProgress, progress_of
+from ...definitions.attempts.progress import JobProgress, decode_progress
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import completed_by
@@ -108,7 +108,7 @@ def _running(
     job: ActiveJob, usual: UsualTime | None, now: datetime, *, shows_payloads: bool
 ) -> Headline:
     time = running_for(job, now)
-    progress = progress_of(job.progress)
+    progress = decode_progress(job.progress)
     text = _("Running for %(time)s.") % {"time": duration(time)}
     if progress and progress.percent is not None:
         values = {"time": duration(time), "percent": progress.percent}

@@ -10,7 +10,7 @@ from django.contrib.admin.widgets import AdminTextInputWidget
 from django.core.exceptions import ValidationError
 
 from ...definitions.schedules.dates import in_utc, read_date
-from ...definitions.schedules.timetables import zone_of
+from ...definitions.schedules.timetables import get_zone
 from ...exceptions import InvalidSchedule
 from ...parsing import ParseError, parse_date, parse_datetime
 
@@ -38,4 +38,4 @@ def _parse(text: str, timezone: str) -> date:
     try:
         return parse_date(text)
     except ParseError:
-        return parse_datetime(text, zone=zone_of(timezone))
+        return parse_datetime(text, zone=get_zone(timezone))

@@ -7,7 +7,7 @@ from typing import Final
 
 from django.utils.dates import WEEKDAYS
 
-from ...definitions.schedules.expressions import fields_of, read_expression
+from ...definitions.schedules.expressions import read_expression, split_cron_fields
 from ...definitions.schedules.fields import HOUR, MINUTE
 from ...definitions.schedules.intervals import read_interval
 from ...definitions.schedules.mistakes import even_step
@@ -26,7 +26,7 @@ def describe_cron(expression: str) -> str:
         return expression
     if interval := read_interval(normalized):
         return _every(interval.every)
-    return _describe_fields(fields_of(normalized)) or expression
+    return _describe_fields(split_cron_fields(normalized)) or expression
 
 
 def _describe_fields(fields: list[str]) -> str:

@@ -31,7 +31,7 @@ from ...definitions.arguments.payloads import decode_payload, decode_stored, enc
 from ...definitions.arguments.typed_text import read_arguments, read_json
 from ...definitions.definition import MAX_NAME_BYTES, JobDefinition
 from ...definitions.registry import registry
-from ...definitions.schedules.declaration import ScheduleOptions, expression_of, one_at_a_time
+from ...definitions.schedules.declaration import ScheduleOptions, one_at_a_time, stored_expression
 from ...definitions.schedules.intervals import read_interval
 from ...definitions.schedules.timetables import read_timing
 from ...definitions.tenancy.arguments import tenant_after_edit, tenant_of_arguments
@@ -260,7 +260,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         if interval and not interval.start_at and start and start != stored["start_at"]:
             first = start.astimezone(parse_time_zone(values["timezone"]))
             options = ScheduleOptions(every=interval.every, start_at=first)
-            values["cron_expression"] = expression_of(options)
+            values["cron_expression"] = stored_expression(options)
             dates = dates | {"start_at": None}
             changed.append("cron_expression")
         changed += [name for name in _DATES if dates[name] != stored[name]]

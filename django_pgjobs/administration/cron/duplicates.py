@@ -14,8 +14,8 @@ from ...conf import get_settings
 from ...definitions.arguments.payloads import decode_payload
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import registry
-from ...definitions.schedules.dates import ScheduleTimes, times_of
-from ...definitions.schedules.declaration import Schedule, expression_of
+from ...definitions.schedules.dates import ScheduleTimes, read_schedule_times
+from ...definitions.schedules.declaration import Schedule, stored_expression
 from ...definitions.schedules.intervals import read_interval
 from ...definitions.schedules.timetables import CronTimetable, Timetable, read_timetable
 
@@ -58,7 +58,9 @@ class Work:
         if (self.queue or self.definition.queue or default) != (options.queue or default):
             return False
         zone = options.timezone or settings.TIME_ZONE
-        times = times_of(expression_of(options), zone, options.start_at, options.end_at)
+        times = read_schedule_times(
+            stored_expression(options), zone, options.start_at, options.end_at
+        )
         timetable = read_timetable(self.expression, self.timezone)
         return self._is_within(times) and _has_same_times(timetable, times.timetable)
 

@@ -9,7 +9,7 @@ from typing import Final
 from django.conf import settings
 
 from ...conf import get_settings
-from ...definitions.schedules.declaration import Schedule, expression_of
+from ...definitions.schedules.declaration import Schedule, stored_expression
 from ...definitions.schedules.timetables import IntervalTimetable, read_timetable
 from ...exceptions import InvalidSchedule
 from ...policies import ON_TIME
@@ -48,7 +48,7 @@ def warn_of_passed_start(schedule: Schedule) -> None:
     now = datetime.now(UTC)
     if options.start_at is None:
         return
-    timetable = read_timetable(expression_of(options), options.timezone or settings.TIME_ZONE)
+    timetable = read_timetable(stored_expression(options), options.timezone or settings.TIME_ZONE)
     if isinstance(timetable, IntervalTimetable) and now - ON_TIME < timetable.first <= now:
         warnings.warn(
             f"The start_at of schedule {schedule.name!r} has just passed, so its first run is one "

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 from ...definitions.schedules.previews import UpcomingSlot, preview
-from ...definitions.schedules.timetables import zone_of
+from ...definitions.schedules.timetables import get_zone
 from ...exceptions import InvalidSchedule
 from ...models import CronSchedule
 
@@ -33,6 +33,6 @@ def list_upcoming(
 def local_dates(schedule: CronSchedule) -> list[datetime | None]:
     """Return a schedule's start and end in its time zone, or in UTC if that is invalid."""
     try:
-        return [date and date.astimezone(zone_of(schedule.timezone)) for date in schedule.dates]
+        return [date and date.astimezone(get_zone(schedule.timezone)) for date in schedule.dates]
     except InvalidSchedule:
         return [date and date.astimezone(UTC) for date in schedule.dates]

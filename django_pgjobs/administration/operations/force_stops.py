@@ -10,7 +10,7 @@ from typing import Any, Final
 from django.db import DatabaseError, transaction
 
 from ...conf import get_connection, get_settings
-from ...definitions.attempts.inspections import inspection_of
+from ...definitions.attempts.inspections import read_inspection
 from ...exceptions import LeaseLost, OperationError
 from ...models import ActiveJob
 from ...producer.gates.unblocking import cancel_superseded
@@ -141,7 +141,7 @@ def _restart(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
 
 
 def _end_attempt(job: Any, text: str, *, runs_hook: bool = True) -> None:
-    inspection = inspection_of(job)
+    inspection = read_inspection(job)
     settings = get_settings()
     ending = UnsuccessfulEnding(
         id=job.pk,

@@ -7,7 +7,7 @@ from time import monotonic, sleep
 from typing import Final
 
 from ...conf import get_connection
-from ...definitions.attempts.inspections import Inspection, inspection_of
+from ...definitions.attempts.inspections import Inspection, read_inspection
 from ...exceptions import OperationError
 from ...models import ActiveJob
 from ...shards import on_shard
@@ -74,7 +74,7 @@ def inspect_job(actor: Actor, job_id: int, *, timeout: timedelta = ANSWER_WITHIN
             )
         requested_at = start_inspection(actor, job_id, duration=timeout)
         while requested_at and (job := find_running(actor, job_id)):
-            inspection = inspection_of(job)
+            inspection = read_inspection(job)
             # Without USE_TZ, only the stored time is aware.
             if inspection and inspection.taken_at.timestamp() >= requested_at.timestamp():
                 return inspection

@@ -7,7 +7,7 @@ from typing import Final
 from django.db import connections, transaction
 
 from ...conf import get_connection, get_settings
-from ...definitions.attempts.errors import families_of
+from ...definitions.attempts.errors import fingerprint_families
 from ...store.monitoring.errors import mute_error, unmute_error
 from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
@@ -52,6 +52,6 @@ def unmute(actor: Actor, fingerprint: str, *, reason: str = "") -> None:
     alias = get_settings().database
     with transaction.atomic(using=alias):
         # A mute of the whole family would keep it muted.
-        for muted in families_of(fingerprint):
+        for muted in fingerprint_families(fingerprint):
             if unmute_error(connections[alias], muted):
                 record(actor, "unmute error", muted, reason=reason)

@@ -18,7 +18,7 @@ from ...definitions.declarations import apply_declaration
 from ...definitions.definition import JobDefinition, is_text
 from ...definitions.registry import registry
 from ...definitions.schedules.declaration import Schedule, ScheduleOptions, declared
-from ...definitions.schedules.slots import Defaults, firing_of
+from ...definitions.schedules.slots import Defaults, build_firing
 from ...definitions.schedules.tasks import schedule_options_of
 from ...definitions.tenancy.schedule_keys import keep_schedule_key
 from ...exceptions import (
@@ -131,7 +131,7 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
                 f"#{last_job_id}, is unfinished. Wait for that job or cancel it."
             )
         definition = registry.find(schedule.job_name)
-        firing = firing_of(
+        firing = build_firing(
             schedule.pk,
             schedule.name,
             None,

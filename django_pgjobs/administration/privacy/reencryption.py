@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from django.db import models
 
-from ...definitions.arguments.dict_order import order_in, order_of, with_order
+from ...definitions.arguments.dict_order import describe_key_order, order_in, with_order
 from ...definitions.arguments.encryption import (
     decrypt_for_search,
     encrypted_names,
@@ -20,7 +20,7 @@ from ...definitions.arguments.encryption import (
     ordered_payload,
     reencrypt_arguments,
 )
-from ...definitions.arguments.files import files_of, read_remaining_files, write_files
+from ...definitions.arguments.files import read_remaining_files, referenced_files, write_files
 from ...definitions.arguments.old_workers import unguard_payload, unguard_value
 from ...definitions.arguments.payloads import encode, is_erased, unkept_reason
 from ...definitions.attempts.encryption import (
@@ -316,7 +316,7 @@ def _columns(row: ActiveJob | CompletedJob | CronSchedule, payload: Any) -> dict
     """
     if isinstance(row, CronSchedule) or order_in(row.meta) is None:
         return {"payload": payload}
-    order = order_of(encode(payload), has_kwargs=True)
+    order = describe_key_order(encode(payload), has_kwargs=True)
     return {"payload": payload, "meta": with_order(row.meta, order)}
 
 
@@ -347,4 +347,4 @@ def _encrypted_payload(
         return dict(stored)
     encrypted = reencrypt_arguments(payload, names, job_name=row.job_name, tenant_id=row.tenant_id)
     # The reference to a lost file stays, so that the file can be restored.
-    return {**stored, **write_files(encrypted, files_of(stored).keys() & payload.keys())}
+    return {**stored, **write_files(encrypted, referenced_files(stored).keys() & payload.keys())}

@@ -57,7 +57,7 @@ def field_names(kind: Any) -> list[str]:
     return list(kind.model_fields) if is_model(kind) else [field.name for field in fields(kind)]
 
 
-def state_of(instance: Any) -> dict[str, Any]:
+def read_attributes(instance: Any) -> dict[str, Any]:
     """Return all attributes of an object by name, except its cached properties."""
     kind: type = type(instance)
     ignored = _cached_names(kind)
@@ -112,7 +112,7 @@ def stored_name(kind: Any, name: str) -> str:
     return alias if isinstance(alias, str) else name
 
 
-def inputs_of(instance: Any) -> dict[str, Any]:
+def constructor_inputs(instance: Any) -> dict[str, Any]:
     """Return the fields that an object is constructed from, by name."""
     kind = type(instance)
     if not is_model(kind):
@@ -161,7 +161,7 @@ def to_data(value: Any, leaf: Callable[[Any], Any] = lambda value: value) -> Any
     if has_fields(kind):
         # Not model_dump(): it is meant for output, and may rename, mask or drop fields.
         leaf = data_of_field if is_model(kind) else leaf
-        inputs = inputs_of(value).items()
+        inputs = constructor_inputs(value).items()
         data = {stored_name(kind, name): to_data(part, leaf) for name, part in inputs}
         return data["root"] if is_root_model(kind) else data
     if kind is dict:
@@ -233,8 +233,8 @@ def find_change(sent: Any, arrived: Any, seen: set[tuple[int, int]] | None = Non
 
 def _pair_parts(sent: Any, arrived: Any) -> Iterator[tuple[str, Any, Any]]:
     if has_fields(type(sent)):
-        first = state_of(sent)
-        second = state_of(arrived)
+        first = read_attributes(sent)
+        second = read_attributes(arrived)
         # The name of an extra field is data, like a dict's key.
         extra = (sent.model_extra or ()) if is_model(type(sent)) else ()
         for name in first | second:

@@ -12,18 +12,18 @@ from typing import Any, Literal, get_args, get_origin, get_type_hints
 from .attributes import (
     COLLECTIONS,
     Unhashables,
-    inputs_of,
+    constructor_inputs,
     is_model,
     is_root_model,
     stored_name,
     to_data,
 )
 from .catalogs import (
-    aliases_of,
-    catalog_of,
     classes_in,
+    field_aliases,
+    field_annotations,
+    get_catalog,
     has_type,
-    hints_of,
     is_typed_dict,
     is_union,
     item_types,
@@ -147,7 +147,7 @@ class LenientBuilder(Builder):
         former: FormerFields | None = None,
     ) -> None:
         super().__init__(former=former)
-        self._get_hints = cache(hints_of)
+        self._get_hints = cache(field_annotations)
         self._read = read
 
     def build(self, data: Any, annotation: Any) -> Any:  # noqa: PLR0911
@@ -164,7 +164,7 @@ class LenientBuilder(Builder):
             return self._build_union(data, annotation)
         if kind is dict and parts and isinstance(data, dict):
             return self._build_as(data, annotation)
-        if not catalog_of(annotation).has_objects:
+        if not get_catalog(annotation).has_objects:
             return self._read(data, annotation)
         return self._build_as(data, annotation)
 
@@ -183,7 +183,7 @@ class LenientBuilder(Builder):
         members = [part for part in get_args(annotation) if part is not type(None)]
         if len(members) == 1:
             return self.build(data, members[0])
-        classes = [member for member in members if catalog_of(member).has_objects]
+        classes = [member for member in members if get_catalog(member).has_objects]
         if not classes:
             return self._read(data, annotation)
         try:
@@ -263,7 +263,7 @@ def _unknown_keys(data: dict[str, Any], kind: Any) -> set[str]:
 def _aliases_in(data: dict[str, Any], kind: Any) -> dict[str, str]:
     """Map the keys that are aliases in a pydantic dataclass to the names of their fields."""
     declared = getattr(kind, "__pydantic_fields__", {})
-    return {key: name for name in declared for key in aliases_of(declared[name]) if key in data}
+    return {key: name for name in declared for key in field_aliases(declared[name]) if key in data}
 
 
 def _check_removed(
@@ -298,9 +298,9 @@ def _check_used(data: Any, built: Any, former: FormerFields | None) -> None:
 def _used_inputs(instance: Any) -> dict[str, Any]:
     kind = type(instance)
     if not is_model(kind):
-        return inputs_of(instance)
+        return constructor_inputs(instance)
     used = dict(instance.model_extra or {})
     for name, info in kind.model_fields.items():
         if name in instance.model_fields_set:
-            used |= dict.fromkeys([name, *aliases_of(info)], getattr(instance, name))
+            used |= dict.fromkeys([name, *field_aliases(info)], getattr(instance, name))
     return used

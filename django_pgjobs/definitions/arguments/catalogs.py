@@ -47,7 +47,7 @@ class Catalog:
     is_complete: bool = True
 
 
-def name_of(kind: Any) -> str:
+def qualified_name(kind: Any) -> str:
     return f"{kind.__module__}:{kind.__qualname__}"
 
 
@@ -100,7 +100,7 @@ def is_typed_dict(kind: Any) -> bool:
     return hasattr(kind, "__required_keys__")
 
 
-def hints_of(kind: Any) -> dict[str, Any]:
+def field_annotations(kind: Any) -> dict[str, Any]:
     """Return the annotations of a class's fields. A bad one doesn't spoil the others."""
     if is_model(kind):
         if not kind.__pydantic_complete__:
@@ -127,13 +127,13 @@ def _own_annotations(kind: type) -> dict[str, Any]:
     return inspect.get_annotations(kind)
 
 
-def aliases_of(info: Any) -> list[str]:
+def field_aliases(info: Any) -> list[str]:
     """Return the keys, other than its name, that a model's field is read from."""
     choices = getattr(info.validation_alias, "choices", [info.validation_alias])
     return [getattr(choice, "path", [choice])[0] for choice in choices if choice]
 
 
-def catalog_of(annotation: Any) -> Catalog:
+def get_catalog(annotation: Any) -> Catalog:
     roots = tuple(_types_in(annotation))
     catalog = _cached_catalog(roots)
     # A module that was still being imported may have defined the missing name since.
@@ -148,18 +148,18 @@ def _read_catalog(roots: tuple[Any, ...]) -> Catalog:
         if (kind := waiting.pop()) in seen:
             continue
         seen.add(kind)
-        catalog.classes[name_of(kind)] = kind
+        catalog.classes[qualified_name(kind)] = kind
         catalog.has_objects |= has_fields(kind) or isinstance(kind, EnumType)
         if not (has_fields(kind) or is_typed_dict(kind)):
             continue
-        hints = hints_of(kind)
+        hints = field_annotations(kind)
         names = field_names(kind) if has_fields(kind) else hints
         for name in names:
             types = list(_types_in(hints.get(name)))
             waiting += types
             catalog.names.add(name)
             if is_model(kind):
-                catalog.names.update(aliases_of(kind.model_fields[name]))
+                catalog.names.update(field_aliases(kind.model_fields[name]))
             catalog.problems += _field_problems(kind, name, types)
     catalog.is_complete = _Unresolved not in seen
     return catalog
@@ -191,9 +191,9 @@ def _types_in(annotation: Any) -> Iterator[Any]:
 def has_alternatives(annotation: Any) -> bool:
     """Return whether an annotation leads to a union of an object and anything but None."""
     annotations = [annotation]
-    for kind in catalog_of(annotation).classes.values():
+    for kind in get_catalog(annotation).classes.values():
         if has_fields(kind) or is_typed_dict(kind):
-            annotations += hints_of(kind).values()
+            annotations += field_annotations(kind).values()
     return any(_is_choice(part) for root in annotations for part in _parts_in(root, []))
 
 
@@ -201,7 +201,7 @@ def _is_choice(annotation: Any) -> bool:
     members = [part for part in get_args(annotation) if part is not NoneType]
     if not is_union(annotation) or len(members) == 1:
         return False
-    return any(map(has_fields, catalog_of(annotation).classes.values()))
+    return any(map(has_fields, get_catalog(annotation).classes.values()))
 
 
 def _field_problems(owner: Any, name: str, types: list[Any]) -> Iterator[str]:
@@ -232,11 +232,11 @@ def _can_store(kind: Any, owner: Any, name: str) -> bool:
     is_validated = any(name in validator.info.fields for validator in validators)
     origins = [get_origin(part) for part in get_args(info.annotation)]
     is_annotated = bool(info.metadata) or Annotated in origins
-    return is_validated or is_annotated or adapter_of(kind) is not None
+    return is_validated or is_annotated or get_type_adapter(kind) is not None
 
 
 @lru_cache(256)
-def adapter_of(kind: Any) -> Any:
+def get_type_adapter(kind: Any) -> Any:
     """Return pydantic's TypeAdapter for a class, or None if it has none or isn't installed."""
     with suppress(Exception):
         from pydantic import TypeAdapter  # noqa: PLC0415
@@ -247,7 +247,7 @@ def adapter_of(kind: Any) -> Any:
 
 def lacks_objects(value: Any, annotation: Any) -> bool:
     """Return whether a value has plain data where its annotation allows only an object."""
-    needs_object = value is not None and catalog_of(annotation).has_objects
+    needs_object = value is not None and get_catalog(annotation).has_objects
     return needs_object and not has_type(value, annotation)
 
 
@@ -263,7 +263,7 @@ def has_type(value: Any, annotation: Any) -> bool:  # noqa: PLR0911
     if kind is Any or not isinstance(kind, type) or getattr(kind, "_is_protocol", False):
         return True
     if is_typed_dict(kind):
-        hints = hints_of(kind)
+        hints = field_annotations(kind)
         return type(value) is dict and all(has_type(value[key], hints.get(key)) for key in value)
     accepted: Any = float | int if kind is float else kind
     if not isinstance(value, accepted):

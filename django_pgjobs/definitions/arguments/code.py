@@ -24,7 +24,7 @@ _IMPORTS: Final = {
 }
 
 
-def code_of(
+def format_enqueue_code(
     name: str,
     definition: JobDefinition | None,
     arguments: Mapping[str, Any],

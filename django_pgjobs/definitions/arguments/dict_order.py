@@ -26,7 +26,7 @@ from ...schema.job_meta import KEY_ORDER, read_entry
 _OBJECT: Final = re.compile(r'\{"(?!\$\w+":"[^"\\]*"\})')
 
 
-def order_of(payload: str, *, has_kwargs: bool) -> str | None:
+def describe_key_order(payload: str, *, has_kwargs: bool) -> str | None:
     """Return the entry for a payload from ``encode``, or None if jsonb keeps its order.
 
     The order of the arguments themselves counts only with ``has_kwargs``.

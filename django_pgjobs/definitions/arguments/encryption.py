@@ -24,7 +24,7 @@ from ...conf import get_settings
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ..registry import registry
 from .dict_order import order_in, restore_order
-from .files import FILE_MARK, files_of, read_files
+from .files import FILE_MARK, read_files, referenced_files
 from .old_workers import unguard_payload
 from .payloads import decode_payload, decode_stored, encode
 
@@ -168,7 +168,7 @@ def stored_arguments(row: PayloadRow, *, with_files: bool = True) -> dict[str, A
     payload = ordered_payload(row)
     if with_files:
         payload = read_files(payload)
-    elif files := files_of(payload):
+    elif files := referenced_files(payload):
         payload = {name: value for name, value in payload.items() if name not in files}
     arguments = decode_stored(
         decrypt_arguments(payload, job_name=row.job_name, tenant_id=row.tenant_id)

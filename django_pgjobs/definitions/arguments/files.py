@@ -104,7 +104,7 @@ def read_files(arguments: Any) -> Any:
 
 def read_remaining_files(arguments: Any) -> tuple[Any, list[str]]:
     """Like ``read_files``, but omit the arguments whose files are lost, and describe those."""
-    files = files_of(arguments)
+    files = referenced_files(arguments)
     remaining = dict(arguments) if files else arguments
     lost = []
     for name, file in files.items():
@@ -118,7 +118,7 @@ def read_remaining_files(arguments: Any) -> tuple[Any, list[str]]:
     return remaining, lost
 
 
-def files_of(arguments: Any) -> dict[str, PayloadFile]:
+def referenced_files(arguments: Any) -> dict[str, PayloadFile]:
     """Return the files that encoded arguments refer to, by argument name."""
     if not isinstance(arguments, Mapping):
         return {}

@@ -16,8 +16,15 @@ from dataclasses import is_dataclass
 from functools import cached_property
 from typing import Any
 
-from .attributes import COLLECTIONS, field_names, has_fields, inputs_of, is_model, stored_name
-from .catalogs import catalog_of, has_alternatives
+from .attributes import (
+    COLLECTIONS,
+    constructor_inputs,
+    field_names,
+    has_fields,
+    is_model,
+    stored_name,
+)
+from .catalogs import get_catalog, has_alternatives
 
 
 class FormerFields:
@@ -98,7 +105,7 @@ class FormerFields:
 
     @cached_property
     def _classes(self) -> list[Any]:
-        return list(catalog_of(self._annotation).classes.values())
+        return list(get_catalog(self._annotation).classes.values())
 
     @cached_property
     def _lost_classes(self) -> list[set[str]]:
@@ -136,7 +143,7 @@ def _allows_extras(kind: Any) -> bool:
 def _objects_in(value: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
     """Yield the models and dataclasses in a value, each with the fields that its data has."""
     if has_fields(type(value)):
-        inputs = inputs_of(value)
+        inputs = constructor_inputs(value)
         yield value, inputs
         value = inputs
     if type(value) in (dict, *COLLECTIONS):

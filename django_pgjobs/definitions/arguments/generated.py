@@ -22,11 +22,11 @@ from .attributes import (
     has_fields,
     is_model,
     is_root_model,
-    state_of,
+    read_attributes,
     to_data,
 )
 from .builders import by_name_option, input_fields
-from .catalogs import SCALARS, aliases_of, catalog_of, lacks_objects
+from .catalogs import SCALARS, field_aliases, get_catalog, lacks_objects
 from .codec import Typed, untagged
 from .inputs import Arguments, Receiver
 from .objects import edited, rebuild, report_inexact
@@ -77,7 +77,7 @@ def check_attempt(
         if not get_settings().exact_types:
             if field:
                 report_inexact(receiver, name, _IN_ATTEMPT.format(field=field))
-        elif field or (is_converted and catalog_of(annotation).has_objects):
+        elif field or (is_converted and get_catalog(annotation).has_objects):
             suspects.append(name)
     # Refuse a waiting job only if two builds differ, because a factory may just read a setting.
     copies = build_again() if suspects else {}
@@ -102,7 +102,7 @@ def _find_in_schema(schema: Any, arguments: Arguments) -> str | None:
 
 def _find_in_argument(receiver: Receiver, name: str, passed: Any) -> str | None:
     annotation = annotation_of(receiver, name)
-    if not catalog_of(annotation).has_objects:
+    if not get_catalog(annotation).has_objects:
         return None
     field = next(_find_defaults(passed, passed, set()), None)
     if field or not get_settings().exact_types:
@@ -141,9 +141,9 @@ def _find_defaults(value: Any, passed: Any, seen: set[int]) -> Iterator[str]:
 
 def _find_in_object(instance: Any, passed: Arguments, seen: set[int]) -> Iterator[str]:
     kind = type(instance)
-    state = state_of(instance)
+    state = read_attributes(instance)
     for name, info in input_fields(kind).items():
-        keys = [name, *aliases_of(info)] if is_model(kind) else [name]
+        keys = [name, *field_aliases(info)] if is_model(kind) else [name]
         sources = [passed[key] for key in keys if key in passed]
         # A dataclass doesn't remember which of its fields were passed.
         is_explicit = sources or (is_model(kind) and name in instance.model_fields_set)
@@ -179,5 +179,5 @@ def _has_factory(info: Any) -> bool:
 
 
 def _has_factories(annotation: Any) -> bool:
-    kinds = filter(has_fields, catalog_of(annotation).classes.values())
+    kinds = filter(has_fields, get_catalog(annotation).classes.values())
     return any(_has_factory(info) for kind in kinds for info in input_fields(kind).values())

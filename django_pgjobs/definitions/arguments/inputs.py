@@ -10,7 +10,7 @@ from typing import Any
 from ...conf import get_settings
 from ...exceptions import InvalidPayload, PayloadTooLarge
 from .attributes import is_model, is_plain, members_in, to_data
-from .catalogs import catalog_of, classes_in, lacks_objects
+from .catalogs import classes_in, get_catalog, lacks_objects
 from .codec import Typed, untagged
 from .objects import (
     edited,
@@ -114,7 +114,7 @@ def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> d
         annotation = annotation_of(receiver, name)
         former = typed.get(name) if name in stored else _find_renamed(value, removed)
         is_added = bool(typed) and name not in stored
-        if not catalog_of(annotation).has_objects:
+        if not get_catalog(annotation).has_objects:
             converted[name] = value
         elif not is_plain(Typed(value)) and not lacks_objects(value, annotation):
             # upcast has returned the object itself.

@@ -26,7 +26,7 @@ from ...conf import get_settings
 from ...exceptions import InvalidPayload
 from .attributes import ABSENT, find_change, is_equal, is_plain, members_in, to_data
 from .builders import Builder, LenientBuilder, Misfit, unknown_field
-from .catalogs import Catalog, catalog_of, classes_in, lacks_objects, name_of
+from .catalogs import Catalog, classes_in, get_catalog, lacks_objects, qualified_name
 from .codec import FINGERPRINT, MAX_DEPTH, Typed, from_json, to_json
 from .former_fields import FormerFields, fields_to_note
 from .patches import Comparison, adds_attributes, apply_patches, carry_patches, without_derived
@@ -77,7 +77,7 @@ def to_storable(
     reject_huge({name: value}, conf.max_stored_payload_bytes, "MAX_STORED_PAYLOAD_BYTES")
     if is_plain(value) and next(members_in(value), None) is None:
         return value
-    catalog = catalog_of(annotation_of(function, name))
+    catalog = get_catalog(annotation_of(function, name))
     if not catalog.has_objects or _stays_plain(function, name, value, catalog):
         return value
     if catalog.problems:
@@ -92,7 +92,7 @@ def to_storable(
 def _stays_plain(function: Callable[..., Any], name: str, value: Any, catalog: Catalog) -> bool:
     if not is_plain(value):
         return False
-    if not any(name_of(type(member)) in catalog.classes for member in members_in(value)):
+    if not any(qualified_name(type(member)) in catalog.classes for member in members_in(value)):
         return True
     if not get_settings().exact_types:
         warn_of_inexact(function, name, "arrives with a plain value in place of its enum member.")
@@ -161,7 +161,7 @@ def _build_copy(name: str, value: Any, stored: Any, annotation: Any) -> tuple[An
     except Exception as error:
         if lacks_objects(value, annotation):
             # The caller has passed the wrong type.
-            problem = _describe(error, catalog_of(annotation))
+            problem = _describe(error, get_catalog(annotation))
             raise _invalid(name, f"cannot be rebuilt: {problem}") from None
     return ABSENT, {}
 
@@ -271,7 +271,7 @@ def _rebuild_or_explain(
         try:
             return _rebuild(value, annotation, is_result=is_result)
         except Exception as error:
-            problem = explain(error, catalog_of(annotation))
+            problem = explain(error, get_catalog(annotation))
     # Outside the except block, so that no traceback has the original error.
     raise _invalid(name, f"cannot be rebuilt: {problem}")
 
@@ -279,7 +279,7 @@ def _rebuild_or_explain(
 def _rebuild(typed: Typed, annotation: Any, *, is_result: bool = False) -> Any:
     notes = typed.notes
     former = FormerFields(notes.get(_FIELDS), annotation) if is_result else None
-    if not notes or not (catalog := catalog_of(annotation)).has_objects:
+    if not notes or not (catalog := get_catalog(annotation)).has_objects:
         return Builder(former=former).build(typed.data, annotation)
     if _LOST in notes:
         raise Misfit(

@@ -18,17 +18,17 @@ from typing import Any, Final
 from ...conf import get_settings
 from .attributes import (
     ABSENT,
+    constructor_inputs,
     field_names,
     find_change,
     forget_caches,
     has_fields,
-    inputs_of,
     is_equal,
     is_model,
     is_plain,
     members_in,
+    read_attributes,
     set_attribute,
-    state_of,
     stored_name,
     to_data,
 )
@@ -96,15 +96,15 @@ class Comparison:
     def _compare_objects(self, sent: Any, built: Any, path: list[Any]) -> None:
         self._visited.add(id(sent))
         patch: Patch = {_OWN: {}, _DERIVED: {}, _REPLACED: []}
-        inputs = inputs_of(sent)
-        copies = state_of(built)
+        inputs = constructor_inputs(sent)
+        copies = read_attributes(built)
         for name, value in inputs.items():
             step = stored_name(type(sent), name)
             if not self.compare(value, copies.get(name, ABSENT), [*path, step]):
                 with suppress(Misfit, RecursionError):
                     patch[_OWN][name] = self._snapshots.take(value)
                     patch[_REPLACED].append(step)
-        for name, value in state_of(sent).items():
+        for name, value in read_attributes(sent).items():
             if name not in inputs and not self._only_inputs:
                 # What can't be stored is left to the constructor. The caller checks the result.
                 with suppress(Misfit, RecursionError):
@@ -139,7 +139,7 @@ class Comparison:
 def _parts_by_step(value: Any) -> dict[Any, Any]:
     """Return the parts of an object or of its data, by the steps of a path."""
     if has_fields(kind := type(value)):
-        return {stored_name(kind, name): part for name, part in state_of(value).items()}
+        return {stored_name(kind, name): part for name, part in read_attributes(value).items()}
     if isinstance(value, dict):
         # Not by position, because jsonb sorts keys.
         return {_path_step(key): part for key, part in value.items()}
@@ -178,7 +178,7 @@ def apply_patches(
             if _OWN in patch and not any(step in removed for step in patch[_AT]):
                 raise Misfit("an object with stored attributes is no longer there.")
             continue
-        state = state_of(instance)
+        state = read_attributes(instance)
         _restore_derived(instance, state, patch, snapshots)
         for name, snapshot in patch.get(_OWN, {}).items():
             if name in state or name not in removed:

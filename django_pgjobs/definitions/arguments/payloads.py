@@ -24,7 +24,7 @@ from typing import Any, Final
 
 from ...exceptions import InvalidPayload, PayloadTooLarge, UndecodablePayload
 from ...parsing import short_repr
-from .attributes import has_fields, inputs_of, is_root_model
+from .attributes import constructor_inputs, has_fields, is_root_model
 from .codec import MAX_DEPTH, UNKEPT, checked_text, from_json, split_tag, to_json
 from .dict_order import restore_order
 
@@ -108,7 +108,7 @@ def _measure(value: Any, max_bytes: int) -> int:
     while waiting:
         value, depth = waiting.pop()
         if type(value) not in _SMALL and not isinstance(value, _SIZED) and has_fields(type(value)):
-            value = value.root if is_root_model(type(value)) else inputs_of(value)
+            value = value.root if is_root_model(type(value)) else constructor_inputs(value)
         if isinstance(value, _SIZED):
             size += len(value) if isinstance(value, str) else 2 * len(value)
             if size > max_bytes + _FAR_TOO_LARGE:

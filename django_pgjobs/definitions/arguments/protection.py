@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Final
 
-from ..gates.keys import names_of
+from ..gates.keys import normalize_names
 
 if TYPE_CHECKING:
     from ..definition import JobDefinition
@@ -18,7 +18,7 @@ _KEYS: Final = (
 
 def encrypt_option(value: Any) -> Any:
     """Normalize the ``encrypt`` option to True, False, None, or a tuple of argument names."""
-    return value if value is None or isinstance(value, bool) else names_of(value)
+    return value if value is None or isinstance(value, bool) else normalize_names(value)
 
 
 def names_to_encrypt(job: JobDefinition, names: Iterable[str], *, by_default: bool) -> list[str]:

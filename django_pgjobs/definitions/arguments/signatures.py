@@ -68,7 +68,7 @@ def check_function(name: str, function: Callable[..., Any]) -> None:
         )
 
 
-def context_parameter_of(signature: inspect.Signature) -> str | None:
+def find_context_parameter(signature: inspect.Signature) -> str | None:
     """Return the name of the first parameter if it receives the JobContext."""
     first = next(iter(signature.parameters.values()), None)
     # The worker passes it by position.
@@ -101,7 +101,7 @@ def check_signature(name: str, signature: inspect.Signature) -> None:
             )
 
 
-def keywords_of(signature: inspect.Signature) -> tuple[str, ...] | None:
+def keyword_parameters(signature: inspect.Signature) -> tuple[str, ...] | None:
     """Return the parameter names if all of them can be passed by keyword."""
     by_name = {inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY}
     parameters = signature.parameters.values()
@@ -112,7 +112,7 @@ def keywords_of(signature: inspect.Signature) -> tuple[str, ...] | None:
     )
 
 
-def positionals_of(signature: inspect.Signature) -> tuple[str, ...] | None:
+def positional_parameters(signature: inspect.Signature) -> tuple[str, ...] | None:
     """Return the parameter names if all of them can be passed by position."""
     parameters = signature.parameters.values()
     return (

@@ -22,12 +22,12 @@ from .attributes import (
     is_model,
     is_plain,
     is_root_model,
+    read_attributes,
     set_attribute,
-    state_of,
     to_data,
 )
 from .builders import Misfit, unknown_field
-from .catalogs import SCALARS, Catalog, adapter_of, name_of
+from .catalogs import SCALARS, Catalog, get_type_adapter, qualified_name
 from .codec import to_json
 
 # No field has such a name, so a search by field can't match these keys.
@@ -77,14 +77,14 @@ class Snapshots:
             return {_CLASS: kind.__name__, _CONTENT: sorted(members, key=repr)}
         if not (has_fields(kind) or isinstance(value, Enum)):
             return self._take_scalar(value)
-        if self._classes.get(name_of(kind)) is not kind:
+        if self._classes.get(qualified_name(kind)) is not kind:
             raise Misfit(f"no annotation names the class {kind.__name__}.")
-        return {_CLASS: name_of(kind)} | self._take_state(value, shared)
+        return {_CLASS: qualified_name(kind)} | self._take_state(value, shared)
 
     def _take_state(self, instance: Any, shared: Container[int]) -> dict[str, Any]:
         if isinstance(instance, Enum):
             return {_CONTENT: to_data(instance)}
-        state = state_of(instance)
+        state = read_attributes(instance)
         names = field_names(type(instance))
         parts: dict[str, Any] = {
             _CONTENT: {name: state.pop(name) for name in names if name in state}
@@ -101,9 +101,9 @@ class Snapshots:
         for base in type(value).__mro__[:-1]:
             if base in (*SCALARS, dict, list):
                 break
-            is_known = name_of(base) in self._classes and adapter_of(base) is not None
+            is_known = qualified_name(base) in self._classes and get_type_adapter(base) is not None
             if is_known and is_plain(data := data_of_field(value)):
-                return {_CLASS: name_of(base), _CONTENT: data}
+                return {_CLASS: qualified_name(base), _CONTENT: data}
         if not is_plain(value):
             raise Misfit(f"its {type(value).__name__} cannot be stored.")
         return value
@@ -124,7 +124,7 @@ class Snapshots:
             return _restore_object(kind, parts)
         if isinstance(kind, EnumType) or parts[_CLASS] in _BUILT_IN:
             return kind(parts[_CONTENT])
-        return adapter_of(kind).validate_python(parts[_CONTENT])
+        return get_type_adapter(kind).validate_python(parts[_CONTENT])
 
     def _find_class(self, name: str) -> Any:
         if (kind := _BUILT_IN.get(name, self._classes.get(name))) is not None:
@@ -193,7 +193,7 @@ def fingerprint(value: Any) -> str:
     kind = type(value)
     parts: list[Any] = []
     if has_fields(kind):
-        state = state_of(value)
+        state = read_attributes(value)
         if not is_model(kind):
             state = {field.name: state.get(field.name) for field in fields(kind) if field.compare}
         parts = [kind.__qualname__, fingerprint(state)]

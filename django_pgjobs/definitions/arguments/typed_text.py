@@ -49,7 +49,7 @@ def _keep_digits(text: str) -> float:
     return number if 0 < abs(number) < math.inf or "e" not in text.lower() else float(text)
 
 
-def text_of(value: Any) -> str:
+def format_input_text(value: Any) -> str:
     """Format a value as a user would type it."""
     value = untagged(value)
     if isinstance(value, str):
@@ -62,8 +62,8 @@ def text_of(value: Any) -> str:
 
 
 def display(value: Any) -> str:
-    """Like ``text_of``, for reading only: tuples, sets and integer keys appear as in Python."""
-    text = text_of(value)
+    """Like ``format_input_text``, for reading only: tuples, sets and integer keys appear as in Python."""
+    text = format_input_text(value)
     return repr(value) if not isinstance(value, str) and needs_guard(text) else text
 
 
@@ -82,7 +82,7 @@ def read_argument(function: Callable[..., Any], name: str, text: str, current: A
             value = _read(
                 text, [option for option in options if option not in {str, types.NoneType}]
             )
-            if text_of(value) == text:
+            if format_input_text(value) == text:
                 return value
     return _read(text, options)
 
@@ -111,7 +111,7 @@ def read_alternatives(function: Callable[..., Any], name: str, text: str) -> lis
     for option in options:
         with suppress(ParseError, InvalidPayload):
             value = _read(text, [option])
-            if option is UUID or text_of(value) == text:
+            if option is UUID or format_input_text(value) == text:
                 values.append(value)
     return values
 
@@ -220,7 +220,7 @@ def _choose(value: Any, choices: tuple[Any, ...]) -> Any:
 
 
 def _decode(text: str) -> Any:
-    """Read JSON, including the type tags that ``text_of`` writes."""
+    """Read JSON, including the type tags that ``format_input_text`` writes."""
     value = read_json(text)
     with suppress(UndecodablePayload):
         return decode_stored(value)

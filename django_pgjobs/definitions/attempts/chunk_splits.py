@@ -46,13 +46,13 @@ class Split:
         return json.dumps(asdict(self))
 
 
-def split_of(meta: str | None) -> Split | None:
+def read_split(meta: str | None) -> Split | None:
     """Return the split that a job's meta records, if any."""
     stored = read_entry(meta, SPLIT)
     return Split(stored["part"], stored["samples"], stored.get("verdict")) if stored else None
 
 
-def best_of(verdicts: Collection[str]) -> Verdict:
+def best_verdict(verdicts: Collection[str]) -> Verdict:
     """Return the verdict on a chunk: the best of the verdicts on its samples."""
     return next(verdict for verdict in Verdict if verdict in verdicts)
 

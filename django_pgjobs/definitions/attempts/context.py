@@ -24,21 +24,21 @@ from ...schema.job_meta import BATCH, DATA, PREDECESSOR, parse_meta, read_entry,
 from ...shards import on_shard
 from ...store.gates.dependencies import EndedParent
 from ..arguments.payloads import decode_stored
-from ..schedules.slots import ScheduledSlot, slot_of
+from ..schedules.slots import ScheduledSlot, read_scheduled_slot
 from ..steps.journal import Journal
 from ..steps.methods import BaseJobContext
 from ..steps.values import name_problem
 from ..tenancy.keys import key_in, key_of_tenant
-from .cursors import cursor_of, move_cursor
+from .cursors import load_cursor, move_cursor
 from .encryption import LOG, encrypts
 from .logs import AttemptLog
 from .output import Output, OutputSink
 from .persistence import outlast_outage
 from .progress import Progress
 from .reruns import RerunState
-from .results import parents_of
+from .results import load_parents
 from .timeouts import NO_EXTENSION, TimeoutExtension, uninterruptible
-from .uids import uid_of
+from .uids import derive_uid
 from .writing import BaseWriter
 
 
@@ -202,7 +202,7 @@ class JobContext(BaseWriter, BaseJobContext):
         Send it to an external system as the idempotency key. If the job makes several calls, add
         a name to each, as in ``f"{context.uid}:refund"``. A redrive, a move and a rename keep it.
         """
-        return uid_of(self.id, self._created_us, self._meta)
+        return derive_uid(self.id, self._created_us, self._meta)
 
     @property
     def tenant(self) -> TenantKey | None:
@@ -228,7 +228,7 @@ class JobContext(BaseWriter, BaseJobContext):
             LeaseLost: This attempt lost its lease. Another attempt is running or has run the job.
         """
         with on_shard(self.database):
-            return outlast_outage(self, lambda: cursor_of(self.id, self._fence_token))
+            return outlast_outage(self, lambda: load_cursor(self.id, self._fence_token))
 
     def save_cursor(self, value: Any) -> None:
         """Save a checkpoint from which a later attempt can resume.
@@ -261,7 +261,7 @@ class JobContext(BaseWriter, BaseJobContext):
     @property
     def slot(self) -> ScheduledSlot | None:
         """The scheduled time for which a cron schedule enqueued the job; None for other jobs."""
-        return slot_of(
+        return read_scheduled_slot(
             self._meta, tenant_id=self.tenant_id, shard=self._shard, created_us=self._created_us
         )
 
@@ -281,7 +281,7 @@ class JobContext(BaseWriter, BaseJobContext):
             LookupError: One of the jobs was redriven and hasn't finished, or has been deleted.
         """
         with on_shard(self.database):
-            return parents_of(self.id, read_entry(self._meta, PREDECESSOR))
+            return load_parents(self.id, read_entry(self._meta, PREDECESSOR))
 
     async def aparents(self) -> list[EndedParent]:
         """Async version of ``parents``."""

@@ -15,7 +15,7 @@ from .encryption import CURSOR, has_first_key
 MAX_CURSOR_BYTES: Final = 1024 * 1024
 
 
-def cursor_of(job_id: int, fence_token: int) -> Any:
+def load_cursor(job_id: int, fence_token: int) -> Any:
     """Return a job's cursor, or None if it has not been saved yet.
 
     Raises:

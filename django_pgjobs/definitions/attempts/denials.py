@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from .errors import class_path, message_of
+from .errors import class_path, error_message_text
 
 # libpq has no SQLSTATE for a failure to connect. These are the words of PostgreSQL and PgBouncer.
 _FULL: Final = re.compile("too many (clients|connections)|connection slots|no more connections")
@@ -39,9 +39,9 @@ DENIALS: Final[dict[str, type[Exception]]] = {
 }
 
 
-def denial_of(error: BaseException) -> type[Exception]:
+def classify_denial(error: BaseException) -> type[Exception]:
     """Return the cause of an error that was raised while connecting."""
-    message = message_of(error)
+    message = error_message_text(error)
     if _FULL.search(message):
         return TooManyConnections
     return PasswordRejected if _REJECTED.search(message) else ConnectionFailed

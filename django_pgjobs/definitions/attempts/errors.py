@@ -29,7 +29,7 @@ NEEDS_NEWER_CODE: Final = "3b4f131a26c2a433"
 PACKAGE_FOLDER: Final = f"{Path(__file__).parents[2]}{os.sep}"
 
 #: Paths of the frames between a worker and its handler. These vary by pool and by release.
-BETWEEN: Final = tuple(
+WORKER_FRAME_PATHS: Final = tuple(
     os.path.join(path, "")
     for path in (
         PACKAGE_FOLDER,
@@ -68,7 +68,7 @@ def class_path(error: BaseException) -> str:
     return storable(f"{kind.__module__}.{kind.__qualname__}", 255)
 
 
-def chain_of(error: BaseException) -> Iterator[BaseException]:
+def error_chain(error: BaseException) -> Iterator[BaseException]:
     """Yield an error, the errors that led to it, and the members of their groups."""
     pending: list[BaseException | None] = [error]
     seen = set()
@@ -81,7 +81,7 @@ def chain_of(error: BaseException) -> Iterator[BaseException]:
                 pending += current.exceptions
 
 
-def message_of(error: BaseException) -> str:
+def error_message_text(error: BaseException) -> str:
     """Return an exception's message, even if its ``str()`` raises."""
     try:
         # str() may return a subclass of str. Convert it to a plain one.
@@ -91,7 +91,7 @@ def message_of(error: BaseException) -> str:
     return storable(text, MAX_MESSAGE)
 
 
-def traceback_of(error: BaseException) -> str:
+def format_traceback(error: BaseException) -> str:
     """Return an exception's traceback, without the values of local variables."""
     try:
         text = "".join(traceback.format_exception(error))
@@ -101,7 +101,7 @@ def traceback_of(error: BaseException) -> str:
     return storable(text, MAX_TRACEBACK)
 
 
-def fingerprint_of(error: BaseException, job_name: str = "") -> str:
+def fingerprint_error(error: BaseException, job_name: str = "") -> str:
     """Return a hex hash that groups similar errors.
 
     It covers the exception class and the sequence of functions in the traceback. It ignores line
@@ -114,7 +114,7 @@ def fingerprint_of(error: BaseException, job_name: str = "") -> str:
     """
     all_frames = traceback.extract_tb(error.__traceback__)
     frames = [
-        frame for frame in all_frames if not frame.filename.startswith(BETWEEN)
+        frame for frame in all_frames if not frame.filename.startswith(WORKER_FRAME_PATHS)
     ] or all_frames
     locations = (f"{frame.filename.rpartition('/')[2]}:{frame.name}" for frame in frames)
     path = [location for location, _ in itertools.groupby(locations)]
@@ -132,7 +132,7 @@ def group_under(error: BaseException, stem: str) -> None:
     vars(error)[_STEM] = stem
 
 
-def fingerprint_of_refusal(error_class: str, job_name: str) -> str:
+def fingerprint_refusal(error_class: str, job_name: str) -> str:
     """Return the fingerprint of an attempt that a worker requeued because it couldn't run it."""
     return NEEDS_NEWER_CODE + _hash(error_class + job_name)[:_VARIANT_DIGITS]
 
@@ -144,7 +144,7 @@ def was_refused(fingerprint: str | None) -> bool:
 
 def _find_http_status(error: BaseException) -> str:
     """Return the HTTP status code of an error, or of one that led to it; empty if none has one."""
-    for cause, read in itertools.product(chain_of(error), _STATUS_READERS):
+    for cause, read in itertools.product(error_chain(error), _STATUS_READERS):
         # The attribute may be missing, or a property that raises anything.
         with suppress(Exception):
             if isinstance(status := read(cause), int) and status in _UNSUCCESSFUL:
@@ -158,7 +158,7 @@ def http_status_in(fingerprint: str) -> str:
     return match[1] if match else ""
 
 
-def families_of(fingerprint: str) -> list[str]:
+def fingerprint_families(fingerprint: str) -> list[str]:
     """Return a fingerprint, and then the broader ones that older releases gave its error."""
     status = http_status_in(fingerprint)
     stem = fingerprint[:_DIGITS]

@@ -18,7 +18,7 @@ _MARK: Final = "_pgjobs_fault"
 _ATTEMPTS_AT_MOST: Final = 1_000
 
 
-def fault_of(error: BaseException) -> Fault | None:
+def find_fault(error: BaseException) -> Fault | None:
     """Return what an error was blamed on, if anything."""
     if isinstance(error, EventRefused) and not error.is_outage:
         return Fault.EVENT
@@ -47,7 +47,7 @@ def extended_attempts(error: BaseException, *, max_attempts: int) -> int | None:
     wouldn't report them, so each adds an attempt. The event keeps all the attempts that it had
     left, because an outage during the wait can cost a few.
     """
-    awaits_fix = fault_of(error) in {Fault.SETUP, Fault.TOPIC}
+    awaits_fix = find_fault(error) in {Fault.SETUP, Fault.TOPIC}
     if awaits_fix and 1 < max_attempts < _ATTEMPTS_AT_MOST:
         return max_attempts + 1
     return None

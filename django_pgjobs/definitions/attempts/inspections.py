@@ -45,7 +45,7 @@ def encode_inspection(
     return encrypt_arguments(values, [_LOG], job_name=job_name, tenant_id=tenant_id)
 
 
-def inspection_of(job: ActiveJob) -> Inspection | None:
+def read_inspection(job: ActiveJob) -> Inspection | None:
     """Return the latest inspection of the attempt that is running, if there is one."""
     stored = job.inspection
     if stored is None or stored["fence_token"] != job.fence_token:

@@ -38,7 +38,7 @@ class JobProgress:
         return percent_of(self.current, self.total)
 
 
-def progress_of(stored: Mapping[str, Any] | None) -> JobProgress | None:
+def decode_progress(stored: Mapping[str, Any] | None) -> JobProgress | None:
     """Return the progress that is stored with a job."""
     return None if stored is None else JobProgress(**stored)
 
@@ -81,7 +81,7 @@ class Progress:
         """
         current = _number(current)
         total = None if total is None else _number(total)
-        message = message if type(message) is str else text_of(message, "A progress message")
+        message = message if type(message) is str else evaluate_text(message, "A progress message")
         if current != self._latest[0]:
             self._moved_at = monotonic()
         previous = self._latest
@@ -114,7 +114,7 @@ def _number(value: Any) -> float:
     return number
 
 
-def text_of(value: object, subject: str) -> str:
+def evaluate_text(value: object, subject: str) -> str:
     """Evaluate lazy text now, because the worker's threads don't have the job's language."""
     text = plain_label(value)
     if not isinstance(text, str):

@@ -11,7 +11,7 @@ from typing import Final
 from django.conf import settings
 
 from ...exceptions import InvalidPayload
-from .errors import message_of
+from .errors import error_message_text
 
 _UNBUILT: Final = "The stored arguments don't fit their annotations."
 
@@ -20,7 +20,11 @@ _START_IN_0_9: Final = "The argument "
 
 def describe_unbuilt(error: BaseException) -> str:
     """Return the message to store for arguments that could not be rebuilt."""
-    return f"{_UNBUILT} {message_of(error)}" if isinstance(error, InvalidPayload) else _UNBUILT
+    return (
+        f"{_UNBUILT} {error_message_text(error)}"
+        if isinstance(error, InvalidPayload)
+        else _UNBUILT
+    )
 
 
 def with_restart_advice(problem: str) -> str:

@@ -156,7 +156,7 @@ def decode_parent(
     return EndedParent(job_id, name, status, result, error)
 
 
-def parents_of(job_id: int, predecessor: str | None = None) -> list[EndedParent]:
+def load_parents(job_id: int, predecessor: str | None = None) -> list[EndedParent]:
     """Return the outcomes of the jobs that this job waited for, ordered by id.
 
     The ``predecessor`` in its meta is left out, because the enqueue didn't ask to wait for that.

@@ -12,7 +12,7 @@ from contextlib import suppress
 from time import sleep
 from typing import TYPE_CHECKING, Final
 
-from .errors import chain_of
+from .errors import error_chain
 from .free_retries import SHUTDOWN, count_retry
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ def signal_codes(context: JobContext, error: BaseException) -> set[int]:
     codes = {code for read in exit_code_readers for code in read(context)}
     # Inspecting an exception runs the project's code.
     with suppress(Exception):
-        for cause in chain_of(error):
+        for cause in error_chain(error):
             cause_codes = (getattr(cause, name, None) for name in ("returncode", "exit_code"))
             codes.update(code for code in cause_codes if type(code) is int)
             if isinstance(cause, BrokenExecutor):

@@ -13,7 +13,7 @@ from ..arguments.masking import mask_text
 from ..registry import registry
 from ..steps.values import is_encrypted
 from .context import JobContext
-from .errors import MAX_MESSAGE, MAX_TRACEBACK, chain_of, message_of, storable
+from .errors import MAX_MESSAGE, MAX_TRACEBACK, error_chain, error_message_text, storable
 
 #: How much of the end of stderr is kept. More is masked first, so that the cut exposes no secret.
 _KEPT_CHARACTERS: Final = 2_000
@@ -35,7 +35,7 @@ def message_without_arguments(error: BaseException) -> str:
                 f"Command '{error.cmd}'", f"Command '{_program_name(error.cmd)}'"
             )
             return storable(text, MAX_MESSAGE)
-    return message_of(error)
+    return error_message_text(error)
 
 
 def _program_name(command: Any) -> str:
@@ -65,7 +65,7 @@ def _has_private_arguments(context: JobContext) -> bool:
 
 
 def _find_stderr(error: BaseException) -> str:
-    for cause in chain_of(error):
+    for cause in error_chain(error):
         if isinstance(cause, CalledProcessError | TimeoutExpired):
             stderr = getattr(cause, "stderr", None)
             if isinstance(stderr, bytes | bytearray):

@@ -24,7 +24,7 @@ from django.db import connections, transaction
 from ...conf import get_settings
 from ...exceptions import InvalidPayload, PayloadTooLarge
 from ..arguments.attributes import has_fields
-from ..arguments.catalogs import catalog_of
+from ..arguments.catalogs import get_catalog
 from ..arguments.codec import PAIRS, TYPED, UNKEPT, Typed, split_tag, to_json
 from ..arguments.objects import classes_in, rebuild, rebuild_members, to_storable, with_fields
 from ..arguments.old_workers import unguard_result
@@ -40,7 +40,7 @@ _NOTES: Final = "$notes"
 
 def returned_classes(handler: Handler) -> list[Any]:
     """Return the models, dataclasses and enums that a handler's return annotation leads to."""
-    kinds = catalog_of(annotation_of(_result_receiver(handler), _NAME)).classes.values()
+    kinds = get_catalog(annotation_of(_result_receiver(handler), _NAME)).classes.values()
     return [kind for kind in kinds if has_fields(kind) or isinstance(kind, EnumType)]
 
 

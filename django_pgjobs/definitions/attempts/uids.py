@@ -16,12 +16,12 @@ from ...schema.job_meta import UID, read_entry
 _NAMESPACE: Final = UUID("6f1f3c0e-52b7-4d0a-9c35-8a7e41d2b690")
 
 
-def uid_of(job_id: int, created_us: int, meta: str | None = None) -> str:
-    """Return the uid of a job. For ``created_us``, see ``microseconds_of``."""
+def derive_uid(job_id: int, created_us: int, meta: str | None = None) -> str:
+    """Return the uid of a job. For ``created_us``, see ``epoch_microseconds``."""
     pinned: str | None = read_entry(meta, UID)
     return pinned or str(uuid5(_NAMESPACE, f"{job_id} {created_us}"))
 
 
-def microseconds_of(created_at: datetime) -> int:
+def epoch_microseconds(created_at: datetime) -> int:
     """Return the microseconds since 1970, as a claim does."""
     return (created_at.astimezone(UTC) - datetime(1970, 1, 1, tzinfo=UTC)) // timedelta.resolution

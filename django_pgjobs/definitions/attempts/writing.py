@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ..steps.journal import Journal
 from .output import START, Output, Section
-from .progress import text_of
+from .progress import evaluate_text
 from .timeouts import TimeoutExtension
 
 
@@ -36,7 +36,7 @@ class BaseWriter:
         Raises:
             TypeError: The text is not a string.
         """
-        text = text if type(text) is str else text_of(text, "Output")
+        text = text if type(text) is str else evaluate_text(text, "Output")
         self._timeout_extension.note_progress()
         if (section := self._section()) and (output := self._open_output()):
             output.write(section, text)

@@ -38,14 +38,14 @@ _ID: Final = re.compile("0|[1-9][0-9]{0,18}")
 _TENANT_PREFIX: Final = re.compile("tenant (-?[0-9]{1,19})(?:,|$)")
 
 
-def names_of(value: Any) -> Any:
+def normalize_names(value: Any) -> Any:
     """Normalize one argument name or an iterable of them to a tuple."""
     if isinstance(value, str):
         return (value,)
     return tuple(value) if isinstance(value, Iterable) else value
 
 
-def key_of(arguments: Mapping[str, Any], names: Sequence[str]) -> str:
+def arguments_key(arguments: Mapping[str, Any], names: Sequence[str]) -> str:
     """Return a key that is the same exactly when the named arguments are equal."""
     return shortened(",".join(_ENCODER.encode(canonical(arguments[name])) for name in names))
 
@@ -118,8 +118,8 @@ def decoded(encoded: Any) -> Any:
 
 
 def named_key(arguments: Mapping[str, Any], names: Sequence[str]) -> str:
-    """Like ``key_of``, but include the names, so that account 7 differs from customer 7."""
-    return shortened(f"{','.join(names)}={key_of(arguments, names)}")
+    """Like ``arguments_key``, but include the names, so that account 7 differs from customer 7."""
+    return shortened(f"{','.join(names)}={arguments_key(arguments, names)}")
 
 
 def shared_key(
@@ -130,7 +130,7 @@ def shared_key(
     Pass ``tenant_id`` only if each tenant has its own limit or breaker.
     """
     parts = [] if tenant_id is None else [f"tenant {tenant_id}"]
-    return ",".join(parts + ([key_of(arguments, names)] if names else []))
+    return ",".join(parts + ([arguments_key(arguments, names)] if names else []))
 
 
 def split_key(key: str) -> tuple[int | None, str]:
@@ -178,5 +178,5 @@ def encoded_defaults(signature: inspect.Signature, names: Iterable[str]) -> dict
 
 
 def encoded_argument(value: Any, name: str) -> Any:
-    """Encode a value for ``key_of``, or raise InvalidPayload."""
+    """Encode a value for ``arguments_key``, or raise InvalidPayload."""
     return json.loads(encode_value(Typed(to_data(value)), name))[TYPED]

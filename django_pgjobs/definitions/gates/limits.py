@@ -13,7 +13,7 @@ from ...exceptions import InvalidHandler
 from ...parsing import make_plain, short_repr
 from ...schema.gate_names import LIMIT
 from ...store.gates.admission import DeclaredLimit
-from .keys import decoded, names_of, shared_key
+from .keys import decoded, normalize_names, shared_key
 
 _MAX_INTEGER: Final = 2**31 - 1
 _MAX_NAME_LENGTH: Final = 255
@@ -67,7 +67,7 @@ class Limit:
 
     def __post_init__(self) -> None:
         make_plain(self)
-        object.__setattr__(self, "by", names_of(self.by))
+        object.__setattr__(self, "by", normalize_names(self.by))
         if problem := next(_problems(self), None):
             raise InvalidHandler(f"Invalid limit {self.name!r}: {problem}")
         value = self.at_a_time if self.concurrency == self._original else self.concurrency
@@ -112,7 +112,7 @@ class Limit:
 Limit.__setstate__ = Limit._restore  # type: ignore[attr-defined]  # noqa: SLF001
 
 
-def limits_of(limits: Any, at_a_time: Any, job_name: str) -> Any:
+def normalize_limits(limits: Any, at_a_time: Any, job_name: str) -> Any:
     """Return a job's limits as a tuple. ``at_a_time`` adds a limit named after the job."""
     if isinstance(limits, Iterable):
         limits = tuple(limits)

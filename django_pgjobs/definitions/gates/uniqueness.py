@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from ...conf import LONGEST_DURATION
 from ...parsing import short_repr
 from ...store.enqueue import KeyPolicy
-from .keys import names_of
+from .keys import normalize_names
 
 if TYPE_CHECKING:
     from ..definition import JobDefinition
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
 def unique_names(unique_by: Any, signature: inspect.Signature) -> Any:
     """Return the names of the arguments that identify a duplicate. Defaults to all of them."""
     if unique_by is not None:
-        return names_of(unique_by)
+        return normalize_names(unique_by)
     parameters = signature.parameters.values()
     if any(parameter.kind is inspect.Parameter.VAR_KEYWORD for parameter in parameters):
         return None
     return tuple(signature.parameters)
 
 
-def policy_of(options: JobDefinition) -> KeyPolicy | None:
+def build_key_policy(options: JobDefinition) -> KeyPolicy | None:
     """Return a job's key policy, or None for the default: unique while unfinished."""
     if options.debounce is not None:
         return KeyPolicy(

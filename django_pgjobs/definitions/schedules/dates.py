@@ -17,7 +17,7 @@ from ...parsing.datetimes import parse_absolute_time
 from ...translation import gettext as _
 from .fields import CronError
 from .intervals import START_YEARS, read_start
-from .timetables import Slot, Timetable, instant_of, read_timetable, zone_of
+from .timetables import Slot, Timetable, get_zone, read_timetable, wall_time_to_utc
 
 _MICROSECOND: Final = timedelta(microseconds=1)
 _END_OF_DAY: Final = time(23, 59, 59)
@@ -51,7 +51,7 @@ class ScheduleTimes:
         return after if self.start_at is None else max(after, self.start_at - _MICROSECOND)
 
 
-def times_of(
+def read_schedule_times(
     expression: str,
     timezone: str | tzinfo,
     start_at: datetime | None = None,
@@ -70,7 +70,7 @@ def in_utc(value: datetime | None, timezone: str | tzinfo) -> datetime | None:
     """Convert a date to UTC. A naive one is in ``timezone``."""
     if value is None:
         return None
-    return value.astimezone(UTC) if value.tzinfo else instant_of(value, zone_of(timezone))
+    return value.astimezone(UTC) if value.tzinfo else wall_time_to_utc(value, get_zone(timezone))
 
 
 def read_date(name: str, value: object, timezone: str | None) -> datetime | None:
@@ -105,7 +105,7 @@ def _parse(name: str, text: str, timezone: str | None) -> date:
         return parsed if ":" in text else parsed.date()
     try:
         # A relative time would move with each deploy, so a schedule might never start or end.
-        return parse_absolute_time(text, zone_of(timezone or settings.TIME_ZONE))
+        return parse_absolute_time(text, get_zone(timezone or settings.TIME_ZONE))
     except ParseError as error:
         raise InvalidSchedule(
             f"{name} must be an absolute time such as 2027-01-04 09:00: {error}"

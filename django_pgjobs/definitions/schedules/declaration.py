@@ -23,7 +23,7 @@ from ..tenancy.arguments import tenant_of_arguments
 from .dates import in_utc, read_date
 from .fields import CronError
 from .intervals import Interval
-from .timetables import read_timing, zone_of
+from .timetables import get_zone, read_timing
 
 MAX_NAME_BYTES: Final = 255
 MOST_CAUGHT_UP: Final = 1_000
@@ -95,7 +95,7 @@ class ScheduleOptions:
         zone = self.timezone if self.cron is None else read_timing(self.cron, self.timezone)[1]
         for name in ("start_at", "end_at"):
             object.__setattr__(self, name, read_date(name, getattr(self, name), zone))
-        expression, timezone = read_timing(expression_of(self), self.timezone)
+        expression, timezone = read_timing(stored_expression(self), self.timezone)
         object.__setattr__(self, "timezone", timezone)
         if self.cron is not None:
             object.__setattr__(self, "cron", expression)
@@ -113,7 +113,7 @@ def one_at_a_time(*, declares_overlap: bool) -> bool | None:
     return True if get_settings().strict_schedules and not declares_overlap else None
 
 
-def expression_of(options: ScheduleOptions) -> str:
+def stored_expression(options: ScheduleOptions) -> str:
     """Return the text that is stored for ``cron`` or ``every``, or raise InvalidSchedule."""
     every = options.every
     start_at = options.start_at
@@ -151,7 +151,7 @@ class Schedule:
         timezone = options.timezone or default_timezone
         return {
             "job_name": self.job_name,
-            "cron_expression": expression_of(options),
+            "cron_expression": stored_expression(options),
             "timezone": timezone,
             # The start of an interval is part of its expression.
             "start_at": None if options.every else in_utc(options.start_at, timezone),
@@ -259,7 +259,7 @@ def _date_problems(options: ScheduleOptions) -> list[str]:
     if start is None or end is None:
         return []
     if bool(start.tzinfo) != bool(end.tzinfo):
-        zone = zone_of(options.timezone or django_settings.TIME_ZONE)
+        zone = get_zone(options.timezone or django_settings.TIME_ZONE)
         start, end = (
             bound if bound.tzinfo else bound.replace(tzinfo=zone) for bound in (start, end)
         )

@@ -57,18 +57,18 @@ def read_expression(expression: str) -> tuple[str, str | None]:
         zone = match[1].strip(_QUOTES)
         text = match[2].strip(_QUOTES)
     try:
-        normalized = _normalize(text, prefix_of(zone))
+        normalized = _normalize(text, zone_prefix(zone))
     except CronError as error:
         raise invalid(expression, error) from None
     return normalized, zone
 
 
-def fields_of(normalized: str) -> list[str]:
+def split_cron_fields(normalized: str) -> list[str]:
     """Return the lowercase fields of a normalized cron expression, with ``*`` for ``?``."""
     return SHORTCUTS.get(normalized.lower(), normalized).lower().replace("?", "*").split()
 
 
-def prefix_of(zone: str | None) -> str:
+def zone_prefix(zone: str | None) -> str:
     """Return the text that sets a time zone at the start of an expression."""
     return f"CRON_TZ={zone} " if zone else ""
 
@@ -165,7 +165,7 @@ def _explain_ending(fields: Sequence[str], prefix: str) -> str:
         return str(error)
     name = re.sub("^(CRON_)?TZ=", "", rest.strip("()[]"))
     try:
-        prefix = prefix_of(parse_time_zone(name).key)
+        prefix = zone_prefix(parse_time_zone(name).key)
         problem = "the time zone comes first"
     except ParseError as error:
         if _ZONE_LIKE.fullmatch(name):

@@ -9,7 +9,7 @@ from typing import Final
 from ...exceptions import InvalidSchedule
 from ...translation import gettext as _
 from .dialects import translate
-from .expressions import fields_of, prefix_of, read_expression
+from .expressions import read_expression, split_cron_fields, zone_prefix
 from .fields import DAY, FIELDS, HOUR, MINUTE, SECOND, WEEKDAY, Field
 from .intervals import read_interval
 
@@ -25,8 +25,8 @@ def find_mistakes(expression: str) -> list[str]:
         return []
     if read_interval(normalized):
         return []
-    fields = fields_of(normalized)
-    return list(_dialect_warnings(normalized.split(), prefix_of(zone))) or [
+    fields = split_cron_fields(normalized)
+    return list(_dialect_warnings(normalized.split(), zone_prefix(zone))) or [
         *_step_warnings(fields),
         *_minute_warnings(fields),
         *_day_warnings(fields),

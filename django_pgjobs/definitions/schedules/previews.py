@@ -9,7 +9,7 @@ from itertools import islice
 from django.conf import settings
 
 from ...translation import gettext as _
-from .dates import read_date, times_of
+from .dates import read_date, read_schedule_times
 from .mistakes import find_mistakes
 from .timetables import CronTimetable, Slot, Timetable, read_timing
 
@@ -54,7 +54,7 @@ def preview(
     """
     normalized, zone = read_timing(expression, timezone)
     dates = read_date("start_at", start_at, zone), read_date("end_at", end_at, zone)
-    times = times_of(normalized, zone or settings.TIME_ZONE, *dates)
+    times = read_schedule_times(normalized, zone or settings.TIME_ZONE, *dates)
     timetable = times.timetable
     warning = " ".join(find_mistakes(normalized))
     return [

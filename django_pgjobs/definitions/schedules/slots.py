@@ -18,13 +18,13 @@ from ...schema.job_columns import DECLARED, fields_of
 from ...schema.job_meta import KEY_ORDER, MISSED, SCHEDULE, SLOT, TIMEZONE, read_entry, read_meta
 from ...store.connections.blocking import read_blocking
 from ...store.schedules import Firing, find_timezone
-from ..arguments.dict_order import order_of
+from ..arguments.dict_order import describe_key_order
 from ..arguments.encryption import decrypt_for_keys, encrypted_names
 from ..arguments.old_workers import guard_payload
 from ..arguments.payloads import encode
 from ..definition import JobDefinition
 from .declaration import Schedule
-from .timetables import zone_of
+from .timetables import get_zone
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -71,7 +71,7 @@ class ScheduledSlot:
 
     def with_timezone(self, name: str) -> ScheduledSlot:
         """Return a copy that has this time zone, such as for a test."""
-        return _with_origin(replace(self), self._origin | {"timezone": zone_of(name).key})
+        return _with_origin(replace(self), self._origin | {"timezone": get_zone(name).key})
 
     @property
     def timezone(self) -> ZoneInfo:
@@ -85,7 +85,7 @@ class ScheduledSlot:
         """
         origin = self._origin
         if name := origin.get("timezone"):
-            return zone_of(name)
+            return get_zone(name)
         if "tenant_id" not in origin:
             # Tenants may use the same name, so the name alone could find another one's zone.
             raise LookupError(
@@ -93,7 +93,7 @@ class ScheduledSlot:
                 "from its fields, as a job's argument is. Pass context.slot.timezone.key along "
                 "with it, and call slot.with_timezone() with that name."
             )
-        return zone_of(_read_stored_zone(self.schedule, origin["tenant_id"], origin["shard"]))
+        return get_zone(_read_stored_zone(self.schedule, origin["tenant_id"], origin["shard"]))
 
     @property
     def local_at(self) -> datetime:
@@ -117,7 +117,7 @@ class MissedSlots(Protocol):
     def is_all(self) -> bool: ...
 
 
-def firing_of(
+def build_firing(
     schedule_id: int,
     schedule_name: str,
     slot: datetime | None,
@@ -180,7 +180,7 @@ def _declared_order(
         declared = guard_payload(schedule.payload, schedule.payload)
         # Tenants may use the same name, and the row may be from another version of the code.
         if (arguments := json.loads(declared) | encrypted) == stored:
-            return order_of(encode(arguments), has_kwargs=definition.parameters is None)
+            return describe_key_order(encode(arguments), has_kwargs=definition.parameters is None)
     return None
 
 
@@ -191,7 +191,7 @@ def _idempotency_key(definition: JobDefinition | None, payload: str) -> str | No
     return definition.unique_key_of(payload)
 
 
-def slot_of(
+def read_scheduled_slot(
     meta: str | None, *, tenant_id: int = 0, shard: str | None = None, created_us: int = 0
 ) -> ScheduledSlot | None:
     """Return the scheduled time in a job's JSON meta, or None if no schedule enqueued it."""

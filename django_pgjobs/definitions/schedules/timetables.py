@@ -134,7 +134,7 @@ class CronTimetable(Timetable):
         while True:
             wall = self._next_wall(wall)
             change = change_at(wall, self.zone)
-            at = change.at if change and change.is_gap else instant_of(wall, self.zone)
+            at = change.at if change and change.is_gap else wall_time_to_utc(wall, self.zone)
             if at > after:
                 return Slot(at, wall, change)
 
@@ -145,15 +145,15 @@ class CronTimetable(Timetable):
             # Nothing more is due before the clocks go back: continue with the repeated times.
             again = self._next_wall(change.first - _SECOND)
             if again < change.end:
-                return Slot(instant_of(again, self.zone, fold=1), again, change)
+                return Slot(wall_time_to_utc(again, self.zone, fold=1), again, change)
         while True:
             change = change_at(following, self.zone)
             if change is None or not change.is_gap:
                 break
             following = self._next_wall(change.end - _SECOND)
-        at = instant_of(following, self.zone)
+        at = wall_time_to_utc(following, self.zone)
         if at <= after:
-            at = instant_of(following, self.zone, fold=1)
+            at = wall_time_to_utc(following, self.zone, fold=1)
         return Slot(at, following, change)
 
     def _read_clock(self, instant: datetime) -> tuple[datetime, int, ClockChange | None]:
@@ -185,8 +185,8 @@ def read_timetable(expression: str, timezone: str | tzinfo) -> Timetable:
     Raises:
         InvalidSchedule: the expression or time zone is invalid, or the expression is never due.
     """
-    normalized, zone = read_timing(expression, zone_of(timezone))
-    return _build_timetable(normalized, zone_of(zone))
+    normalized, zone = read_timing(expression, get_zone(timezone))
+    return _build_timetable(normalized, get_zone(zone))
 
 
 def read_timing(expression: str, timezone: str | tzinfo | None) -> tuple[str, str | None]:
@@ -196,13 +196,13 @@ def read_timing(expression: str, timezone: str | tzinfo | None) -> tuple[str, st
         InvalidSchedule: as for ``read_timetable``, or the two name different zones.
     """
     normalized, prefix = read_expression(expression)
-    zones = [zone_of(name).key for name in (prefix, timezone) if name is not None]
+    zones = [get_zone(name).key for name in (prefix, timezone) if name is not None]
     if len(set(zones)) > 1:
         problem = f"it names the time zone {zones[0]}, but the schedule's is {zones[1]}."
         raise invalid(expression, f"{problem} Remove one of them.")
     zone = zones[0] if zones else None
     # Settings are not read while jobs are imported. Django validates TIME_ZONE itself.
-    _build_timetable(normalized, zone_of(zone or "UTC"))
+    _build_timetable(normalized, get_zone(zone or "UTC"))
     return normalized, zone
 
 
@@ -210,7 +210,7 @@ def read_timing(expression: str, timezone: str | tzinfo | None) -> tuple[str, st
 def _build_timetable(expression: str, zone: ZoneInfo) -> Timetable:
     if (interval := read_interval(expression)) is not None:
         first = interval.start_at or _EPOCH
-        first = first.astimezone(UTC) if first.tzinfo else instant_of(first, zone)
+        first = first.astimezone(UTC) if first.tzinfo else wall_time_to_utc(first, zone)
         return IntervalTimetable(expression, zone, interval.every, first)
     # croniter is slow to import, and many projects have no cron schedule.
     from croniter import CroniterError, CroniterUnsupportedSyntaxError, croniter  # noqa: PLC0415
@@ -226,7 +226,7 @@ def _build_timetable(expression: str, zone: ZoneInfo) -> Timetable:
     hours = cron.expanded[1]
     is_hourly = "*" in hours or len(set(hours)) == _HOURS_OF_A_DAY
     timetable = CronTimetable(expression, zone, is_hourly, cron)
-    timetable.next(instant_of(_SOME_TIME, zone))
+    timetable.next(wall_time_to_utc(_SOME_TIME, zone))
     return timetable
 
 
@@ -266,7 +266,7 @@ class ClockChange:
         return self.at.replace(tzinfo=None) + max(self.before, self.after)
 
 
-def zone_of(name: object) -> ZoneInfo:
+def get_zone(name: object) -> ZoneInfo:
     """Return the time zone called ``name``, or raise InvalidSchedule."""
     try:
         return parse_time_zone(name)
@@ -274,7 +274,7 @@ def zone_of(name: object) -> ZoneInfo:
         raise InvalidSchedule(str(error)) from None
 
 
-def instant_of(wall: datetime, zone: ZoneInfo, *, fold: int = 0) -> datetime:
+def wall_time_to_utc(wall: datetime, zone: ZoneInfo, *, fold: int = 0) -> datetime:
     """Convert a local time to UTC. ``fold`` selects the occurrence of a repeated time."""
     return wall.replace(tzinfo=zone, fold=fold).astimezone(UTC)
 

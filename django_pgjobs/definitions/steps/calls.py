@@ -23,7 +23,7 @@ from ...parsing import short_repr
 from ...store.migrations import awaited_migration
 from ...store.outages import connection_of, is_unavailable
 from ...store.steps import Step
-from ..attempts.errors import chain_of, class_path
+from ..attempts.errors import class_path, error_chain
 from ..attempts.free_retries import SHUTDOWN, count_retry, slowdown
 from ..attempts.shutdowns import is_caused_by_shutdown, wait_for_shutdown
 from ..attempts.timeouts import interruptible, uninterruptible
@@ -155,7 +155,7 @@ class Call:
         may_repeat = 1 not in {self.max_attempts, journal.context.max_attempts}
         if may_repeat:
             self._suspend_if_signaled(step, error)
-        if may_repeat and awaited_migration(chain_of(error)):
+        if may_repeat and awaited_migration(error_chain(error)):
             retry = count_retry(journal.context, "unmigrated")
             if retry.is_allowed:
                 # The worker requeues the job, and the step keeps its tries.
@@ -206,7 +206,7 @@ class Call:
     def _is_outage(self, error: Exception) -> bool:
         """Return whether the job's own database was down. The worker doesn't count that."""
         # A step without retries must pass on its function's own error, so ignore its causes.
-        causes = chain_of(error) if self._has_retries else [error]
+        causes = error_chain(error) if self._has_retries else [error]
         connection = self.journal.connection
         return any(
             is_unavailable(cause) and connection_of(cause) is connection for cause in causes

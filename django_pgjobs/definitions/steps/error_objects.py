@@ -26,7 +26,7 @@ from django.db.models.fields.related_descriptors import (
 )
 
 from ..arguments.masking import REDACTED
-from .unrecorded import Unrecorded, numbers_of, redact
+from .unrecorded import Unrecorded, integer_attributes, redact
 
 PYDANTIC_ERROR: Final = "pydantic_core._pydantic_core.ValidationError"
 
@@ -142,7 +142,7 @@ def build_pydantic_error(kind: Any, title: str, lines: list[dict[str, Any]]) -> 
 
 
 def _model_parts(row: Model, text: str) -> list[Any]:
-    return [row._meta.label, row._state.db, row.pk, Unrecorded(numbers_of(row))]
+    return [row._meta.label, row._state.db, row.pk, Unrecorded(integer_attributes(row))]
 
 
 def _build_model(label: str, alias: str | None, pk: Any, numbers: Unrecorded) -> Any:

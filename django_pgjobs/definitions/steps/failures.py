@@ -26,7 +26,7 @@ from ...exceptions import AttemptError, InvalidPayload, StepError
 from ..arguments.codec import from_json, to_json
 from ..arguments.old_workers import needs_guard
 from ..arguments.payloads import decode_value, encode
-from ..attempts.errors import message_of
+from ..attempts.errors import error_message_text
 from .error_objects import (
     CLIENT_ERRORS,
     FORMS,
@@ -38,7 +38,7 @@ from .error_objects import (
     pydantic_parts,
     recover_messages,
 )
-from .unrecorded import Unrecorded, numbers_of, redact
+from .unrecorded import Unrecorded, integer_attributes, redact
 from .values import encode_limited
 
 #: How deep causes and nested errors are recorded.
@@ -57,7 +57,7 @@ _LINES: Final = "errors"
 
 def describe(error: BaseException, room: int = MAX_DETAIL_BYTES) -> dict[str, Any]:
     """Return an exception as JSON data, with about ``room`` bytes of details at most."""
-    writer = _Writer(message_of(error), room)
+    writer = _Writer(error_message_text(error), room)
     return writer.describe(error, _MAX_DEPTH) | {"is_partial": writer.is_partial}
 
 
@@ -79,7 +79,7 @@ class _Writer:
         self.is_partial = False
 
     def describe(self, error: BaseException, depth: int) -> dict[str, Any]:
-        message = message_of(error)
+        message = error_message_text(error)
         state = _read_state(error)
         members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
         stored: dict[str, Any] = {
@@ -120,7 +120,7 @@ class _Writer:
                 self._bytes_left -= size
                 return packed
         self.is_partial = True
-        return ["unrecorded", numbers_of(value)]
+        return ["unrecorded", integer_attributes(value)]
 
 
 def _read_state(error: BaseException) -> dict[str, Any]:
@@ -137,7 +137,7 @@ def _plain_form(value: Any) -> str | dict[str, int]:
     with suppress(InvalidPayload):
         if not needs_guard(text := encode_limited(value, "value")):
             return text
-    return numbers_of(value)
+    return integer_attributes(value)
 
 
 def _detail_readers(
@@ -218,7 +218,7 @@ class _Reader:
             raise StepError(
                 f"A step's {_dotted_path(kind)} can't be raised again. Catch it inside the step."
             ) from problem
-        if namesakes or message_of(error) != stored["message"]:
+        if namesakes or error_message_text(error) != stored["message"]:
             body = {"__str__": lambda _: stored["message"], "__module__": __name__}
             # Some classes of extension modules are final.
             with suppress(TypeError):

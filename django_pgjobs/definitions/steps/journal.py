@@ -37,7 +37,7 @@ from ...exceptions import JobTimeout, LeaseLost, StepError
 from ...outcomes import Cancel, Retry, Snooze, Suspended, suspension_in
 from ...store.step_marks import mark_fatal, mark_replayed
 from ...store.steps import Step
-from ..attempts.errors import chain_of
+from ..attempts.errors import error_chain
 from ..attempts.output import Section
 from ..attempts.timeouts import has_timed_out
 from ..gates.exhaustion import exhaustion_in
@@ -215,7 +215,7 @@ class Journal(Records):
         if not isinstance(error, Exception | BaseExceptionGroup) or isinstance(error, StepError):
             return None
         # A step's failure is delivered before the waits of other branches, so it came first.
-        causes = set(map(id, chain_of(error)))
+        causes = set(map(id, error_chain(error)))
         is_failure = any(id(failure.error) in causes for failure in self._unrecorded_failures())
         is_failure |= any(map(self._failures_with, (error, error.__cause__)))
         if self._halt is None or self.is_late() or (is_failure and not self._has_paused_step):
@@ -228,7 +228,7 @@ class Journal(Records):
         failures = self._unrecorded_failures()
         if self._suspension and isinstance(error, Suspended | None):
             self._hold_failures()
-        causes = set() if error is None else set(map(id, chain_of(error)))
+        causes = set() if error is None else set(map(id, error_chain(error)))
         is_interrupted = self.is_late() or not isinstance(error, Exception | Suspended | None)
         if self._halt and not isinstance(self._halt.error, Suspended):
             # gather() may have raised the halting error instead of the failures.

@@ -35,7 +35,7 @@ def _refusal(part: str) -> StepError:
     )
 
 
-def numbers_of(value: object) -> dict[str, int]:
+def integer_attributes(value: object) -> dict[str, int]:
     """Return an unknown object's integer attributes. Its strings may contain credentials."""
     fields = getattr(value, "__dict__", {})
     return {name: field for name, field in fields.items() if isinstance(field, int)}

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from hashlib import blake2b
 from typing import Final
 
-from ...definitions.schedules.dates import ScheduleTimes, times_of
+from ...definitions.schedules.dates import ScheduleTimes, read_schedule_times
 from ...policies import NEVER, ON_TIME, CatchUp, Overlap
 from ...store.schedules import DueSchedule
 
@@ -81,7 +81,7 @@ def decide(schedule: DueSchedule, *, is_unfinished: bool) -> Decision:
     Raises:
         InvalidSchedule: the cron expression or the time zone is invalid.
     """
-    times = times_of(
+    times = read_schedule_times(
         schedule.cron_expression, schedule.timezone, schedule.start_at, schedule.end_at
     )
     following = times.next(max(schedule.handled_until, schedule.now))

@@ -9,7 +9,7 @@ from typing import Any
 import psycopg
 
 from ... import signals
-from ...definitions.schedules.dates import times_of
+from ...definitions.schedules.dates import read_schedule_times
 from ...exceptions import InvalidSchedule
 from ...policies import NEVER, ON_TIME
 from ...store.schedules import (
@@ -65,7 +65,7 @@ def _list_overdue(connection: psycopg.Connection[Any], limit: int) -> list[LateS
 def _first_due_at(schedule: UnplannedSchedule) -> datetime:
     try:
         dates = schedule.start_at, schedule.end_at
-        times = times_of(schedule.cron_expression, schedule.timezone, *dates)
+        times = read_schedule_times(schedule.cron_expression, schedule.timezone, *dates)
         first = times.next(schedule.handled_until)
     except InvalidSchedule:
         # It will never fire, so it stays on the list.

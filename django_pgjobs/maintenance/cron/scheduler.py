@@ -15,7 +15,7 @@ from psycopg.errors import LockNotAvailable, UniqueViolation
 from ...conf import get_settings
 from ...definitions.declarations import apply_declaration
 from ...definitions.registry import Registry
-from ...definitions.schedules.slots import Defaults, firing_of
+from ...definitions.schedules.slots import Defaults, build_firing
 from ...exceptions import InvalidSchedule
 from ...policies import Overlap
 from ...producer.keys.former_names import all_aliases
@@ -160,7 +160,7 @@ class Scheduler:
         first = decision.fire[:1]
         declared = self.registry.schedules
         firings = [
-            firing_of(
+            build_firing(
                 schedule.id,
                 schedule.name,
                 slot,

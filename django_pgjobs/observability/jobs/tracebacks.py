@@ -10,7 +10,7 @@ from typing import Final
 
 from django.conf import settings
 
-from ...definitions.attempts.errors import BETWEEN
+from ...definitions.attempts.errors import WORKER_FRAME_PATHS
 
 _FRAME: Final = re.compile(
     r'^  File "(?P<path>[^"\n]+)", line (?P<line>\d+), in (?P<function>.+)\n'
@@ -70,7 +70,7 @@ def _find_own_frames(text: str) -> list[Frame]:
 def _is_own(path: str) -> bool:
     if path.startswith("<") or _INSTALLED.search(path):
         return False
-    return not path.startswith((*BETWEEN, sysconfig.get_paths()["stdlib"]))
+    return not path.startswith((*WORKER_FRAME_PATHS, sysconfig.get_paths()["stdlib"]))
 
 
 def _relative_path(path: str) -> str:

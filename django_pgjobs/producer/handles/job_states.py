@@ -21,7 +21,7 @@ from django.db.models.fields.json import KT
 from ...adapters.pickles import pickled_from, unpickled_with_defaults
 from ...conf import get_settings
 from ...definitions.attempts.encryption import RESULT, UNREADABLE
-from ...definitions.attempts.progress import JobProgress, progress_of
+from ...definitions.attempts.progress import JobProgress, decode_progress
 from ...definitions.attempts.results import (
     check_stored,
     load_decrypted,
@@ -131,7 +131,7 @@ def _build_state(job: Any, error: str | None, *, has_details: bool) -> JobState:
     if not has_details:
         return state
     stored = getattr(job, "result", None)
-    progress = progress_of(getattr(job, "progress", None))
+    progress = decode_progress(getattr(job, "progress", None))
     state = replace(state, has_details=True, progress=progress, error=error)
     # Errors and the rebuilding of objects are put off until the caller reads the result, so that
     # reading the status needs no encryption key and runs no validator.

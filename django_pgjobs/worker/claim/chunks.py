@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import Final, NamedTuple
 
 from ...definitions.arguments.payloads import encode
-from ...definitions.attempts.chunk_splits import best_of, split_of
+from ...definitions.attempts.chunk_splits import best_verdict, read_split
 from ...definitions.registry import Registry
 from ...schema.job_meta import DATA, LANGUAGE, read_entry
 from ...states import SUSPECT_AFTER
@@ -95,17 +95,17 @@ class Chunks:
 def _note_verdicts(connection: Executor, jobs: Sequence[ClaimedJob]) -> None:
     by_samples: defaultdict[tuple[JobId, ...], list[ClaimedJob]] = defaultdict(list)
     for job in jobs:
-        if (split := split_of(job.meta)) and split.samples:
+        if (split := read_split(job.meta)) and split.samples:
             by_samples[tuple(split.samples)].append(job)
     for samples, split_jobs in by_samples.items():
-        verdict = best_of(check_samples(connection, samples))
+        verdict = best_verdict(check_samples(connection, samples))
         for job in split_jobs:
             job.verdict = verdict
 
 
 def _build_chunk_key(job: ClaimedJob) -> ChunkKey:
     shared = encode({key: read_entry(job.meta, key) for key in (DATA, LANGUAGE)})
-    split = split_of(job.meta)
+    split = read_split(job.meta)
     return ChunkKey(
         job.queue_name, job.job_name, job.tenant_id, shared, split.part if split else None
     )

@@ -54,7 +54,7 @@ from ...definitions.attempts.results import has_exact_outcomes
 from ...definitions.attempts.timeouts import TimeoutExtension, has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
-from ...definitions.schedules.slots import slot_of
+from ...definitions.schedules.slots import read_scheduled_slot
 from ...exceptions import JobInterrupted, JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
 from ...producer.keys.origins import noting_hooks
 from ...store.finish import start_attempts
@@ -440,7 +440,7 @@ def _read_current(definition: JobDefinition, attempt: Attempt) -> dict[str, Any]
     )
     if definition.upcast is not None:
         arguments = definition.upcasted(arguments, job.payload_version)
-    if slot_of(job.meta) is not None:
+    if read_scheduled_slot(job.meta) is not None:
         arguments = from_scheduled_run(definition.receiver, arguments)
     return arguments
 

@@ -13,7 +13,7 @@ from django.db import connections, transaction
 from django_pgjobs import operations, signals
 from django_pgjobs.administration.inspections import start_inspection
 from django_pgjobs.definitions.arguments.encryption import new_key
-from django_pgjobs.definitions.attempts.inspections import encode_inspection, inspection_of
+from django_pgjobs.definitions.attempts.inspections import encode_inspection, read_inspection
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
 from django_pgjobs.store.finish import find_force_stopped
@@ -202,13 +202,13 @@ def test_an_inspection_belongs_to_one_attempt(connection):
 
     assert report(connection, job, "stale", token=1).inspection is None
     assert report(connection, job, "stale", worker="another").inspection is None
-    assert inspection_of(report(connection, job, "line")).log == "line"
+    assert read_inspection(report(connection, job, "line")).log == "line"
     # An earlier report is no answer.
     with pytest.raises(OperationError, match=WORKER):
         operations.inspect_job(job, timeout=0.01)
 
     ActiveJob.objects.update(fence_token=factories.next_token())
-    assert inspection_of(ActiveJob.objects.get()) is None
+    assert read_inspection(ActiveJob.objects.get()) is None
 
 
 def test_the_log_is_encrypted_if_the_project_has_a_key(connection, settings):
@@ -217,9 +217,9 @@ def test_the_log_is_encrypted_if_the_project_has_a_key(connection, settings):
     job = report(connection, factories.running_job(), "IBAN DE89")
 
     assert "IBAN DE89" not in str(job.inspection)
-    assert inspection_of(job).log == "IBAN DE89"
+    assert read_inspection(job).log == "IBAN DE89"
     settings.PGJOBS = {}
-    assert (inspection_of(job).stack, inspection_of(job).log) == ("stack", None)
+    assert (read_inspection(job).stack, read_inspection(job).log) == ("stack", None)
 
 
 def test_an_inspection_needs_a_timeout_and_no_transaction(connection):

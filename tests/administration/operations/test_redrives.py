@@ -13,7 +13,7 @@ from django.db import transaction
 
 from django_pgjobs import JobContext, enqueue_batch, operations, signals
 from django_pgjobs.administration.operations import iter_redrives, redrives
-from django_pgjobs.definitions.attempts.context import parents_of
+from django_pgjobs.definitions.attempts.context import load_parents
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.store.administer import keep_cancelled
@@ -354,7 +354,7 @@ class TestJobsThatFollowAFailure:
 
         again, always = worker.drain()
         assert again.id == member.id
-        assert [one.status for one in parents_of(always.id)] == ["completed"]
+        assert [one.status for one in load_parents(always.id)] == ["completed"]
 
     def test_a_fallback_is_not_unblocked_during_the_redrive(self, connection, worker):
         wire = noop.enqueue()

@@ -10,7 +10,11 @@ from django.db import connection
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from django_pgjobs.definitions.arguments.dict_order import order_of, restore_order, with_order
+from django_pgjobs.definitions.arguments.dict_order import (
+    describe_key_order,
+    restore_order,
+    with_order,
+)
 from django_pgjobs.definitions.arguments.payloads import decode_payload, encode_payload
 
 PERSON = {"surname": "Doe", "id": 7, "name": "Jo"}
@@ -37,7 +41,7 @@ def test_any_order_survives_jsonb(arguments, has_kwargs):
         cursor.execute("SELECT %s::jsonb::text", [payload])
         (stored,) = cursor.fetchone()
 
-    decoded = decode_payload(stored, key_order=order_of(payload, has_kwargs=has_kwargs))
+    decoded = decode_payload(stored, key_order=describe_key_order(payload, has_kwargs=has_kwargs))
 
     assert repr([decoded[name] for name in arguments]) == repr(list(arguments.values()))
     assert not has_kwargs or list(decoded) == list(arguments)
@@ -55,11 +59,11 @@ def test_any_order_survives_jsonb(arguments, has_kwargs):
     ],
 )
 def test_the_entry_has_only_positions_and_only_if_they_matter(arguments, order):
-    assert order_of(payload_of(arguments), has_kwargs=False) == order
+    assert describe_key_order(payload_of(arguments), has_kwargs=False) == order
 
 
 def test_a_payload_that_was_never_jsonb_keeps_its_order():
-    order = order_of(payload_of(PERSON), has_kwargs=True)
+    order = describe_key_order(payload_of(PERSON), has_kwargs=True)
 
     assert list(restore_order(PERSON, order)) == list(PERSON)
 
@@ -89,4 +93,7 @@ def test_the_order_of_every_dict_in_nested_lists_is_restored():
     payload = payload_of({"rows": [[PERSON, PERSON], {"a": 1, "b": PERSON}]})
     shuffled = json.loads(json.dumps(json.loads(payload), sort_keys=True))
 
-    assert payload_of(restore_order(shuffled, order_of(payload, has_kwargs=False))) == payload
+    assert (
+        payload_of(restore_order(shuffled, describe_key_order(payload, has_kwargs=False)))
+        == payload
+    )

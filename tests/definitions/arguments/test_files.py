@@ -11,11 +11,11 @@ from django.core.files.storage import storages
 
 from django_pgjobs.definitions.arguments.files import (
     delete_files,
-    files_of,
     list_files,
     offload,
     read_files,
     read_remaining_files,
+    referenced_files,
 )
 from django_pgjobs.definitions.arguments.payloads import encode
 from django_pgjobs.exceptions import StorageUnavailable
@@ -48,7 +48,7 @@ def test_a_file_with_a_foreign_name_is_neither_read_nor_deleted(storage):
 
     assert list_files() == set()
     assert storage.exists(FOREIGN)
-    assert files_of({"text": reference(FOREIGN)}) == {}
+    assert referenced_files({"text": reference(FOREIGN)}) == {}
 
 
 def test_every_lost_file_is_reported_and_the_payload_stays_as_it_is():
@@ -72,5 +72,8 @@ def test_arguments_move_until_the_rest_fits(db):
 
     stored = json.loads(offload(encode(arguments), collect.definition))
 
-    assert {name: file.size for name, file in files_of(stored).items()} == {"b": 802, "c": 902}
+    assert {name: file.size for name, file in referenced_files(stored).items()} == {
+        "b": 802,
+        "c": 902,
+    }
     assert read_files(stored) == arguments

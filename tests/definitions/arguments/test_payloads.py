@@ -34,7 +34,7 @@ from django_pgjobs.definitions.arguments.payloads import (
     encode_value,
     stored_forms,
 )
-from django_pgjobs.definitions.arguments.typed_text import text_of
+from django_pgjobs.definitions.arguments.typed_text import format_input_text
 from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge, UndecodablePayload
 from django_pgjobs.models import ActiveJob
 
@@ -525,7 +525,7 @@ def test_a_result_is_measured_in_bytes():
     ids=repr,
 )
 def test_a_search_for_its_text_finds_a_stored_value(value):
-    assert json.loads(encode_value(value, "value")) in stored_forms(text_of(value))
+    assert json.loads(encode_value(value, "value")) in stored_forms(format_input_text(value))
 
 
 @pytest.mark.parametrize("text", ["NaN", "Infinity"])

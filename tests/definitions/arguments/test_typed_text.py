@@ -16,12 +16,12 @@ import pytest
 from django.db.models import TextChoices
 
 from django_pgjobs.admin.jobs.clone_form import ArgumentsForm
-from django_pgjobs.definitions.arguments.code import code_of
+from django_pgjobs.definitions.arguments.code import format_enqueue_code
 from django_pgjobs.definitions.arguments.typed_text import (
     display,
+    format_input_text,
     read_argument,
     read_arguments,
-    text_of,
 )
 from django_pgjobs.parsing import ParseError
 from tests.app import jobs
@@ -59,7 +59,7 @@ def taking(annotation):
 
 @pytest.mark.parametrize("value", VALUES, ids=repr)
 def test_a_value_comes_back_from_its_text(value):
-    assert read_argument(taking(type(value)), "value", text_of(value)) == value
+    assert read_argument(taking(type(value)), "value", format_input_text(value)) == value
 
 
 @pytest.mark.slow
@@ -78,7 +78,7 @@ def test_random_values_come_back_from_their_text():
         ]
         scalars += [instant.time(), timedelta(seconds=number / 7), uuid.UUID(int=abs(number))]
         for value in (*scalars, scalars, {"a": scalars}):
-            read = read_argument(taking(type(value)), "value", text_of(value))
+            read = read_argument(taking(type(value)), "value", format_input_text(value))
             assert (read, type(read)) == (value, type(value))
 
 
@@ -179,7 +179,7 @@ def test_a_form_keeps_unchanged_values_and_reads_the_others(declare, settings):
 
     start = datetime(2027, 1, 1, tzinfo=ZoneInfo("Asia/Tokyo"))
     original = {"start": start, "end": start, "days": "7", "note": "a\r\nb"}
-    data = {f"arg-{name}": text_of(value) for name, value in original.items()}
+    data = {f"arg-{name}": format_input_text(value) for name, value in original.items()}
     form = ArgumentsForm(remind.definition, original, data | {"arg-end": "2027-02-28 03:00"})
 
     assert form.is_valid()
@@ -191,7 +191,7 @@ def test_a_form_keeps_unchanged_values_and_reads_the_others(declare, settings):
 def test_a_job_as_code_enqueues_one_like_it():
     arguments = {"value": [Decimal("1.5"), datetime(2026, 1, 1, tzinfo=ZoneInfo("UTC"))]}
 
-    code = code_of("tests.echo", jobs.echo.definition, arguments, tenant=7)
+    code = format_enqueue_code("tests.echo", jobs.echo.definition, arguments, tenant=7)
 
     scope: dict = {}
     exec(code.replace(".enqueue(", ".prepare("), scope)  # noqa: S102
@@ -199,7 +199,7 @@ def test_a_job_as_code_enqueues_one_like_it():
 
 
 def test_a_job_without_a_declaration_is_enqueued_by_its_name():
-    code = code_of("shop.gone", None, {"order-id": 7}, tenant=0)
+    code = format_enqueue_code("shop.gone", None, {"order-id": 7}, tenant=0)
 
     assert code == "from django_pgjobs import enqueue\n\nenqueue('shop.gone', {'order-id': 7})"
 
@@ -236,7 +236,9 @@ def test_a_json_value_of_another_shape_is_rejected(annotation, value):
 
 
 def test_code_unpacks_names_that_are_not_identifiers():
-    code = code_of(jobs.collect.name, jobs.collect.definition, {"reply-to": 1, "cc": 2})
+    code = format_enqueue_code(
+        jobs.collect.name, jobs.collect.definition, {"reply-to": 1, "cc": 2}
+    )
 
     assert code.endswith("collect.enqueue(**{'reply-to': 1, 'cc': 2})")
 
@@ -302,7 +304,7 @@ def test_a_value_is_displayed_without_escapes_or_tags(value, text):
     "value", [{"a": uuid.UUID(int=7)}, (time(3),), {timedelta(1)}, frozenset({date.min})], ids=repr
 )
 def test_code_imports_the_types_of_nested_values(value):
-    code, scope = code_of("shop.gone", None, {"value": value}), {}
+    code, scope = format_enqueue_code("shop.gone", None, {"value": value}), {}
 
     exec(code.replace("enqueue(", "call = ("), scope)  # noqa: S102
 
@@ -314,7 +316,7 @@ def test_code_has_only_the_options_that_differ_from_the_declaration(declare):
     def local(): ...
 
     options = {"queue": "default", "priority": 0, "max_attempts": 2, "expires": timedelta(1)}
-    code = code_of("local", local.definition, {}, **options)
+    code = format_enqueue_code("local", local.definition, {}, **options)
 
     assert code.startswith("import datetime")
     assert code.endswith("enqueue('local', {}, priority=0, expires=datetime.timedelta(days=1))")

@@ -13,15 +13,15 @@ from django_pgjobs import JobContext
 from django_pgjobs.definitions.attempts.errors import (
     MAX_MESSAGE,
     MAX_TRACEBACK,
-    chain_of,
     class_path,
-    families_of,
-    fingerprint_of,
-    fingerprint_of_refusal,
+    error_chain,
+    error_message_text,
+    fingerprint_error,
+    fingerprint_families,
+    fingerprint_refusal,
+    format_traceback,
     http_status_in,
-    message_of,
     storable,
-    traceback_of,
 )
 from django_pgjobs.definitions.attempts.stderr import with_stderr
 
@@ -83,12 +83,12 @@ def test_a_class_is_named_by_its_path():
     ids=lambda value: ascii(value)[:30],
 )
 def test_a_message_is_text_that_can_be_stored(error, message):
-    assert message_of(error) == message
+    assert error_message_text(error) == message
 
 
 @pytest.mark.parametrize("character", ["x", "\x00", "\ud800", "é"], ids=ascii)
 def test_a_message_of_ten_megabytes_is_cut_in_the_middle(character):
-    message = message_of(ValueError("<" + character * 10_000_000 + ">"))
+    message = error_message_text(ValueError("<" + character * 10_000_000 + ">"))
 
     assert len(message) <= MAX_MESSAGE
     assert message[0] == "<"
@@ -105,7 +105,7 @@ def test_text_at_the_limit_is_not_cut():
 def test_the_stored_text_fits_a_column():
     from django.db import connection
 
-    text = message_of(ValueError("\x00\ud800\udfff\U0010ffff" * 5000))
+    text = error_message_text(ValueError("\x00\ud800\udfff\U0010ffff" * 5000))
 
     with connection.cursor() as cursor:
         cursor.execute("SELECT %s::text", [text])
@@ -113,7 +113,7 @@ def test_the_stored_text_fits_a_column():
 
 
 def test_a_traceback_shows_frames_and_causes():
-    text = traceback_of(caught(chain))
+    text = format_traceback(caught(chain))
 
     assert text.startswith("Traceback (most recent call last):\n")
     assert "KeyError: 'first'" in text
@@ -126,11 +126,11 @@ def test_a_traceback_omits_local_variables():
         password = "secret-value"
         raise ValueError(len(password))
 
-    assert "secret-value'" not in traceback_of(caught(handler))
+    assert "secret-value'" not in format_traceback(caught(handler))
 
 
 def test_a_traceback_of_an_unprintable_error_is_kept():
-    assert "in fail" in traceback_of(caught(fail, Unprintable()))
+    assert "in fail" in format_traceback(caught(fail, Unprintable()))
 
 
 def test_a_traceback_whose_formatting_fails_keeps_the_frames():
@@ -142,14 +142,14 @@ def test_a_traceback_whose_formatting_fails_keeps_the_frames():
         def __str__(self):
             raise RuntimeError
 
-    text = traceback_of(caught(fail, Hostile()))
+    text = format_traceback(caught(fail, Hostile()))
 
     assert "in fail" in text
     assert "Hostile" in text
 
 
 def test_a_traceback_is_cut_in_the_middle():
-    text = traceback_of(caught(fail, ValueError("x" * 10_000_000)))
+    text = format_traceback(caught(fail, ValueError("x" * 10_000_000)))
 
     assert len(text) <= MAX_TRACEBACK
     assert text.startswith("Traceback")
@@ -160,14 +160,14 @@ def test_a_cycle_of_causes_terminates():
     error.__cause__ = KeyError("b")
     error.__cause__.__cause__ = error
 
-    assert "ValueError: a" in traceback_of(error)
+    assert "ValueError: a" in format_traceback(error)
 
 
 # Fingerprints
 
 
 def test_a_fingerprint_has_16_hexadecimal_digits():
-    assert re.fullmatch("[0-9a-f]{16}", fingerprint_of(caught(fail, ValueError())))
+    assert re.fullmatch("[0-9a-f]{16}", fingerprint_error(caught(fail, ValueError())))
 
 
 def test_a_fingerprint_survives_another_message_and_an_edit_above():
@@ -175,9 +175,9 @@ def test_a_fingerprint_survives_another_message_and_an_edit_above():
     after = compiled("import os\n\n\ndef handler(order):\n    raise ValueError(f'no {order}')\n")
 
     prints = {
-        fingerprint_of(caught(before, 1)),
-        fingerprint_of(caught(before, 2)),
-        fingerprint_of(caught(after, 3)),
+        fingerprint_error(caught(before, 1)),
+        fingerprint_error(caught(before, 2)),
+        fingerprint_error(caught(after, 3)),
     }
 
     assert len(prints) == 1
@@ -190,7 +190,7 @@ def test_a_fingerprint_does_not_depend_on_what_calls_the_handler():
         from_a_thread = pool.submit(handler).result
 
         prints = {
-            fingerprint_of(caught(function))
+            fingerprint_error(caught(function))
             for function in (handler, from_a_thread, async_to_sync(coroutine))
         }
 
@@ -202,7 +202,9 @@ def test_a_fingerprint_survives_another_folder():
     elsewhere = {}
     exec(compile(source, "/home/app/releases/7/jobs.py", "exec"), elsewhere)  # noqa: S102
 
-    assert fingerprint_of(caught(compiled(source))) == fingerprint_of(caught(elsewhere["handler"]))
+    assert fingerprint_error(caught(compiled(source))) == fingerprint_error(
+        caught(elsewhere["handler"])
+    )
 
 
 def test_a_fingerprint_distinguishes_classes_and_locations():
@@ -210,7 +212,7 @@ def test_a_fingerprint_distinguishes_classes_and_locations():
     second = compiled("def handler():\n    raise KeyError\n")
     third = compiled("def other():\n    raise ValueError\ndef handler():\n    other()\n")
 
-    assert len({fingerprint_of(caught(function)) for function in (first, second, third)}) == 3
+    assert len({fingerprint_error(caught(function)) for function in (first, second, third)}) == 3
 
 
 def test_a_fingerprint_does_not_depend_on_the_depth_of_a_recursion():
@@ -218,11 +220,11 @@ def test_a_fingerprint_does_not_depend_on_the_depth_of_a_recursion():
         "def handler(depth):\n    if not depth: raise ValueError\n    handler(depth - 1)\n"
     )
 
-    assert fingerprint_of(caught(recurse, 3)) == fingerprint_of(caught(recurse, 50))
+    assert fingerprint_error(caught(recurse, 3)) == fingerprint_error(caught(recurse, 50))
 
 
 def test_an_error_without_a_traceback_has_a_fingerprint():
-    assert fingerprint_of(ValueError()) != fingerprint_of(KeyError())
+    assert fingerprint_error(ValueError()) != fingerprint_error(KeyError())
 
 
 @pytest.mark.parametrize("has_encrypted", [False, True])
@@ -239,14 +241,16 @@ def test_a_chain_has_each_cause_context_and_member_once():
     group = ExceptionGroup("both", [first, second])
     second.__cause__, second.__context__, cause.__cause__ = cause, context, group
 
-    assert sorted(chain_of(group), key=str) == [first, second, cause, context, group]
+    assert sorted(error_chain(group), key=str) == [first, second, cause, context, group]
 
 
 def test_a_fingerprint_distinguishes_classes_that_differ_in_digits():
-    first, second = (fingerprint_of(type(name, (Exception,), {})()) for name in ("E403", "E404"))
+    first, second = (
+        fingerprint_error(type(name, (Exception,), {})()) for name in ("E403", "E404")
+    )
 
     assert first != second
-    assert families_of(first)[-1] == families_of(second)[-1]
+    assert fingerprint_families(first)[-1] == fingerprint_families(second)[-1]
 
 
 @pytest.mark.parametrize(("status", "found"), [(299, ""), (300, "300"), (599, "599"), (600, "")])
@@ -254,11 +258,11 @@ def test_only_an_unsuccessful_status_is_part_of_a_fingerprint(status, found):
     error = ValueError()
     error.status = status
 
-    fingerprint = fingerprint_of(error, "export")
+    fingerprint = fingerprint_error(error, "export")
 
-    assert fingerprint == fingerprint_of(ValueError(), "export") + found
+    assert fingerprint == fingerprint_error(ValueError(), "export") + found
     assert http_status_in(fingerprint) == found
 
 
 def test_refusals_are_grouped_by_their_error_and_their_job():
-    assert len({fingerprint_of_refusal(error, job) for error in "ab" for job in "cd"}) == 4
+    assert len({fingerprint_refusal(error, job) for error in "ab" for job in "cd"}) == 4

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import ChunkedJob, JobContext, operations
-from django_pgjobs.definitions.attempts.uids import microseconds_of, uid_of
+from django_pgjobs.definitions.attempts.uids import derive_uid, epoch_microseconds
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.outbox import publish
 from django_pgjobs.outbox.targets import get_target
@@ -24,7 +24,7 @@ def run_under_one_id(enqueue):
 
 
 def test_the_derivation_is_the_same_in_every_release():
-    assert uid_of(1, 1_800_000_000_000_000) == "104003e3-0f9d-5222-a2f9-a2764e1c57aa"
+    assert derive_uid(1, 1_800_000_000_000_000) == "104003e3-0f9d-5222-a2f9-a2764e1c57aa"
 
 
 def test_a_job_that_gets_the_id_of_a_lost_one_has_another_uid(declare):
@@ -86,7 +86,9 @@ def test_each_job_of_a_chunk_has_the_uid_of_its_row(declare):
 
     for tenant in (1, 1, 1, 2):
         pay.using(tenant=tenant).enqueue()
-    expected = {uid_of(row.id, microseconds_of(row.created_at)) for row in ActiveJob.objects.all()}
+    expected = {
+        derive_uid(row.id, epoch_microseconds(row.created_at)) for row in ActiveJob.objects.all()
+    }
     run_jobs()
 
     assert seen == expected

@@ -9,7 +9,7 @@ import pytest
 from django_pgjobs import preview_schedule
 from django_pgjobs.admin.schedules.dates import read_typed_date
 from django_pgjobs.definitions.schedules.dates import in_utc
-from django_pgjobs.definitions.schedules.declaration import ScheduleOptions, expression_of
+from django_pgjobs.definitions.schedules.declaration import ScheduleOptions, stored_expression
 from django_pgjobs.exceptions import InvalidSchedule
 
 ZONE = "Europe/Vienna"
@@ -32,7 +32,7 @@ def test_code_reads_an_absolute_time_as_the_form_does(name, text):
 def test_an_interval_stores_its_start_in_the_usual_spelling():
     options = ScheduleOptions(every="2w", start_at="4 Jan 2100 9:00")
 
-    assert expression_of(options) == "@every 14d from 2100-01-04T09:00:00"
+    assert stored_expression(options) == "@every 14d from 2100-01-04T09:00:00"
 
 
 def test_a_preview_includes_the_whole_last_day():

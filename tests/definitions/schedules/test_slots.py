@@ -9,7 +9,7 @@ import pytest
 
 from django_pgjobs import JobContext, schedule
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.definitions.schedules.slots import Defaults, ScheduledSlot, firing_of
+from django_pgjobs.definitions.schedules.slots import Defaults, ScheduledSlot, build_firing
 from django_pgjobs.maintenance.cron.due import Missed
 from django_pgjobs.store.schedules import fire_slots
 from django_pgjobs.worker.attempts import build_context
@@ -30,20 +30,20 @@ def test_an_unscheduled_job_has_no_scheduled_time():
 
 
 def test_a_job_knows_its_schedule_and_its_slot():
-    firing = firing_of(1, "daily", HOURS[3], None, DEFAULTS)
+    firing = build_firing(1, "daily", HOURS[3], None, DEFAULTS)
 
     assert slot_of(firing.meta) == ScheduledSlot(schedule="daily", at=HOURS[3])
 
 
 def test_a_manual_run_has_no_scheduled_time():
-    firing = firing_of(1, "daily", None, None, DEFAULTS)
+    firing = build_firing(1, "daily", None, None, DEFAULTS)
 
     assert slot_of(firing.meta) == ScheduledSlot(schedule="daily", at=None)
 
 
 def test_a_collapsed_job_lists_the_missed_times():
     missed = Missed(tuple(HOURS[:2]), is_all=False)
-    firing = firing_of(1, "daily", HOURS[3], None, DEFAULTS, missed=missed)
+    firing = build_firing(1, "daily", HOURS[3], None, DEFAULTS, missed=missed)
 
     slot = slot_of(firing.meta)
 
@@ -52,7 +52,7 @@ def test_a_collapsed_job_lists_the_missed_times():
 
 def test_a_worker_passes_the_slot_on(connection):
     schedule, now = factories.CronScheduleFactory(name="daily"), factories.server_now()
-    fire_slots(connection, [firing_of(schedule.pk, "daily", now, None, DEFAULTS)])
+    fire_slots(connection, [build_firing(schedule.pk, "daily", now, None, DEFAULTS)])
     (job,) = calls.claim_jobs(connection).jobs
 
     context = build_context(job, "worker-a", Event())
@@ -65,7 +65,7 @@ def test_a_scheduled_run_takes_the_unique_key_unless_it_is_debounced(declare, op
     @declare(unique_by=[], **options)
     def rebuild() -> None: ...
 
-    firing = firing_of(1, "daily", HOURS[3], registry.get(rebuild.name), DEFAULTS)
+    firing = build_firing(1, "daily", HOURS[3], registry.get(rebuild.name), DEFAULTS)
 
     assert firing.idempotency_key == key
 
@@ -119,7 +119,7 @@ def test_a_run_gets_the_key_order_of_the_schedule_with_its_name_and_arguments(de
     schedule(report, cron="@daily", name="daily", arguments={"a": 0, "b": 0}, tenant=1)
     schedule(report, cron="@daily", name="daily", arguments={"b": 2, "a": 1}, tenant=2)
 
-    firing = firing_of(
+    firing = build_firing(
         1,
         "daily",
         None,

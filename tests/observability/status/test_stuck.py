@@ -13,7 +13,7 @@ from django_pgjobs import operations
 from django_pgjobs.administration.mutes import mute, unmute
 from django_pgjobs.administration.operations import pause_job
 from django_pgjobs.conf import get_settings
-from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE, fingerprint_of
+from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE, fingerprint_error
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.observability.samples import read_samples_from
 from django_pgjobs.observability.status import lateness
@@ -281,7 +281,7 @@ class TestFailingJobs:
 
 def test_a_mute_from_before_digits_counted_still_applies(site):
     def fingerprint(name):
-        return fingerprint_of(type(name, (Exception,), {})())
+        return fingerprint_error(type(name, (Exception,), {})())
 
     first, second, stored = map(fingerprint, ("Http404", "Http503", "HttpN"))
     factories.dead_job(fingerprint=first)

@@ -16,7 +16,7 @@ from django_pgjobs.administration import operations
 from django_pgjobs.administration.operations.workers import drain_worker
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.attempts.context import StopReason
-from django_pgjobs.definitions.attempts.inspections import inspection_of
+from django_pgjobs.definitions.attempts.inspections import read_inspection
 from django_pgjobs.models import ActiveJob, JobWorker
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.hung_jobs import request_inspection
@@ -394,5 +394,5 @@ def test_a_failed_inspection_does_not_prevent_the_next(
 
     heartbeat.beat()
 
-    found = inspection_of(ActiveJob.objects.get(id=job.id))
+    found = read_inspection(ActiveJob.objects.get(id=job.id))
     assert (found.stack, found.log) == ("stack", "log")

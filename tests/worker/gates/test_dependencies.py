@@ -10,7 +10,7 @@ from django.db import transaction
 
 from django_pgjobs import Batch, enqueue_batch, enqueue_many
 from django_pgjobs.administration import operations
-from django_pgjobs.definitions.attempts.context import parents_of
+from django_pgjobs.definitions.attempts.context import load_parents
 from django_pgjobs.exceptions import EnqueueError, InvalidOption
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
@@ -248,7 +248,7 @@ class TestRetention:
         worker.end(begun[2])
 
         assert ids(worker.begin()) == [wanted.id]
-        assert parents_of(wanted.id)[0].result == 7
+        assert load_parents(wanted.id)[0].result == 7
         assert fate(unwanted)[0] == "cancelled"
 
     def test_a_failure_in_a_batch_is_kept_too(self, worker, forget):
@@ -292,7 +292,7 @@ class TestRetention:
         sweep(worker.connection)
 
         assert ids(worker.begin()) == ([child.id, other.id] if ends is Turns.end else [child.id])
-        assert parents_of(child.id)[0].status == ("completed" if ends is Turns.end else "dead")
+        assert load_parents(child.id)[0].status == ("completed" if ends is Turns.end else "dead")
 
     @pytest.mark.parametrize("by_row", [False, True])
     def test_a_redriven_callback_has_the_results_of_its_batch(self, worker, forget, by_row):
@@ -306,7 +306,7 @@ class TestRetention:
         operations.redrive(None, [callback.id])
 
         assert ids(worker.begin()) == [callback.id]
-        assert [parent.result for parent in parents_of(callback.id)] == [5, 5]
+        assert [parent.result for parent in load_parents(callback.id)] == [5, 5]
         assert batch.progress().completed == 2
 
     def test_nothing_is_kept_without_dependents(self, worker, forget):
@@ -332,7 +332,7 @@ class TestParents:
         worker.end(first, result='{"$decimal": "1.50"}')
         worker.fail(second, may_retry=False, error_message="No.")
 
-        found = parents_of(child.id)
+        found = load_parents(child.id)
 
         assert [(one.id, one.name, one.status) for one in found] == [
             (parents[0].id, "tests.noop", "completed"),
@@ -347,7 +347,7 @@ class TestParents:
         worker.end(*begun)
         (callback,) = worker.begin()
 
-        assert ids(parents_of(callback.id)) == ids(begun)
+        assert ids(load_parents(callback.id)) == ids(begun)
         assert batch.progress().completed == 2
 
     def test_one_that_is_in_the_history_no_more_is_an_error(self, worker):
@@ -357,7 +357,7 @@ class TestParents:
         CompletedJob.objects.all().delete()
 
         with pytest.raises(LookupError, match=rf"\b{first.id}\b"):
-            parents_of(child.id)
+            load_parents(child.id)
 
 
 class TestBatches:
@@ -557,7 +557,7 @@ class TestOutsiders:
 
         member, callback = worker.drain()
 
-        assert ids(parents_of(callback.id)) == [member.id]
+        assert ids(load_parents(callback.id)) == [member.id]
         assert batch.progress().total == 1
 
 
@@ -583,7 +583,7 @@ class TestPurge:
 
         operations.purge(None, [parent.id])
 
-        assert [one.status for one in parents_of(child.id)] == ["cancelled"]
+        assert [one.status for one in load_parents(child.id)] == ["cancelled"]
 
 
 class TestRedrive:

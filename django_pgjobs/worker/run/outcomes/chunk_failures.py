@@ -12,7 +12,7 @@ from random import Random
 from typing import Final
 
 from ....conf import get_settings
-from ....definitions.attempts.chunk_splits import Split, Verdict, halve, split_of, take_samples
+from ....definitions.attempts.chunk_splits import Split, Verdict, halve, read_split, take_samples
 from ....definitions.attempts.chunks import ChunkedJob
 from ....definitions.attempts.context import is_final_error
 from ....definitions.attempts.free_retries import UNSAMPLED, count_retry, slowdown
@@ -36,7 +36,7 @@ def isolated(
     is_chunked_failure = isinstance(job, ChunkedJob) and failure.outcome in FAILURES
     if not (is_chunked_failure and get_settings().isolate_failures):
         return failure
-    split = split_of(attempt.job.meta)
+    split = read_split(attempt.job.meta)
     if split and split.verdict:
         return replace(failure, split=replace(split, verdict=Verdict.FAILED).as_json())
     failed = _list_failed_together(attempt)

@@ -29,7 +29,7 @@ from ....definitions.attempts.context import (
     log_to_store,
 )
 from ....definitions.attempts.encryption import RESULT
-from ....definitions.attempts.errors import message_of
+from ....definitions.attempts.errors import error_message_text
 from ....definitions.attempts.results import has_exact_outcomes
 from ....definitions.attempts.typed_results import encode_returned
 from ....definitions.pools import CHILD_POOLS
@@ -134,7 +134,7 @@ def success(attempt: Attempt, result: Any) -> Success:
     except BaseException as error:  # the result's own methods may raise anything
         # The work is done, so this must not cause a retry.
         message = "The job's result was not stored: %s id=%s name=%s"
-        log(logging.ERROR, message, reason := message_of(error), job.id, job.job_name)
+        log(logging.ERROR, message, reason := error_message_text(error), job.id, job.job_name)
         outcome.result = encode_unkept(reason)
     outcome.log = log_to_store(attempt.context, has_failed=False)
     return outcome

@@ -21,15 +21,15 @@ from ....definitions.attempts.context import is_final_error, log_to_store
 from ....definitions.attempts.errors import (
     MAX_MESSAGE,
     MAX_TRACEBACK,
-    chain_of,
     class_path,
-    fingerprint_of,
-    fingerprint_of_refusal,
-    message_of,
+    error_chain,
+    error_message_text,
+    fingerprint_error,
+    fingerprint_refusal,
+    format_traceback,
     storable,
-    traceback_of,
 )
-from ....definitions.attempts.faults import extended_attempts, fault_of
+from ....definitions.attempts.faults import extended_attempts, find_fault
 from ....definitions.attempts.free_retries import UNBUILT, count_retry, slowdown
 from ....definitions.attempts.refusals import describe_unbuilt, with_restart_advice
 from ....definitions.attempts.shutdowns import is_caused_by_shutdown, wait_for_shutdown
@@ -109,7 +109,7 @@ def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
                 fence_token=fence_token,
                 outcome=Outcome.CANCELLED,
                 error_class=class_path(error),
-                error_message=message_of(error),
+                error_message=error_message_text(error),
                 fingerprint=EXPIRED if isinstance(error, Expired) else None,
             )
         case EncryptionKeyMissing() | NewerPayload():
@@ -146,7 +146,7 @@ def _describe(attempt: Attempt, definition: JobDefinition, error: BaseException)
     return {
         "error_class": class_path(error),
         "error_message": message_without_arguments(error),
-        "traceback": with_stderr(traceback_of(error), error, attempt.context),
+        "traceback": with_stderr(format_traceback(error), error, attempt.context),
         "fingerprint": _fingerprint(definition, error),
     }
 
@@ -154,7 +154,7 @@ def _describe(attempt: Attempt, definition: JobDefinition, error: BaseException)
 def _with_error(ending: UnsuccessfulEnding, error: BaseException | None) -> UnsuccessfulEnding:
     if error is None:
         return ending
-    return replace(ending, error_class=class_path(error), error_message=message_of(error))
+    return replace(ending, error_class=class_path(error), error_message=error_message_text(error))
 
 
 def _slowed(attempt: Attempt, ending: UnsuccessfulEnding, cause: str) -> UnsuccessfulEnding:
@@ -177,7 +177,7 @@ def _exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnding:
     delay = slowdown(
         retry.number, after=_USUAL_EXHAUSTIONS, base=duration, cap=_MAX_EXHAUSTION_DELAY
     )
-    cause = "" if error.__cause__ is None else f" {message_of(error.__cause__)}"
+    cause = "" if error.__cause__ is None else f" {error_message_text(error.__cause__)}"
     return UnsuccessfulEnding(
         id=job.id,
         fence_token=job.fence_token,
@@ -185,8 +185,8 @@ def _exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnding:
         # Without a delay, admission blocks the job with the others, and they all resume together.
         delay=delay if own_gate else max(delay, duration),
         error_class=None if error.__cause__ is None else class_path(error.__cause__),
-        error_message=storable(message_of(error) + cause, MAX_MESSAGE),
-        traceback=traceback_of(error) if delay else None,
+        error_message=storable(error_message_text(error) + cause, MAX_MESSAGE),
+        traceback=format_traceback(error) if delay else None,
         outages=retry.counts,
         exhausted_gate=own_gate or _unkeyed_gate(name),
         exhausted_for=duration,
@@ -228,7 +228,7 @@ def _failed(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
         backoff_base=backoff.base if backoff else None,
         backoff_cap=backoff.cap if backoff else None,
         **_describe(attempt, definition, error),
-        fault=fault_of(error),
+        fault=find_fault(error),
         max_attempts=extended_attempts(error, max_attempts=attempt.context.max_attempts),
     )
     # Don't requeue the task of another framework, which has already acted on the error.
@@ -238,7 +238,7 @@ def _failed(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
         failure = _under_breaker(attempt, definition, failure)
     if isinstance(error, Retry):
         return failure
-    if may_repeat(attempt, failure) and (migration := awaited_migration(chain_of(error))):
+    if may_repeat(attempt, failure) and (migration := awaited_migration(error_chain(error))):
         return _until_migrated(attempt, failure, migration)
     return uncounted(attempt, failure, error)
 
@@ -281,7 +281,7 @@ def _unbuilt(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | Non
             may_retry=False,
             error_class=class_path(error),
             error_message=storable(problem, MAX_MESSAGE),
-            traceback=traceback_of(error),
+            traceback=format_traceback(error),
             fingerprint=_fingerprint(definition, error),
         )
     if retry.is_first_excess:
@@ -301,7 +301,7 @@ def _fingerprint(definition: JobDefinition, error: BaseException) -> str:
     """
     code = getattr(unwrap(definition.function), "__code__", None)
     has_frame = any(frame.f_code is code for frame, _ in traceback.walk_tb(error.__traceback__))
-    return fingerprint_of(error, "" if has_frame else definition.name)
+    return fingerprint_error(error, "" if has_frame else definition.name)
 
 
 def _under_breaker(
@@ -366,7 +366,7 @@ def _uninspectable(attempt: Attempt, failure: BaseException) -> UnsuccessfulEndi
         fence_token=fence_token,
         outcome=Outcome.FAILED,
         error_class=class_path(failure),
-        error_message=f"The handler's exception cannot be inspected: {message_of(failure)}",
+        error_message=f"The handler's exception cannot be inspected: {error_message_text(failure)}",
         traceback=storable("".join(traceback.format_tb(frames)), MAX_TRACEBACK),
     )
 
@@ -408,7 +408,7 @@ def _postponed(attempt: Attempt, error_class: str, problem: str) -> Unsuccessful
         outages=None,
         error_class=error_class,
         error_message=storable(problem, MAX_MESSAGE),
-        fingerprint=fingerprint_of_refusal(error_class, attempt.job.job_name),
+        fingerprint=fingerprint_refusal(error_class, attempt.job.job_name),
         has_started=attempt.has_begun,
     )
 
@@ -453,5 +453,8 @@ def process_died(
         f"Poison pill: the job has crashed a third process, this time running alone. {error}"
     )
     return replace(
-        ending, may_retry=False, error_class=class_path(pill), error_message=message_of(pill)
+        ending,
+        may_retry=False,
+        error_class=class_path(pill),
+        error_message=error_message_text(pill),
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import traceback
 from types import TracebackType
 
-from ....definitions.attempts.errors import BETWEEN
+from ....definitions.attempts.errors import WORKER_FRAME_PATHS
 from ....outcomes import suspension_in
 
 
@@ -18,6 +18,8 @@ def add_handler_frames(step_error: BaseException, error: BaseException) -> None:
     suspension = suspension_in(error) or error
     step_frames = {frame for frame, _ in traceback.walk_tb(step_error.__traceback__)}
     for frame, line in reversed(list(traceback.walk_tb(suspension.__traceback__))):
-        if frame not in step_frames and not frame.f_code.co_filename.startswith(BETWEEN):
+        if frame not in step_frames and not frame.f_code.co_filename.startswith(
+            WORKER_FRAME_PATHS
+        ):
             # -1 makes Python show the line without marking columns.
             step_error.__traceback__ = TracebackType(step_error.__traceback__, frame, -1, line)

@@ -14,8 +14,8 @@ from typing import Final
 
 from django.db import connections
 
-from ....definitions.attempts.denials import NoChildProcess, denial_of
-from ....definitions.attempts.errors import MAX_MESSAGE, chain_of, class_path, storable
+from ....definitions.attempts.denials import NoChildProcess, classify_denial
+from ....definitions.attempts.errors import MAX_MESSAGE, class_path, error_chain, storable
 from ....definitions.attempts.free_retries import SHUTDOWN, count_retry
 from ....exceptions import JobInterrupted, JobTimeout
 from ....states import Outcome
@@ -36,7 +36,7 @@ def uncounted(
     attempt: Attempt, failure: UnsuccessfulEnding, error: BaseException
 ) -> UnsuccessfulEnding:
     """Return an ending that requeues the job after an outage, or else ``failure`` unchanged."""
-    outage = next((cause for cause in chain_of(error) if _is_outage(cause, attempt)), None)
+    outage = next((cause for cause in error_chain(error) if _is_outage(cause, attempt)), None)
     if (retry_cause := _free_retry_cause(attempt, failure, error, outage)) is None:
         return failure
     retry = count_retry(attempt.context, retry_cause)
@@ -64,7 +64,7 @@ def _denied(failure: UnsuccessfulEnding, outage: Exception) -> UnsuccessfulEndin
     """Record why the worker couldn't connect, in front of the error that the handler raised."""
     return replace(
         failure,
-        error_class=class_path(denial_of(outage)()),
+        error_class=class_path(classify_denial(outage)()),
         error_message=storable(f"{failure.error_class}: {failure.error_message}", MAX_MESSAGE),
     )
 
@@ -126,5 +126,5 @@ def _is_outage(error: BaseException, attempt: Attempt) -> bool:
         failed_settings[key] == job_settings[key] for key in ("HOST", "PORT", "NAME", "USER")
     )
     # A timeout that interrupts a query breaks the connection.
-    is_timeout = any(isinstance(cause, JobTimeout) for cause in chain_of(error))
+    is_timeout = any(isinstance(cause, JobTimeout) for cause in error_chain(error))
     return is_job_database and not (is_timeout or attempt.handler_context._is_cut_short)
