@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from time import monotonic, sleep
 from typing import Any, Final
 
-from ..worker.frames import frames_of_thread, local_of
+from ..worker.frames import frames_of_thread, read_local
 
 #: Seconds that uvicorn may take from loading the application to listening.
 _LISTENS_WITHIN: Final = 60.0
@@ -112,5 +112,5 @@ def _find_gunicorn_asgi() -> Any:
     for frame in frames_of_thread(threading.main_thread().ident):
         place = frame.f_globals.get("__name__"), frame.f_code.co_name
         if place == ("gunicorn.workers.gasgi", "run"):
-            return local_of(frame, "self")
+            return read_local(frame, "self")
     return None

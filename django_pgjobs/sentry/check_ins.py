@@ -48,19 +48,19 @@ def check_in(context: JobContext, status: str) -> None:
         return
     for schedule in registry.schedules:
         if schedule.key == (slot.schedule, 0):
-            if config := config_of(schedule.options):
-                config["max_runtime"] = runtime_of(
+            if config := build_monitor_config(schedule.options):
+                config["max_runtime"] = max_runtime_minutes(
                     registry.get(context.name), context.max_attempts
                 )
             capture_checkin(
-                monitor_slug=slug_of(schedule.name),
+                monitor_slug=monitor_slug(schedule.name),
                 check_in_id=_digest(f"{context.id} {slot.schedule} {slot.at}")[:32],
                 status=status,
                 monitor_config=config,
             )
 
 
-def slug_of(name: str) -> str:
+def monitor_slug(name: str) -> str:
     """Return the name of a schedule's monitor. Long names keep their end and stay distinct."""
     slug = re.sub(r"[^a-z0-9_]+", "-", name.lower()).strip("-")
     if name.isascii() and 0 < len(slug) <= _LONGEST_SLUG:
@@ -68,7 +68,7 @@ def slug_of(name: str) -> str:
     return f"{slug[9 - _LONGEST_SLUG :]}-{_digest(name)[:8]}".lstrip("-")
 
 
-def config_of(options: ScheduleOptions) -> Any:
+def build_monitor_config(options: ScheduleOptions) -> Any:
     """Return the definition of a schedule's monitor, or None if Sentry can't express it."""
     cron = " ".join((options.cron or "").split())
     cron = _SHORTCUTS.get(cron, cron)
@@ -86,7 +86,7 @@ def config_of(options: ScheduleOptions) -> Any:
     }
 
 
-def runtime_of(job: JobDefinition, attempts: int) -> int:
+def max_runtime_minutes(job: JobDefinition, attempts: int) -> int:
     """Return the minutes that a run may take, including retries.
 
     A job without a timeout gets one day for all of its attempts, plus the delays between them.

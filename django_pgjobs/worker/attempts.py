@@ -417,7 +417,7 @@ class AttemptsInFlight:
         with self._changed:
             return list(self._attempts.values())
 
-    def reserve_of(self, pool: str) -> int:
+    def pool_reserve(self, pool: str) -> int:
         """Return the ``PoolLoad.reserve`` of a pool."""
         return self._loads[pool].reserve
 

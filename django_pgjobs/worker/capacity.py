@@ -89,7 +89,7 @@ class RunTimesByName:
         run_time = self._run_times.get(name)
         return unknown if run_time is None or run_time.seconds is None else run_time.seconds
 
-    def turn_of(self, name: str) -> float:
+    def next_turn_at(self, name: str) -> float:
         """Return the time of a name's next turn: the end of its last run, plus its run time."""
         return self._turns.get(name, 0.0)
 

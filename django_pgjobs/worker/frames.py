@@ -115,7 +115,7 @@ def innermost_frames() -> dict[int, FrameType]:
     return frames
 
 
-def local_of(frame: Frame, name: str) -> Any:
+def read_local(frame: Frame, name: str) -> Any:
     """Return a variable of a frame in any thread, or None."""
     with _reading:
         (variables,) = _read_at_once(map(attrgetter("f_locals"), [frame.live]))

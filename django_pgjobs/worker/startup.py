@@ -23,7 +23,7 @@ import django
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import BaseCommand, ManagementUtility
 
-from .frames import frames_of_thread, local_of
+from .frames import frames_of_thread, read_local
 from .monkey_patches import is_patched
 from .parent_databases import receive_databases, use_databases
 from .process_changes import undo_with
@@ -153,7 +153,7 @@ def _find_manage_py() -> dict[str, Any] | None:
     is_command = False
     for frame in frames_of_thread(threading.main_thread().ident):
         if frame.f_code.co_qualname == "ManagementUtility.execute":
-            is_command = any(name in sys.orig_argv for name in local_of(frame, "self").argv[1:2])
+            is_command = any(name in sys.orig_argv for name in read_local(frame, "self").argv[1:2])
         elif is_command and frame.f_globals.get("__name__") == "__main__":
             # Stop here: a debugger or profiler may be further out.
             return _describe(frame.f_globals) if "__file__" in frame.f_globals else None

@@ -34,7 +34,7 @@ CHECK_EVERY: Final = 1.0
 _on_death: Final[list[Callable[[], None]]] = []
 
 #: The calls of ``run_in_thread`` that have not returned.
-running_aside: Final[set[Future[None]]] = set()
+running_in_threads: Final[set[Future[None]]] = set()
 
 #: The loops that must make progress for the process to pass its liveness probe.
 vital_loops: Final[list[StallDetector]] = []
@@ -85,13 +85,13 @@ def run_in_thread(
     """Call a function that may hang in a new thread, and wait up to ``within`` seconds for it."""
     future: Future[None] = Future()
     future.set_running_or_notify_cancel()
-    running_aside.add(future)
+    running_in_threads.add(future)
 
     def run() -> None:
         try:
             function(*args)
         finally:
-            running_aside.discard(future)
+            running_in_threads.discard(future)
             future.set_result(None)
 
     try:

@@ -48,7 +48,7 @@ def test_a_task_that_outlives_its_orm_thread_can_still_make_calls():
     async def call_twice():
         orm_thread = OrmThread()
         await orm_thread.open()
-        context = orm_thread.context_of_job(None)
+        context = orm_thread.build_job_context(None)
         first = await asyncio.Task(sync_to_async(current_thread)(), context=context)
         await orm_thread.close()
         return first, await asyncio.Task(sync_to_async(current_thread)(), context=context)

@@ -10,7 +10,7 @@ pytest.importorskip("sentry_sdk")
 
 from django_pgjobs import Backoff, ScheduleOptions
 from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.sentry.check_ins import config_of, runtime_of, slug_of
+from django_pgjobs.sentry.check_ins import build_monitor_config, max_runtime_minutes, monitor_slug
 from django_pgjobs.sentry.scrubbing import scrub
 
 pytestmark = pytest.mark.quick
@@ -37,7 +37,9 @@ def test_no_free_text_is_left():
 
 
 def test_long_names_get_distinct_slugs():
-    slugs = {slug_of(f"{app}.{'x' * 60}") for app in ("shop", "blog")} | {slug_of("报告")}
+    slugs = {monitor_slug(f"{app}.{'x' * 60}") for app in ("shop", "blog")} | {
+        monitor_slug("报告")
+    }
 
     assert [0 < len(slug) <= 50 for slug in slugs] == [True] * 3
 
@@ -54,7 +56,7 @@ def test_long_names_get_distinct_slugs():
     ],
 )
 def test_only_schedules_that_sentry_can_express_create_a_monitor(options, value):
-    config = config_of(ScheduleOptions(**options))
+    config = build_monitor_config(ScheduleOptions(**options))
 
     assert (config and config["schedule"]["value"]) == value
 
@@ -78,4 +80,4 @@ def test_a_monitor_allows_for_all_attempts(options, attempts, minutes, settings)
 
     job = JobDefinition(name="export", function=export, **options)
 
-    assert runtime_of(job, attempts) == minutes
+    assert max_runtime_minutes(job, attempts) == minutes

@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from django_pgjobs.worker.frames import frames_of_thread, local_of, warn_of_unsafe_reads
+from django_pgjobs.worker.frames import frames_of_thread, read_local, warn_of_unsafe_reads
 from tests.fixtures.workers import PATIENCE, ROOT, wait_until
 
 BUSY_THREAD = """
@@ -90,7 +90,7 @@ def test_a_copy_keeps_the_position_at_which_the_thread_waited():
         thread.start()
         wait_until(lambda: frames_of_thread(thread.ident)[0].f_lineno == line, "the thread waits")
         frame, caller, *_ = frames_of_thread(thread.ident)
-        assert local_of(frame, "lock") is lock
+        assert read_local(frame, "lock") is lock
     thread.join()
 
     assert (frame.f_code, frame.f_lineno) == (wait_for.__code__, line)

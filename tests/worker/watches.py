@@ -9,7 +9,7 @@ from time import monotonic
 import pytest
 
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
-from django_pgjobs.worker.watchdog import running_aside
+from django_pgjobs.worker.watchdog import running_in_threads
 from tests.fixtures.workers import PATIENCE
 
 
@@ -23,9 +23,9 @@ def watch():
 @contextmanager
 def settled():
     """Wait for the calls that the block passes to ``run_in_thread``."""
-    before = running_aside.copy()
+    before = running_in_threads.copy()
     yield
-    wait(running_aside.copy() - before, PATIENCE)
+    wait(running_in_threads.copy() - before, PATIENCE)
 
 
 class ManualWatch(DeadlineWatch):

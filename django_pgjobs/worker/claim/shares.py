@@ -52,7 +52,7 @@ def share_slots(
             tenant_jobs,
             key=lambda candidate: (
                 slots_by_name[candidate.job_name],
-                load.times.turn_of(candidate.job_name),
+                load.times.next_turn_at(candidate.job_name),
             ),
         )
         if job.room is None or tenant_slots[tenant] < job.room:

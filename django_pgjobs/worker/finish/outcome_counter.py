@@ -132,7 +132,7 @@ class OutcomeCounter:
         definitions = self._counted()
         for job, outcome in recorded:
             if job.job_name in definitions:
-                for has_failed in calls_of(outcome):
+                for has_failed in list_call_failures(outcome):
                     self.note_call(job, has_failed=has_failed)
 
     def note_call(self, job: ClaimedJob, *, has_failed: bool) -> None:
@@ -312,7 +312,7 @@ def _start_pacing(connection: psycopg.Connection[Any], counts: Mapping[str, _Cou
             change_breaker(connection, change)
 
 
-def calls_of(outcome: AttemptOutcome) -> list[bool]:
+def list_call_failures(outcome: AttemptOutcome) -> list[bool]:
     """Return one boolean for each call that an attempt made, which is True if the call failed.
 
     A wait doesn't count as a call.

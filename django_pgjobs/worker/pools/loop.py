@@ -282,7 +282,7 @@ class LoopPool:
     def _start(self, attempt: Attempt, orm_thread: OrmThread) -> None:
         orm_thread.replace_if_stuck(self._is_over)
         orm_thread.clean_if_needed()
-        context = orm_thread.context_of_job(attempt)
+        context = orm_thread.build_job_context(attempt)
         task = self._loop.create_task(self._run_attempt(attempt), context=context)
         self._running[attempt] = task, orm_thread
 

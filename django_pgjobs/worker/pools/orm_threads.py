@@ -93,7 +93,7 @@ class OrmThread(Executor):
         with self._replacing:
             self._add_thread()
 
-    def context_of_job(self, attempt: Attempt) -> Context:
+    def build_job_context(self, attempt: Attempt) -> Context:
         """Return a fresh context for an attempt, which sends its calls to this ORM thread."""
         context = self._context.copy()
         context.run(_caller.set, attempt)

@@ -21,7 +21,7 @@ from ..run.connections.reuse import start_reusing, stop_reusing
 from ..run.stacks import Snapshot
 from ..run.stopping.deadlines import Alarm, DeadlineWatch
 from ..run.stopping.sharing import share_nothing
-from ..watchdog import StallDetector, run_in_thread, running_aside
+from ..watchdog import StallDetector, run_in_thread, running_in_threads
 from .gil_watch import GilWatch
 from .threads import ThreadPool
 
@@ -204,7 +204,7 @@ def _wait_for_cleanups() -> None:
     deadline = monotonic() + _ALL_CLEANUPS_WITHIN
     while (seconds_left := deadline - monotonic()) > 0:
         timeout = min(seconds_left, _NEXT_CLEANUP_WITHIN)
-        if not wait(running_aside.copy(), timeout, FIRST_COMPLETED).done:
+        if not wait(running_in_threads.copy(), timeout, FIRST_COMPLETED).done:
             return
 
 

@@ -25,7 +25,7 @@ from ....definitions.attempts.context import JobContext, running_job
 from ....definitions.attempts.shutdowns import exit_code_readers
 from ....definitions.attempts.timeouts import uninterruptible
 from ....exceptions import JobTimeout, LeaseLost
-from ...frames import frames_of_thread, local_of
+from ...frames import frames_of_thread, read_local
 from ...process_changes import once, patch
 from ..outcomes.reporting import log_in_thread
 from ..stacks import is_inside
@@ -106,7 +106,7 @@ def _awaited(job: JobContext) -> list[Any]:
 def _waits_for(thread_id: int, program: object) -> bool:
     frames = frames_of_thread(thread_id)
     waits = (frame for frame in frames if frame.f_code.co_qualname in PROGRAM_WAITS)
-    is_waiting = any(local_of(frame, "self") is program for frame in waits)
+    is_waiting = any(read_local(frame, "self") is program for frame in waits)
     return is_waiting and not any(map(is_import, frames))
 
 
