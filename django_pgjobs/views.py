@@ -27,7 +27,7 @@ from .definitions.attempts.progress import percent_of
 from .exceptions import JobNotFound
 from .parsing import Duration, parse_duration, parse_id
 from .producer.handles.enqueued import Batch, EnqueuedJob, id_in
-from .producer.handles.event_stream import END, aevents_of, events_of
+from .producer.handles.event_stream import END, astream_events, stream_events
 from .producer.handles.following import follow_in_request
 from .states import JobStatus
 from .store.execute import JobId
@@ -140,11 +140,11 @@ def output_stream(
         return HttpResponse(status=204, headers=_STREAM_HEADERS)
     response = StreamingHttpResponse(headers=_STREAM_HEADERS)
     if is_asgi:
-        response.streaming_content = aevents_of(handle.afollow_output(after, timeout=timeout))
+        response.streaming_content = astream_events(handle.afollow_output(after, timeout=timeout))
     elif has_threads:
-        response.streaming_content = events_of(follow_in_request(job_id, after, timeout))
+        response.streaming_content = stream_events(follow_in_request(job_id, after, timeout))
     else:
-        response.streaming_content = events_of(handle.follow_output(after, timeout=timeout))
+        response.streaming_content = stream_events(handle.follow_output(after, timeout=timeout))
     return response
 
 

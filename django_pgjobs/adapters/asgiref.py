@@ -40,7 +40,7 @@ def find_sync_caller() -> Executor | None:
     return getattr(AsyncToSync.executors, "current", None)
 
 
-def function_of(call: AsyncToSync[Any, Any]) -> object:
+def wrapped_function(call: AsyncToSync[Any, Any]) -> object:
     """Return the function that was passed to ``async_to_sync``."""
     return call.awaitable
 
@@ -56,7 +56,9 @@ async def _probe_caller() -> bool:
 
 
 def _probe_tasks() -> bool:
-    return callable(LoopCall.main_wrap) and function_of(LoopCall(_probe_caller)) is _probe_caller
+    return (
+        callable(LoopCall.main_wrap) and wrapped_function(LoopCall(_probe_caller)) is _probe_caller
+    )
 
 
 ORM_THREADS: Final = Assumption(

@@ -159,7 +159,7 @@ def _receive(libpq: PGconn, results: list[PGresult]) -> Generator[Any, int, None
     raise psycopg.OperationalError(f"the connection is lost: {libpq.get_error_message()}")
 
 
-def error_of(result: PGresult, encoding: str) -> psycopg.Error:
+def error_from_result(result: PGresult, encoding: str) -> psycopg.Error:
     """Return the exception for a failed result. Needs ``PIPELINES``."""
     return psycopg.errors.error_from_result(result, encoding=encoding)
 
@@ -190,7 +190,7 @@ def _probe_pipelines() -> bool:
     values.dump_sequence([1], [PyFormat.AUTO])
     with psycopg.Connection(_closed_libpq()).lock:
         used = values.types, values.formats, waiting.Wait.R, waiting.Wait.RW, waiting.Ready.R
-    return all(used) and isinstance(error_of(result, "utf-8"), psycopg.Error)
+    return all(used) and isinstance(error_from_result(result, "utf-8"), psycopg.Error)
 
 
 TIMEOUTS: Final = Assumption("psycopg", "a frozen database would go unnoticed", _probe_timeouts)

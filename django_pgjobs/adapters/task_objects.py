@@ -109,7 +109,7 @@ def routed_name(path: str, alias: str) -> str:
     return f"{path}@{alias}"
 
 
-def job_names_of(task: Task) -> list[str]:
+def possible_job_names(task: Task) -> list[str]:
     """Return the names that a task's jobs may have: on any backend, unless ``using`` chose one."""
     path = task.module_path
     if task.backend != _as_declared(task).backend:
@@ -117,7 +117,7 @@ def job_names_of(task: Task) -> list[str]:
     return [path, *(routed_name(path, alias) for alias in getattr(settings, "TASKS", ()))]
 
 
-def options_of(task: Task) -> dict[str, Any]:
+def options_from_using(task: Task) -> dict[str, Any]:
     """Return what ``using`` has set on a task, as the options of a job's ``using``."""
     declared = _as_declared(task)
     # The defaults of a routed task's job come from whichever copy a process saw first.

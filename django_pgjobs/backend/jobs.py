@@ -34,7 +34,7 @@ from ..store.maintenance.upkeep import ReapedAttempt
 from .backport import send_signal
 from .context import PgJobsTaskContext
 from .logs import logged_as_cancelled
-from .options import options_of
+from .options import resolve_options
 from .results import as_json, find_result, running_result
 from .tasks import job_name_of
 
@@ -79,7 +79,7 @@ def define_job(
             takes_task_context=task.takes_context,
             queue=task.queue_name,
             priority=int(task.priority),
-            **options_of(task, options),
+            **resolve_options(task, options),
         )
         registry.add(definition)
         # A failed import unregisters its tasks, and the next try declares them again.

@@ -24,7 +24,7 @@ _OF_SINGLE_TASKS: Final = ("unique_by", "concurrency", "limits")
 _DEFAULTS: Final = tuple(name for name in POLICIES if name not in _OF_SINGLE_TASKS)
 
 
-def options_of(task: Task[..., Any], options: Mapping[str, Any]) -> dict[str, Any]:
+def resolve_options(task: Task[..., Any], options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options of a task's job.
 
     The task's entry in ``OPTIONS["tasks"]`` overrides its decorator, which overrides the defaults.

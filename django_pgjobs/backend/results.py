@@ -27,7 +27,7 @@ from ..outcomes import Cancel
 from ..schema.job_meta import BEGAN_AT, ENQUEUED_AT, RUN_AFTER
 from ..shards import ask_for
 from ..states import JobStatus, Outcome
-from .tasks import changed, find_task
+from .tasks import copy_task, find_task
 
 if TYPE_CHECKING:
     from ..models import ActiveJob, CompletedJob, JobAttempt
@@ -152,7 +152,7 @@ def _as_enqueued(
     task: Task[..., Any], priority: int, queue: str, meta: Mapping[str, Any]
 ) -> Task[..., Any]:
     run_after = meta.get(RUN_AFTER)
-    return changed(
+    return copy_task(
         task,
         priority=priority,
         queue_name=queue,

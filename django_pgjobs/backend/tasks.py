@@ -80,10 +80,10 @@ def find_task(job_name: str) -> Task[..., Any] | None:
     backported: type[Task[..., Any]] = getattr(sys.modules.get("django_tasks.base"), "Task", Task)
     if not isinstance(task, (Task, backported)) or (alias and alias not in task_backends):
         return None
-    return changed(task, backend=alias) if alias else task
+    return copy_task(task, backend=alias) if alias else task
 
 
-def changed(task: Task[..., Any], **changes: Any) -> Task[..., Any]:
+def copy_task(task: Task[..., Any], **changes: Any) -> Task[..., Any]:
     """Return a copy of a task with ``changes``, like ``using`` but without validation.
 
     The task was valid when it was enqueued, but its backend's ``QUEUES`` may have changed since.

@@ -10,7 +10,13 @@ from typing import Any, Protocol, Self
 from django.db import models
 from django.db.models.expressions import RawSQL
 
-from ..adapters.task_objects import Task, explain_other_backend, is_task, job_names_of, runs_as_job
+from ..adapters.task_objects import (
+    Task,
+    explain_other_backend,
+    is_task,
+    possible_job_names,
+    runs_as_job,
+)
 from ..fields import ComputedField, InstantField, JobStatusField, tenant_id_field
 from ..parsing.tenants import Tenant
 from ..states import WAITING, EndReason, JobStatus, Outcome
@@ -59,7 +65,7 @@ class JobQuerySet(models.QuerySet[Any]):
         if is_task(job_name):
             if not runs_as_job(job_name):
                 raise TypeError(explain_other_backend(job_name))
-            return self.filter(job_name__in=job_names_of(job_name))
+            return self.filter(job_name__in=possible_job_names(job_name))
         if definition := getattr(job_name, "definition", None):
             return self.filter(job_name__in=definition.names)
         if callable(job_name) or hasattr(job_name, "enqueue"):

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
-from .handles.enqueued import EnqueuedJob, Outcome, handle_of
+from .handles.enqueued import EnqueuedJob, Outcome, build_handle
 
 T = TypeVar("T")
 
@@ -38,7 +38,7 @@ class EnqueueRequest:
 
     def resolve(self, job_id: JobId, outcome: Outcome, *, may_be_outgoing: bool = False) -> None:
         """Set the job that the caller gets for this request."""
-        self.result = handle_of(job_id, self.job, outcome)
+        self.result = build_handle(job_id, self.job, outcome)
         self.may_be_outgoing = may_be_outgoing
 
 
@@ -54,7 +54,7 @@ def reopen(requests: Iterable[EnqueueRequest]) -> None:
         request.may_be_outgoing = False
 
 
-def jobs_of(requests: Iterable[EnqueueRequest]) -> list[NewJob]:
+def job_rows(requests: Iterable[EnqueueRequest]) -> list[NewJob]:
     """Return the rows to pass to a statement."""
     return [request.job for request in requests]
 

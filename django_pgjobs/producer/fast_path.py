@@ -30,7 +30,7 @@ from .guards.privileges import has_insert_functions
 from .guards.quotas import check_quotas
 from .handles.enqueued import EnqueuedJob
 from .inserting import copy_rows, suits_copy
-from .keys.former_names import aliases_of
+from .keys.former_names import copies_under_former_names
 from .waking import note_woken, should_wake_for, wake_for
 from .web_requests import note_enqueue
 
@@ -41,7 +41,7 @@ def fits_fast_path(job: NewJob) -> bool:
     """Return whether one statement can write a job, leaving its key to the unique index."""
     if job.is_linked or job.key_policy or job.may_be_next_run or job.may_repeat_caller:
         return False
-    return not aliases_of(job)
+    return not copies_under_former_names(job)
 
 
 @contextmanager

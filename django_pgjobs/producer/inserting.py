@@ -16,14 +16,14 @@ from ..store.enqueue import NewJob, copy_jobs, enqueue_job, enqueue_jobs, find_u
 from ..store.failures import noting_failure
 from ..store.keys import find_expired, find_sharers, release_keys, share_keys
 from ..store.replacement import wait_for_duplicates
-from .enqueue_requests import EnqueueRequest, at_position, jobs_of, reopen, unresolved
+from .enqueue_requests import EnqueueRequest, at_position, job_rows, reopen, unresolved
 from .gates.links import link_jobs
 from .handles.enqueued import EnqueuedJob
 from .keys.former_names import former_gates, resolve_renamed
 from .keys.key_order import ContendedKeyError
 from .keys.next_runs import is_next_run
 from .keys.restarts import prepare_successor, reopen_if_unneeded
-from .keys.succession import disown_cancelled
+from .keys.succession import release_cancelled_keys
 from .waking import wake_for
 
 logger = logging.getLogger("django_pgjobs")
@@ -32,7 +32,7 @@ logger = logging.getLogger("django_pgjobs")
 COPY_FROM: Final = 100
 
 
-def sharing(job: NewJob) -> NewJob:
+def with_shared_key(job: NewJob) -> NewJob:
     """Return a job that can be inserted while another has its key in the unique index."""
     return replace(job, idempotency_key=None, shared_key=job.idempotency_key)
 
@@ -116,7 +116,7 @@ def _find_outside_index(
     if not requests:
         return set()
     with_sharers = set()
-    for position, job_id in find_sharers(connection, jobs_of(requests)).items():
+    for position, job_id in find_sharers(connection, job_rows(requests)).items():
         request = at_position(requests, position)
         with_sharers.add(request)
         if job_id:
@@ -129,7 +129,7 @@ def _insert_rows(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequ
     """Insert jobs with the cheapest statement, and find the holders of the keys that are taken."""
     if not requests:
         return
-    jobs = jobs_of(requests)
+    jobs = job_rows(requests)
     has_ids = jobs[0].id is not None
     if not has_ids and suits_copy(jobs):
         for request, handle in zip(requests, copy_rows(connection, jobs), strict=True):
@@ -147,7 +147,7 @@ def _insert_rows(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequ
         request.result = EnqueuedJob(row.id, request.job.job_name, created=True)
     _find_in_index(connection, requests)
     if remaining := unresolved(requests):
-        _release_expired(connection, jobs_of(remaining), may_wait=len(jobs) == 1)
+        _release_expired(connection, job_rows(remaining), may_wait=len(jobs) == 1)
         _insert_rows(connection, remaining)
 
 
@@ -182,7 +182,7 @@ def _find_in_index(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRe
                 inserted_ids[identity], request.job.job_name, created=False
             )
     if taken := unresolved(skipped):
-        for holder in find_unfinished(connection, jobs_of(taken)):
+        for holder in find_unfinished(connection, job_rows(taken)):
             request = at_position(taken, holder.position)
             request.resolve(holder.id, "found", may_be_outgoing=holder.may_be_outgoing)
 
@@ -191,7 +191,7 @@ def _warn_if_both_may_run(
     requests: Sequence[EnqueueRequest], with_sharers: set[EnqueueRequest]
 ) -> None:
     created = [request for request in requests if request.handle.created]
-    jobs_per_key = Counter(key_gate(job) for job in jobs_of(created) if job.shared_key)
+    jobs_per_key = Counter(key_gate(job) for job in job_rows(created) if job.shared_key)
     for request in created:
         job = request.job
         if request in with_sharers or (job.shared_key and jobs_per_key[key_gate(job)] > 1):
@@ -210,7 +210,7 @@ def _reopen_if_cancelled(
     handles = [request.handle for request in requests]
     holder_ids = {handle.id for handle in handles if not handle.created}
     holder_ids -= {handle.id for handle in handles if handle.created}
-    disowned = set(disown_cancelled(connection, holder_ids, may_wait=may_wait))
+    disowned = set(release_cancelled_keys(connection, holder_ids, may_wait=may_wait))
     reopen(request for request in requests if request.handle.id in disowned)
     return unresolved(requests)
 
@@ -223,7 +223,7 @@ def _add_next_run(
         if request.job.may_be_next_run and is_next_run(connection, request.job, request.handle.id):
             running_id = request.handle.id
             # A separate request, because a retry after a rollback needs the job with its key.
-            next_run = EnqueueRequest(sharing(request.job))
+            next_run = EnqueueRequest(with_shared_key(request.job))
             _insert_rows(connection, [next_run])
             for other in requests:
                 if other.handle.id == running_id:

@@ -11,7 +11,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ..conf import get_settings
 from ..store.gates.admission import assign_positions
 from ..store.gates.cancelled_batches import Member, find_cancelled_members
-from .enqueue_requests import EnqueueRequest, jobs_of, unresolved
+from .enqueue_requests import EnqueueRequest, job_rows, unresolved
 from .gates.late_members import cancel_added_members
 from .gates.links import check_members
 from .guards.mistakes import hint_if_no_worker, warn_if_absorbed
@@ -52,7 +52,7 @@ def run_pipeline(
         has_quotas = get_settings().quotas and not is_counted
         defers_quotas = has_quotas and any(is_correction(request.job) for request in to_write)
         if has_quotas and not defers_quotas:
-            check_quotas(jobs_of(to_write))
+            check_quotas(job_rows(to_write))
 
         # A new batch has its own block, which any error rolls back.
         needs_savepoint = to_write[0].job.new_batch_id is None
@@ -143,7 +143,7 @@ def _tracing(requests: Sequence[EnqueueRequest]) -> Iterator[None]:
     # OpenTelemetry is an optional dependency.
     from ..definitions.attempts.tracing import sending  # noqa: PLC0415
 
-    with sending(jobs_of(requests)) as (span, traced_jobs):
+    with sending(job_rows(requests)) as (span, traced_jobs):
         for request, job in zip(requests, traced_jobs, strict=True):
             request.job = job
         yield

@@ -63,7 +63,7 @@ def note_enqueue(job_ids: Iterable[int], batch_ids: Iterable[int | None] = ()) -
         record.batch_ids.update(batch_ids)
 
 
-def record_of(request: object) -> RequestRecord:
+def find_request_record(request: object) -> RequestRecord:
     """Return the record of ``request``, or else of this thread's request, or else an empty one."""
     carrier = getattr(request, "scope", None) or getattr(request, "META", None)
     return _records.get(id(carrier)) or getattr(_thread, "record", None) or RequestRecord()

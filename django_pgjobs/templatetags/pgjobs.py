@@ -11,7 +11,7 @@ from ..adapters.task_objects import TaskResult
 from ..exceptions import JobNotFound, ShardUnavailable
 from ..parsing import parse_id
 from ..producer.handles.enqueued import Batch, EnqueuedJob, get_job, id_in
-from ..producer.web_requests import record_of
+from ..producer.web_requests import find_request_record
 from ..views import REFRESH_EVERY, ShownProgress, output_url, progress_shown, progress_url
 
 register = template.Library()
@@ -85,7 +85,7 @@ def _for_scripts(context: template.Context, job: object, *, is_live: bool) -> di
         vars(request)["_cache_update_cache"] = False
     # A later tag may show a job that this request has enqueued, which must stop reloads. By then a
     # <meta> refresh couldn't be taken back, so render none if the request has enqueued anything.
-    may_refresh = not query and not record_of(request).job_ids
+    may_refresh = not query and not find_request_record(request).job_ids
     return {
         "reload_query": query,
         "is_page_load": may_refresh and _is_page_load(request),
@@ -102,7 +102,7 @@ def _note_shown(request: object, job: object) -> bool:
 
     Return whether this request has enqueued any of the jobs or batches that the page shows so far.
     """
-    record = record_of(request)
+    record = find_request_record(request)
     shown_id = parse_id(id_in(job))
     if record.has_enqueued(shown_id, is_batch=isinstance(job, Batch)):
         record.shows_own_job = True

@@ -14,7 +14,7 @@ from django.db import connections
 from django.db.models import F, QuerySet
 from django.db.models.expressions import RawSQL
 
-from ..adapters.task_objects import Task, definition_of, is_task, options_of
+from ..adapters.task_objects import Task, definition_of, is_task, options_from_using
 from ..conf import get_settings
 from ..definitions.arguments.encryption import stored_arguments
 from ..definitions.arguments.payloads import encode_value
@@ -39,7 +39,7 @@ class _TaskRequest(JobRequest[...]):
     """A Django task, with the options from its ``using``."""
 
     def __init__(self, task: Task) -> None:
-        options = EnqueueOptions().changed(**options_of(task))
+        options = EnqueueOptions().changed(**options_from_using(task))
         super().__init__(definition_of(task, TypeError), options)
         self.task = task
 

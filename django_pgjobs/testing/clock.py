@@ -15,7 +15,7 @@ from django.db import models
 from django.db.models import Aggregate, Max, Min, Q, QuerySet, TextField
 from django.db.models.functions import Cast
 
-from ..adapters.task_objects import Task, is_task, job_names_of
+from ..adapters.task_objects import Task, is_task, possible_job_names
 from ..conf import get_connection, get_settings
 from ..definitions.attempts.uids import derive_uid, epoch_microseconds
 from ..definitions.registry import registry
@@ -224,7 +224,7 @@ def find_schedules(schedule: JobRequest[...] | Task | str) -> list[int]:
     if isinstance(schedule, str):
         is_meant = Q(name=schedule)
     elif is_task(schedule):
-        is_meant = Q(job_name__in=job_names_of(schedule))
+        is_meant = Q(job_name__in=possible_job_names(schedule))
     else:
         is_meant = Q(job_name=schedule.definition.name)
     rows = CronSchedule.objects.filter(is_meant, enabled=True, removed_at=None)

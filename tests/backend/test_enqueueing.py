@@ -23,7 +23,7 @@ from django_pgjobs.adapters.compat import (
 from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.backend import PgJobsBackend
 from django_pgjobs.backend.results import running_result
-from django_pgjobs.backend.tasks import changed
+from django_pgjobs.backend.tasks import copy_task
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import Outcome
@@ -177,17 +177,17 @@ class TestPolicies:
 
     @configured(OPTIONS={"max_attempts": 7})
     def test_a_task_overrides_backend_options(self):
-        task = changed(tasks.echo, max_attempts=2)
+        task = copy_task(tasks.echo, max_attempts=2)
 
         assert task_backends["default"].define(task).max_attempts == 2
 
     @configured(OPTIONS={"atomic": True})
     def test_a_task_can_turn_off_a_backend_option(self):
-        assert not task_backends["default"].define(changed(tasks.echo, atomic=False)).atomic
+        assert not task_backends["default"].define(copy_task(tasks.echo, atomic=False)).atomic
 
     @configured(QUEUES=[])
     def test_the_job_has_the_queue_and_priority_of_its_task(self):
-        task = changed(tasks.echo, queue_name="mail", priority=5)
+        task = copy_task(tasks.echo, queue_name="mail", priority=5)
 
         definition = task_backends["default"].define(task)
 

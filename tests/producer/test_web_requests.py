@@ -8,7 +8,7 @@ import pytest
 from django.core.signals import request_finished, request_started
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.producer.web_requests import RequestRecord, record_of
+from django_pgjobs.producer.web_requests import RequestRecord, find_request_record
 from tests.app.jobs import noop
 
 
@@ -23,15 +23,15 @@ def test_only_the_request_that_enqueued_is_marked(
 
     request_started.send(None, **{carrier: getattr(request, carrier)})
     (job,) = enqueue_many([noop.prepare()]) if is_bulk else [noop.enqueue()]
-    in_thread = record_of(None)
+    in_thread = find_request_record(None)
     with ThreadPoolExecutor() as executor:
-        in_other_thread = executor.submit(record_of, request).result()
+        in_other_thread = executor.submit(find_request_record, request).result()
     request_finished.send(None)
 
     assert in_thread is in_other_thread
     assert in_thread.has_enqueued(job.id, is_batch=False)
     assert not in_thread.has_enqueued(job.id, is_batch=True)
-    assert not record_of(None).has_enqueued(job.id, is_batch=False)
+    assert not find_request_record(None).has_enqueued(job.id, is_batch=False)
 
 
 def test_a_full_record_stands_for_any_job():

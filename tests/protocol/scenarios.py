@@ -11,7 +11,7 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.definitions.schedules.slots import Defaults
 from django_pgjobs.maintenance.bloat.epochs import RunningEpochs
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
-from django_pgjobs.producer.gates.dependents import unblock_dependents, watch
+from django_pgjobs.producer.gates.dependents import mark_parents, unblock_dependents
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import (
     administer,
@@ -273,7 +273,7 @@ def claiming_payload(connection, env):
 
 
 def watching(connection, env):
-    watch(connection, env["gates"])
+    mark_parents(connection, env["gates"])
     return True
 
 

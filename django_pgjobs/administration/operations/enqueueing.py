@@ -9,7 +9,7 @@ from typing import Any, Final
 from django.db import transaction
 from django.utils import translation
 
-from ...adapters.task_objects import is_task, options_of
+from ...adapters.task_objects import is_task, options_from_using
 from ...definitions.definition import JobDefinition
 from ...definitions.tenancy.arguments import tenant_of_arguments
 from ...exceptions import EnqueueError, OperationError
@@ -50,7 +50,7 @@ def enqueue_job(
     check_reason(reason)
     definition = load_job(name)
     if is_task(name):
-        options = options_of(name) | options
+        options = options_from_using(name) | options
     try:
         tenant = _resolve_tenant(definition, tenant, arguments)
         if not is_own(actor, tenant):

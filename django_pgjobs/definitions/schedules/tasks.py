@@ -10,7 +10,7 @@ from ...adapters.task_objects import (
     Task,
     definition_of,
     explain_other_backend,
-    options_of,
+    options_from_using,
     runs_as_job,
 )
 from ...exceptions import InvalidSchedule
@@ -63,4 +63,4 @@ def schedule_options_of(
             definition.call_signature.bind()
         except TypeError as error:
             raise InvalidSchedule(f"Invalid schedule of {definition.name}: {error}.") from None
-    return options_of(task)
+    return options_from_using(task)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from ...producer.keys.restarts import failure_of, meta_with_predecessor
+from ...producer.keys.restarts import failure_dependency, meta_with_predecessor
 from ...store.execute import Executor, JobId
 from ...store.gates.dependencies import add_dependencies
 from ...store.gates.unblocking import record_changes
@@ -34,7 +34,7 @@ def hold_successors(
 ) -> None:
     """Block the new jobs of the schedules in ``predecessors`` until those jobs have ended."""
     dependencies = [
-        (slot.job_id, failure_of(predecessors[slot.schedule_id]))
+        (slot.job_id, failure_dependency(predecessors[slot.schedule_id]))
         for slot in fired
         if slot.schedule_id in predecessors
     ]

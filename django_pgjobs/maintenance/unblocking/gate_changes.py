@@ -9,7 +9,7 @@ from typing import Any
 
 import psycopg
 
-from ...producer.gates.dependents import watch
+from ...producer.gates.dependents import mark_parents
 from ...producer.gates.unblocking import GATES_AT_MOST, unblock_waiting
 from ...schema.gate_names import BATCH, JOB, LIMIT
 from ...store.gates.dependencies import find_unsettled
@@ -51,7 +51,7 @@ class GateWatcher:
         ) + self._list_changed_limit_gates(connection)
         gates = dict.fromkeys([*retried, *changed, *limits], 0)
         parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
-        watch(connection, parents)
+        mark_parents(connection, parents)
         unblocked = unblock_waiting(connection, gates).queues
         unsettled = find_unsettled(connection, parents) if parents else []
         for gate in gates:

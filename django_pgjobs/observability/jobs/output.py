@@ -6,13 +6,13 @@ from typing import Any
 
 from ...definitions.attempts.encryption import UNREADABLE
 from ...models import ActiveJob, CompletedJob
-from ...producer.handles.output import Position, output_of
+from ...producer.handles.output import Position, read_new_output
 
 
 def show_output(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     """Return the output's ``text`` and ``is_cut``, or a ``text`` that says why it is missing."""
     try:
-        output = output_of([(job, Position())])[0]
+        output = read_new_output([(job, Position())])[0]
     except UNREADABLE as error:
         return {"text": str(error)}
     # A progress bar redraws its line after each carriage return.

@@ -14,7 +14,7 @@ from ...conf import get_settings
 from ...store.gates.unblocking import record_changes
 from ..guards.privileges import may_unblock_jobs
 from ..waking import wake_queues
-from .dependents import gates_of_unfinished, watch
+from .dependents import gates_of_unfinished, mark_parents
 from .unblocking import unblock_waiting
 
 #: How often to try to mark a parent whose row is locked (by its claim, say), and the seconds
@@ -46,7 +46,7 @@ def _unblock(alias: str) -> None:
     if not gates or not connection.get_autocommit() or not may_unblock_jobs(connection):
         return
     for _ in range(_TRIES):
-        if watch(connection, gates):
+        if mark_parents(connection, gates):
             break
         time.sleep(_PAUSE)
     # Skip unfinished parents only after marking them. The mark makes a parent's worker check the

@@ -301,7 +301,7 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
             self._remember(await sync_to_async(try_with_result)(self.id, state))
 
 
-def handle_of(job_id: JobId, job: NewJob, outcome: Outcome) -> EnqueuedJob:
+def build_handle(job_id: JobId, job: NewJob, outcome: Outcome) -> EnqueuedJob:
     """Return the handle that an enqueue of ``job`` returns."""
     handle = EnqueuedJob(job_id, job.job_name, created=outcome in {"created", "added"})
     handle._note(outcome)

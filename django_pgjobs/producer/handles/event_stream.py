@@ -20,7 +20,7 @@ from .output import JobOutput
 END: Final = "end"
 
 
-def events_of(outputs: Iterator[JobOutput]) -> Iterator[str]:
+def stream_events(outputs: Iterator[JobOutput]) -> Iterator[str]:
     """Yield an event for each output of a follower."""
     try:
         yield from map(_format_event, outputs)
@@ -28,8 +28,8 @@ def events_of(outputs: Iterator[JobOutput]) -> Iterator[str]:
         yield _format_ending(error)
 
 
-async def aevents_of(outputs: AsyncIterator[JobOutput]) -> AsyncIterator[str]:
-    """Async version of ``events_of``."""
+async def astream_events(outputs: AsyncIterator[JobOutput]) -> AsyncIterator[str]:
+    """Async version of ``stream_events``."""
     try:
         async for output in outputs:
             yield _format_event(output)

@@ -81,14 +81,14 @@ def find_output(readers: Sequence[Reader]) -> list[JobOutput | None]:
     outputs = dict(
         zip(
             [(job.pk, position) for job, position in job_readers],
-            output_of(job_readers),
+            read_new_output(job_readers),
             strict=True,
         )
     )
     return [outputs.get(reader) for reader in readers]
 
 
-def output_of(readers: Sequence[tuple[Any, Position]]) -> list[JobOutput]:
+def read_new_output(readers: Sequence[tuple[Any, Position]]) -> list[JobOutput]:
     """Like ``find_output``, for rows of jobs that have already been read."""
     ranges = [
         (job.pk, job.claims, position.number if position.claim == job.claims else None)

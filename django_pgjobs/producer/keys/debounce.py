@@ -13,7 +13,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...store.keys import lock_debounced, share_keys
 from ..enqueue_requests import EnqueueRequest, at_position, unresolved
-from ..inserting import insert_or_find, sharing
+from ..inserting import insert_or_find, with_shared_key
 from .former_names import under_all_names
 from .replacement import change_jobs
 
@@ -39,5 +39,5 @@ def enqueue_debounced(connection: BaseDatabaseWrapper, requests: Sequence[Enqueu
     to_insert = unresolved(requests)
     for request in to_insert:
         # The key stays out of the unique index, because a running or locked job may have it too.
-        request.job = sharing(request.job)
+        request.job = with_shared_key(request.job)
     insert_or_find(connection, to_insert)

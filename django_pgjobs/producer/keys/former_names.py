@@ -22,7 +22,7 @@ class KeyLookup:
     job: NewJob
 
 
-def aliases_of(job: NewJob) -> list[NewJob]:
+def copies_under_former_names(job: NewJob) -> list[NewJob]:
     """Return a copy of a job for each of its former names, if it has a key."""
     if not (job.idempotency_key or job.shared_key):
         return []
@@ -36,18 +36,24 @@ def under_all_names(requests: Iterable[EnqueueRequest]) -> list[KeyLookup]:
     return [
         KeyLookup(request, job)
         for request in requests
-        for job in (request.job, *aliases_of(request.job))
+        for job in (request.job, *copies_under_former_names(request.job))
     ]
 
 
 def former_gates(job: NewJob) -> dict[str, str]:
     """Return the gates of a debounced job's key, by its former names."""
-    return {alias.job_name: key_gate(alias) for alias in aliases_of(job) if job.is_debounced}
+    return {
+        alias.job_name: key_gate(alias)
+        for alias in copies_under_former_names(job)
+        if job.is_debounced
+    }
 
 
 def resolve_renamed(connection: Executor, requests: Iterable[EnqueueRequest]) -> None:
     """Give renamed jobs the holders of their keys, preferring one with the current name."""
-    lookups = under_all_names(request for request in requests if aliases_of(request.job))
+    lookups = under_all_names(
+        request for request in requests if copies_under_former_names(request.job)
+    )
     if not lookups:
         return
     holders = find_holders(connection, [lookup.job for lookup in lookups])

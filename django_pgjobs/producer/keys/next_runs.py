@@ -30,7 +30,7 @@ from ..enqueue_requests import EnqueueRequest, at_position
 from ..guards.mistakes import warn_absorbed
 from ..options import EnqueueOptions
 from .claimed_arguments import has_other_arguments, has_other_values
-from .former_names import aliases_of, under_all_names
+from .former_names import copies_under_former_names, under_all_names
 from .origins import Origin, find_origin, own_caller
 
 
@@ -184,6 +184,6 @@ def is_next_run(connection: BaseDatabaseWrapper, job: NewJob, holder_id: JobId) 
     if (caller := running_job()) is None or caller.id != holder_id:
         return False
     duplicates = find_duplicates(
-        connection, [job, *aliases_of(job)], starts_within=timedelta(0), own_id=None
+        connection, [job, *copies_under_former_names(job)], starts_within=timedelta(0), own_id=None
     )
     return any(other.id == holder_id and not other.is_superseded for other in duplicates)

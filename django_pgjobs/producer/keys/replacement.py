@@ -43,10 +43,10 @@ from ...store.replacement import (
     wait_for_duplicates,
 )
 from ...store.restarts import read_outgoing
-from ..enqueue_requests import EnqueueRequest, at_position, jobs_of
+from ..enqueue_requests import EnqueueRequest, at_position, job_rows
 from ..gates.after_commit import unblock_after_commit
-from ..handles.enqueued import EnqueuedJob, handle_of
-from ..inserting import insert_or_find, sharing
+from ..handles.enqueued import EnqueuedJob, build_handle
+from ..inserting import insert_or_find, with_shared_key
 from ..waking import wake_queues
 from .duplicates import (
     adds,
@@ -63,7 +63,7 @@ from .duplicates import (
     waiting,
     yields_to,
 )
-from .former_names import aliases_of, under_all_names
+from .former_names import copies_under_former_names, under_all_names
 from .key_order import ContendedKeyError, Writer, await_keys, giving_way
 from .succession import take_over
 
@@ -131,7 +131,7 @@ class _DuplicateSearch:
     def find(self, requests: Sequence[EnqueueRequest]) -> Duplicates:
         """Return the duplicates of the requests that have some, oldest first."""
         unfinished = self._unfinished(requests)
-        finished = self._finished(jobs_of(requests), unfinished)
+        finished = self._finished(job_rows(requests), unfinished)
         duplicates = defaultdict(list)
         for other in sorted(unfinished + finished, key=attrgetter("id")):
             duplicates[at_position(requests, other.position)].append(other)
@@ -332,7 +332,7 @@ def _write_records(connection: BaseDatabaseWrapper, records: Sequence[_Latest]) 
     jobs = []
     ids = []
     for record in records:
-        for job in (record.job, *aliases_of(record.job)):
+        for job in (record.job, *copies_under_former_names(record.job)):
             jobs.append(job)
             ids.append(record.id)
     keep_latest(connection, jobs, ids, {record.id: record.peer_ids for record in records})
@@ -416,12 +416,14 @@ def _add_beside_holders(
         is_held = any(
             other.state in {"running", "following"} for other in holders(duplicates[request])
         )
-        additions[request] = EnqueueRequest(sharing(request.job) if is_held else request.job)
+        additions[request] = EnqueueRequest(
+            with_shared_key(request.job) if is_held else request.job
+        )
     insert_or_find(connection, list(additions.values()))
     for request, addition in additions.items():
         request.result = addition.handle
     _confirm_inserted(requests, duplicates)
-    for job in jobs_of(additions.values()):
+    for job in job_rows(additions.values()):
         if job.shared_key:
             _take_key_after_commit(connection, job)
 
@@ -468,14 +470,14 @@ def _take_key_after_commit(connection: BaseDatabaseWrapper, job: NewJob) -> None
 
 def _leave_alone(job: NewJob, blockers: Sequence[Duplicate]) -> EnqueuedJob:
     if not blockers:
-        return handle_of(JobId(0), job, "missing")
+        return build_handle(JobId(0), job, "missing")
     job_id = blockers[0].id
     if if_started(job) == "raise":
         raise JobAlreadyStarted(
             f"Job {job_id} ({job.job_name}) has already started, so it was not replaced.",
             job_id=job_id,
         )
-    return handle_of(job_id, job, "found")
+    return build_handle(job_id, job, "found")
 
 
 def _state_snapshot(

@@ -67,7 +67,7 @@ def prepare_successor(
     return None
 
 
-def failure_of(predecessor_id: JobId) -> Dependency:
+def failure_dependency(predecessor_id: JobId) -> Dependency:
     """Return what a successor waits for."""
     return Dependency(predecessor_id, is_batch=False, wants="failure")
 
@@ -112,6 +112,6 @@ def _as_successor(job: NewJob, predecessor_id: JobId) -> NewJob:
         job,
         # A job can wait only for a lower id, and this one may have been reserved long ago.
         id=job.id if job.id and job.id > predecessor_id else None,
-        dependencies=(*job.dependencies, failure_of(predecessor_id)),
+        dependencies=(*job.dependencies, failure_dependency(predecessor_id)),
         meta=meta_with_predecessor(job.meta, predecessor_id),
     )

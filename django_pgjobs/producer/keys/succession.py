@@ -62,7 +62,7 @@ def take_over(
         unblock_after_commit(inherit_parents(connection, successor.id, started_ids, parents))
 
 
-def disown_cancelled(
+def release_cancelled_keys(
     connection: BaseDatabaseWrapper, holders: Collection[JobId], *, may_wait: bool
 ) -> list[JobId]:
     """Release the keys of holders that are about to be cancelled with their workflows.

@@ -12,14 +12,14 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ...store.enqueue import NewJob
 from ...store.execute import JobId
 from ...store.keys import KeyHolder, find_successes, keep_keys, take_keys
-from ..enqueue_requests import EnqueueRequest, at_position, jobs_of, reopen, unresolved
+from ..enqueue_requests import EnqueueRequest, at_position, job_rows, reopen, unresolved
 from ..guards.skipped_runs import warn_if_run_skipped
 from ..handles.enqueued import EnqueuedJob
 from ..inserting import insert_or_find, insert_successor, rely_on_existing
 from .former_names import resolve_renamed
 from .key_order import ContendedKeyError, in_key_order
 from .restarts import reopen_if_unneeded
-from .succession import disown_cancelled
+from .succession import release_cancelled_keys
 
 #: How far before an enqueue to search the history: a naive datetime may be an hour off.
 _MARGIN: Final = timedelta(days=1)
@@ -54,7 +54,7 @@ def _write(
         request.result = EnqueuedJob(RESERVED, request.job.job_name, created=False)
     if free := unresolved(requests):
         insert_or_find(connection, free)
-        keep_keys(connection, jobs_of(free), [request.handle.id for request in free])
+        keep_keys(connection, job_rows(free), [request.handle.id for request in free])
 
 
 def _reservations(requests: Iterable[EnqueueRequest]) -> list[EnqueueRequest]:
@@ -72,7 +72,7 @@ def _find_holders(
     may_be_children = [request for request in requests if request.result is not None]
     if not (remaining := unresolved(requests)):
         return may_be_children
-    jobs = jobs_of(remaining)
+    jobs = job_rows(remaining)
     holders = _take_keys(connection, jobs, released)
     warn_if_run_skipped(jobs, holders)
     for holder in holders:
@@ -93,7 +93,7 @@ def _take_keys(
     """
     holders = take_keys(connection, jobs, released=released)
     child_ids = [holder.job_id for holder in holders if holder.job_id and holder.is_child]
-    if disowned := disown_cancelled(connection, child_ids, may_wait=len(jobs) == 1):
+    if disowned := release_cancelled_keys(connection, child_ids, may_wait=len(jobs) == 1):
         if len(jobs) > 1:
             raise ContendedKeyError
         holders = take_keys(connection, jobs, released=released + disowned)

@@ -16,7 +16,7 @@ from ...definitions.gates.keys import shortened
 from ...exceptions import InvalidOption
 from ...store.enqueue import KeyPolicy, NewJob
 from ...store.gates.dependencies import Dependency
-from ..enqueue_requests import EnqueueRequest, jobs_of
+from ..enqueue_requests import EnqueueRequest, job_rows
 from ..guards.unapplied import warn_if_kept, warn_unapplied
 from ..inserting import insert_or_find, rely_on_existing
 from ..meta import meta_with_order
@@ -149,7 +149,7 @@ def write_by_policy(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueR
     """
     merged = _merge_by_key(requests)
     distinct = list(dict.fromkeys(merged.values()))
-    check_snapshot(connection, [job for job in jobs_of(distinct) if is_correction(job)])
+    check_snapshot(connection, [job for job in job_rows(distinct) if is_correction(job)])
 
     dependents = []
     debounced = []

@@ -18,7 +18,7 @@ from psycopg.adapt import PyFormat, Transformer
 from psycopg.pq import ExecStatus
 from psycopg.pq.abc import PGconn, PGresult
 
-from ...adapters.psycopg import PIPELINES, error_of, note_if_broken, run_pipeline
+from ...adapters.psycopg import PIPELINES, error_from_result, note_if_broken, run_pipeline
 from .bounded import BoundedConnection
 from .hidden_values import hide_details
 from .placeholders import NumberedCursor, numbered
@@ -92,7 +92,7 @@ def _execute(
     }
     for result in results:
         if result.status == ExecStatus.FATAL_ERROR:
-            error = error_of(result, connection.info.encoding)
+            error = error_from_result(result, connection.info.encoding)
             hide_details(error)
             note_if_broken(connection, error)
             raise error

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final
 
-from ...adapters.asgiref import TASKS, LoopCall, function_of
+from ...adapters.asgiref import TASKS, LoopCall, wrapped_function
 from ...definitions.attempts.context import JobContext, running_job
 from ...exceptions import LeaseLost
 from ..process_changes import patch
@@ -48,7 +48,7 @@ def track_async_to_sync() -> None:
 
     def tracked(call: Any, /, *args: Any, **kwargs: Any) -> Awaitable[None]:
         start = partial(main_wrap, call, *args, **kwargs)
-        module = str(getattr(function_of(call), "__module__", ""))
+        module = str(getattr(wrapped_function(call), "__module__", ""))
         if (job := running_job()) is None or module.startswith(_WORKER_PACKAGE):
             return start()
         origin = Origin(job.id, job._fence_token)

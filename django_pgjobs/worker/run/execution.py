@@ -70,7 +70,14 @@ from .connections.redis_pools import RedisPools, share_redis_pools
 from .executors import track_calls
 from .handler_call import acall, call
 from .handler_threads import keep_context_from_threads
-from .outcomes.end_attempt import asend_signals, decide, decide_own, end, send_signals, success
+from .outcomes.end_attempt import (
+    apply_chunk_outcome,
+    asend_signals,
+    decide,
+    end,
+    send_signals,
+    success,
+)
 from .outcomes.failures import classify, for_newer_code
 from .outcomes.reporting import asend, send, sentry_scope
 from .outcomes.system_exit import is_success, track_rollbacks
@@ -148,7 +155,7 @@ class _Driver:
             log = captured_log(first.handler_context)
             for attempt in chunk:
                 set_captured_log(attempt.context, log)
-                decide_own(attempt)
+                apply_chunk_outcome(attempt)
         for attempt in chunk:
             if attempt.outcome is None:
                 outcome = success(attempt, result) if error is None else classify(attempt, error)

@@ -7,7 +7,7 @@ from asgiref.sync import async_to_sync
 from django.db import OperationalError, ProgrammingError
 
 from django_pgjobs.exceptions import ShardUnavailable
-from django_pgjobs.producer.handles.event_stream import aevents_of, events_of
+from django_pgjobs.producer.handles.event_stream import astream_events, stream_events
 from django_pgjobs.producer.handles.output import JobOutput
 
 
@@ -17,7 +17,7 @@ def outputs_until(error):
 
 
 def read_sync(outputs):
-    return list(events_of(outputs))
+    return list(stream_events(outputs))
 
 
 def read_async(outputs):
@@ -26,7 +26,7 @@ def read_async(outputs):
             yield output
 
     async def read():
-        return [event async for event in aevents_of(follow())]
+        return [event async for event in astream_events(follow())]
 
     return async_to_sync(read)()
 

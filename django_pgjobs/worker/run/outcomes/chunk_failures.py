@@ -28,7 +28,7 @@ from .reporting import log
 _HEAD_START: Final = timedelta(seconds=1)
 
 
-def isolated(
+def isolate_failure(
     attempt: Attempt, failure: UnsuccessfulEnding, error: BaseException
 ) -> UnsuccessfulEnding:
     """Return an ending that doesn't count ``failure`` if another job may have caused it."""

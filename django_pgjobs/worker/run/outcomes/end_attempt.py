@@ -67,7 +67,7 @@ def end(
         is_running: The handler may still be running and hold any lock, so nothing waits for it.
     """
     for attempt in attempts:
-        if not _copy_scope(attempt).run(decide_own, attempt):
+        if not _copy_scope(attempt).run(apply_chunk_outcome, attempt):
             decide(attempt, outcome_of(attempt), error)
     if with_signals := [attempt for attempt in attempts if attempt.unsent_signals]:
         if is_running:
@@ -82,7 +82,7 @@ def _copy_scope(attempt: Attempt) -> Context:
     return Context() if attempt.scope is None else attempt.scope.copy()
 
 
-def decide_own(attempt: Attempt) -> bool:
+def apply_chunk_outcome(attempt: Attempt) -> bool:
     """Apply the outcome that a chunk's handler has set for this one job, if any.
 
     Return whether the attempt has an outcome now.

@@ -60,7 +60,7 @@ from ....states import EXPIRED, FAILURES, Outcome
 from ....store.finish import UnsuccessfulEnding
 from ....store.migrations import awaited_migration
 from ...attempts import Attempt
-from .chunk_failures import isolated
+from .chunk_failures import isolate_failure
 from .reporting import log
 from .step_failures import add_handler_frames
 from .uncounted_attempts import may_repeat, uncounted, uncounted_after_shutdown
@@ -116,7 +116,7 @@ def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
             return for_newer_code(attempt, class_path(error), str(error))
         case StorageUnavailable():
             return _until_storage_works(attempt, error)
-    return _unbuilt(attempt, error) or isolated(attempt, _failed(attempt, error), error)
+    return _unbuilt(attempt, error) or isolate_failure(attempt, _failed(attempt, error), error)
 
 
 def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> UnsuccessfulEnding:
