@@ -38,7 +38,7 @@ from ..producer.enqueueing import enqueue_one
 from ..producer.guards.mistakes import sync_only
 from ..producer.jobs import PreparedJob
 from ..producer.routing import on_common_shard
-from ..schema.job_columns import ENQUEUED, LINKED, fields_of
+from ..schema.job_columns import ENQUEUED, LINKED, carried_fields
 from ..schema.job_meta import UID, parse_meta
 from ..store.enqueue import NewJob
 
@@ -123,7 +123,9 @@ def _hand_over(context: JobContext) -> dict[str, str] | None:
         .filter(pk=context.id)
         .annotate(queue=F("queue_name"))
     )
-    row: Any = rows.values(*fields_of(ENQUEUED), *fields_of(LINKED), "expires_at").first()
+    row: Any = rows.values(
+        *carried_fields(ENQUEUED), *carried_fields(LINKED), "expires_at"
+    ).first()
     if row is None:
         return None
     # Each delivery of a message gets a new id.

@@ -20,7 +20,7 @@ from ..definitions.definition import JobDefinition
 from ..definitions.tenancy.keys import key_to_store, meta_with_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..parsing.tenants import SMALLEST_HASH, HashedTenant
-from ..schema.job_columns import DECLARED, fields_of
+from ..schema.job_columns import DECLARED, carried_fields
 from ..shards import on_shard
 from ..store.enqueue import (
     NewJob,
@@ -41,7 +41,7 @@ from .routing import follow_caller, on_common_shard, split_by_shard
 from .tenants import choose_tenant
 
 _NOTHING: Final[Mapping[str, Any]] = {}
-_DECLARED: Final = fields_of(DECLARED)
+_DECLARED: Final = carried_fields(DECLARED)
 
 
 def new_job(

@@ -66,12 +66,12 @@ def schedule_gate(tenant_id: int, schedule_id: int) -> str:
     return f"{SCHEDULE}tenant {tenant_id},{schedule_id}"
 
 
-def url_breaker_of(host_breaker: str, digest: str) -> str:
+def url_breaker_name(host_breaker: str, digest: str) -> str:
     """Return the name of a webhook URL's breaker."""
     return f'{host_breaker}{URL_KEY}{digest}"'
 
 
-def host_breaker_of(name: str) -> str:
+def host_breaker_name(name: str) -> str:
     """Given the name of a URL's breaker, return its host's. Return any other name unchanged."""
     return name.partition(URL_KEY)[0]
 

@@ -138,12 +138,12 @@ COLUMNS: Final = (
 
 
 @cache
-def columns_of(path: Path) -> tuple[Column, ...]:
+def carried_columns(path: Path) -> tuple[Column, ...]:
     """Return the columns that a path carries."""
     return tuple(column for column in COLUMNS if path in column.paths)
 
 
 @cache
-def fields_of(path: Path) -> tuple[str, ...]:
+def carried_fields(path: Path) -> tuple[str, ...]:
     """Return the ``field`` of each column that a path carries."""
-    return tuple(column.field for column in columns_of(path))
+    return tuple(column.field for column in carried_columns(path))

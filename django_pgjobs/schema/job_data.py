@@ -115,11 +115,11 @@ PLACES: Final = (
 )
 
 
-def places_of(*kinds: TableRelation) -> list[Place]:
+def places_by_kind(*kinds: TableRelation) -> list[Place]:
     """Return the places whose tables relate to jobs in one of these ways."""
     return [place for place in PLACES if place.kind in kinds]
 
 
-def place_of(table: str) -> Place:
+def place_for_table(table: str) -> Place:
     """Return a table's place."""
     return next(place for place in PLACES if place.table == table)

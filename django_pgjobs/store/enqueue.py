@@ -13,7 +13,7 @@ from operator import attrgetter
 from typing import Any, Final
 
 from ..schema.gate_names import DEBOUNCE, KEY
-from ..schema.job_columns import ENQUEUED, columns_of
+from ..schema.job_columns import ENQUEUED, carried_columns
 from ..states import JobStatus
 from .connections.hidden_values import details_hidden
 from .execute import Executor, JobId, execute, fetch_rows, fetch_value, run
@@ -25,7 +25,7 @@ from .job_rows import NewJob as NewJob  # noqa: PLC0414
 _COPIED: Final = sorted(
     (
         column
-        for column in columns_of(ENQUEUED)
+        for column in carried_columns(ENQUEUED)
         if column.name not in {"payload", "idempotency_key"}
     ),
     key=attrgetter("is_private"),
@@ -114,13 +114,13 @@ def key_gate(job: NewJob) -> str:
 
 def enqueue_job(connection: Executor, job: NewJob) -> InsertedJob | None:
     """Write one job; None if its key is taken or shared."""
-    rows = run(connection, "enqueue/enqueue_job", params_of(job))
+    rows = run(connection, "enqueue/enqueue_job", job_params(job))
     return InsertedJob(*rows[0]) if rows else None
 
 
 def enqueue_plain_job(connection: Executor, job: NewJob) -> InsertedJob:
     """Write a job that ``is_plain``."""
-    (row,) = run(connection, "enqueue/enqueue_plain_job", params_of(job))
+    (row,) = run(connection, "enqueue/enqueue_plain_job", job_params(job))
     return InsertedJob(*row)
 
 
@@ -132,12 +132,12 @@ def enqueue_job_and_wake(
     Return the job, or None if its key is taken, and how many workers were notified, or None if the
     statement didn't look for any.
     """
-    params = params_of(job) | {"count": count}
+    params = job_params(job) | {"count": count}
     ((job_id, created_at, notified),) = run(connection, "enqueue/enqueue_job_and_wake", params)
     return None if job_id is None else InsertedJob(job_id, created_at), notified
 
 
-def params_of(job: NewJob) -> dict[str, Any]:
+def job_params(job: NewJob) -> dict[str, Any]:
     """Return a job as the parameters of a statement that writes it."""
     params = {name: getattr(job, name) for name in WRITTEN}
     params["key_gate"] = job.idempotency_key and key_gate(job)

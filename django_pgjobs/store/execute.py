@@ -20,7 +20,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .connections.bounded import BoundedConnection
 from .connections.execute_wrappers import single_statements
-from .connections.hidden_values import cursors_of
+from .connections.hidden_values import using_cursor_class
 from .connections.placeholders import NumberedCursor
 from .connections.stateless import execute_together
 from .failures import noting_failure
@@ -73,7 +73,7 @@ def run(
         result = reused_cursor.execute(statement(name), params, binary=binary).fetchall()
         connection.idle_cursors[name] = reused_cursor
         return result
-    with noting_failure(connection), cursor_of(connection) as cursor:
+    with noting_failure(connection), open_cursor(connection) as cursor:
         _send(cursor, getattr(connection, "statement", statement)(name), params)
         rows: list[tuple[Any, ...]] = cursor.fetchall()
         return rows
@@ -109,7 +109,7 @@ def fetch_rows(
     empty_statements = (
         connection.empty_statements if isinstance(connection, BoundedConnection) else None
     )
-    with noting_failure(connection), cursor_of(connection) as cursor:
+    with noting_failure(connection), open_cursor(connection) as cursor:
         if empty_statements is not None and name in empty_statements:
             _send(cursor, without_columns(statement(name)), params)
             if cursor.rowcount == 0:
@@ -146,7 +146,7 @@ def poll(connection: Executor, name: str, last: LastResult) -> list[tuple[Any, .
     The statement must only read, have no parameters, and return types that JSON has.
     """
     digest = sha256(last.text.encode()).digest()
-    with noting_failure(connection), cursor_of(connection) as cursor:
+    with noting_failure(connection), open_cursor(connection) as cursor:
         _send(cursor, if_changed(statement(name)), {"digest": digest})
         if changed := cursor.fetchone():
             (last.text,) = changed
@@ -174,7 +174,7 @@ def fetch_value(connection: Executor, name: str, params: Mapping[str, Any]) -> A
 
 def execute(connection: Executor, name: str, params: Mapping[str, Any]) -> None:
     """Execute the statement ``name`` without reading its result."""
-    with noting_failure(connection), cursor_of(connection) as cursor:
+    with noting_failure(connection), open_cursor(connection) as cursor:
         _send(cursor, statement(name), params)
 
 
@@ -193,12 +193,12 @@ def _send(cursor: Any, text: str, params: Mapping[str, Any] | None) -> None:
         cursor.execute(text, params)
 
 
-def cursor_of(connection: Executor) -> Any:
+def open_cursor(connection: Executor) -> Any:
     """Return a cursor that binds values on the server, except through a pooler."""
     if type(connection) is BoundedConnection:
         return NumberedCursor(connection)
     if isinstance(connection, BaseDatabaseWrapper):
-        with cursors_of(connection, NumberedCursor):
+        with using_cursor_class(connection, NumberedCursor):
             return connection.cursor()
     return connection.cursor()
 

@@ -14,12 +14,12 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import ClientCursor, errors
 from psycopg.pq import TransactionStatus
 
-from .connections.hidden_values import cursors_of
+from .connections.hidden_values import using_cursor_class
 from .connections.pipelines import PrefacedCursor, can_pipeline
 from .connections.poolers import is_behind_pooler
 from .connections.sessions import IDLE_IN_TRANSACTION, connect_beside
 from .connections.stateless import UNUSABLE_FUNCTION, warn_of_unusable_function
-from .execute import Executor, FenceToken, JobId, WorkerId, cursor_of, execute, fetch_values, run
+from .execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_values, open_cursor, run
 from .finish import EndedJob, Success, complete_jobs
 from .sql import statement
 from .sql.plans import function_calls
@@ -45,7 +45,7 @@ def begin_record(connection: BaseDatabaseWrapper) -> None:
     """Prepare the rest of a handler's transaction for our writes, and set a savepoint."""
     # A test gets only the savepoint, because the settings would last until its transaction ends.
     commands = _BEGIN_RECORD if _is_in_worker(connection) else _BEGIN_RECORD[-1:]
-    with cursors_of(connection, ClientCursor), connection.cursor() as cursor:
+    with using_cursor_class(connection, ClientCursor), connection.cursor() as cursor:
         cursor.execute("; ".join(commands))
 
 
@@ -102,10 +102,10 @@ class Recorder:
         if not self._has_begun:
             self._has_begun = True
             if self._can_pipeline():
-                with cursors_of(self.connection, _FirstCursor):
+                with using_cursor_class(self.connection, _FirstCursor):
                     return self.connection.cursor()
             begin_record(self.connection)
-        return cursor_of(self.connection)
+        return open_cursor(self.connection)
 
     def transaction(self) -> AbstractContextManager[None]:
         """Do nothing, because the handler's transaction is open."""

@@ -10,7 +10,7 @@ from typing import Any
 
 from .connections.pgpool import PGPOOL_COMMENT
 from .execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_rows, fetch_values
-from .monitoring.jobs import comment_of
+from .monitoring.jobs import job_query_comment
 
 
 def request_inspection(
@@ -54,14 +54,14 @@ class BusySession:
 def cancel_job_queries(connection: Executor, job_id: int, *, since: datetime) -> list[BusySession]:
     """Cancel the queries of a handler."""
     refresh_activity(connection)
-    params = {"comment": comment_of(job_id), "since": since}
+    params = {"comment": job_query_comment(job_id), "since": since}
     return fetch_rows(connection, "administer/cancel_job_queries", params, BusySession)
 
 
 def end_sessions(connection: Executor, job_id: int, pids: list[int]) -> None:
     """End the transactions of a handler."""
     refresh_activity(connection)
-    params = {"pids": pids, "comment": comment_of(job_id), "pgpool_comment": PGPOOL_COMMENT}
+    params = {"pids": pids, "comment": job_query_comment(job_id), "pgpool_comment": PGPOOL_COMMENT}
     execute(connection, "administer/end_sessions", params)
 
 

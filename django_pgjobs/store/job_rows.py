@@ -9,13 +9,13 @@ from operator import attrgetter
 from typing import Any, Final
 
 from ..adapters.pickles import pickled_without_defaults, unpickled_with_defaults
-from ..schema.job_columns import ENQUEUED, LINKED, fields_of
+from ..schema.job_columns import ENQUEUED, LINKED, carried_fields
 from ..schema.job_meta import ClaimedMeta
 from .execute import FenceToken, JobId
 from .gates.dependencies import Dependency
 
 #: The fields of a ``NewJob`` that its row is made from.
-WRITTEN: Final = (*fields_of(ENQUEUED), "scheduled_at", "delay", "expires_at", "expires_in")
+WRITTEN: Final = (*carried_fields(ENQUEUED), "scheduled_at", "delay", "expires_at", "expires_in")
 
 #: The fields that ``enqueue_plain_job`` writes.
 _PLAIN: Final = {
@@ -135,7 +135,7 @@ class NewJob:
 
 
 _get_options: Final = attrgetter(*(name for name in WRITTEN if name not in _PLAIN))
-_get_links: Final = attrgetter(*fields_of(LINKED), "dependencies")
+_get_links: Final = attrgetter(*carried_fields(LINKED), "dependencies")
 _BARE: Final = NewJob("", "", 0, 0, "", 1, 1)
 _NO_OPTIONS: Final = _get_options(_BARE)
 _NO_LINKS: Final = _get_links(_BARE)

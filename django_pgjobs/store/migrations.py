@@ -15,7 +15,7 @@ from django.db.migrations.loader import MigrationLoader
 from .connections.sessions import SessionOptions, connect
 from .execute import Executor, run
 from .failures import MISSING_SCHEMA
-from .outages import connection_of
+from .outages import find_failed_connection
 
 if TYPE_CHECKING:
     from django.db.migrations import Migration
@@ -27,7 +27,9 @@ _importing: Final = Lock()
 def awaited_migration(chain: Iterable[BaseException]) -> str | None:
     """Return an unapplied migration, as ``app.name``, if that may explain one of the errors."""
     for error in chain:
-        if isinstance(error.__cause__, MISSING_SCHEMA) and (failed := connection_of(error)):
+        if isinstance(error.__cause__, MISSING_SCHEMA) and (
+            failed := find_failed_connection(error)
+        ):
             return _find_unapplied(failed.alias, int(monotonic()))
     return None
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any
 
-from ..schema.job_columns import FIRED, fields_of
+from ..schema.job_columns import FIRED, carried_fields
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values
 from .gates.admission import assign_positions
 from .job_rows import Firing as Firing  # noqa: PLC0414
@@ -165,7 +165,7 @@ def fire_slots(
         "jitters": [firing.jitter for firing in firings],
         **{
             f"{name}_array": [getattr(firing, name) for firing in firings]
-            for name in fields_of(FIRED)
+            for name in carried_fields(FIRED)
         },
         "now": now,
     }

@@ -25,7 +25,7 @@ from ..exceptions import InvalidPayload
 from ..models import ActiveJob, JobQuerySet
 from ..producer.jobs import JobRequest
 from ..producer.options import EnqueueOptions, aware
-from ..schema.job_columns import COLUMNS, DECLARED, fields_of
+from ..schema.job_columns import COLUMNS, DECLARED, carried_fields
 from ..schema.job_meta import DATA, TAGS
 from ..shards import shards_in_reach
 
@@ -262,7 +262,7 @@ def _describe(row: ActiveJob) -> str:
         "queue": definition and conf.default_queue,
         "max_attempts": conf.default_max_attempts,
     }
-    for name in fields_of(DECLARED):
+    for name in carried_fields(DECLARED):
         if options[name] == (getattr(definition, name, None) or defaults.get(name)):
             del options[name]
     chosen = {name: value for name, value in options.items() if value}

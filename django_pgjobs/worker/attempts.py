@@ -20,7 +20,7 @@ from ..definitions.attempts.context import JobContext, StopReason
 from ..definitions.attempts.lifecycle import Lifecycle
 from ..definitions.attempts.output import OutputSink
 from ..definitions.definition import JobDefinition
-from ..schema.job_columns import CONTEXT, columns_of
+from ..schema.job_columns import CONTEXT, carried_columns
 from ..states import SUSPECT_AFTER, Outcome
 from ..store.claim import ClaimedJob
 from ..store.execute import FenceToken, JobId, WorkerId
@@ -274,7 +274,7 @@ def take_all(waiting: deque[Attempt]) -> list[Attempt]:
     return taken
 
 
-_IN_CONTEXT = [(column.field, column.name) for column in columns_of(CONTEXT)]
+_IN_CONTEXT = [(column.field, column.name) for column in carried_columns(CONTEXT)]
 
 
 def build_context(

@@ -11,7 +11,7 @@ import pytest
 
 from django_pgjobs import operations
 from django_pgjobs.store.execute import execute
-from django_pgjobs.store.monitoring.jobs import comment_of
+from django_pgjobs.store.monitoring.jobs import job_query_comment
 from tests import factories
 from tests.acceptance import pgpool_jobs as jobs
 from tests.fixtures.workers import wait_until
@@ -88,7 +88,7 @@ def test_a_force_stop_from_a_direct_connection_causes_no_failover(processes, pgp
 def test_a_force_stop_through_pgpool_spares_the_session_of_an_older_worker(processes, pgpool):
     job = factories.running_job()
     with psycopg.connect(pgpool.url) as handler:
-        handler.execute(f"{comment_of(job.id)} SELECT 1")
+        handler.execute(f"{job_query_comment(job.id)} SELECT 1")
 
         assert processes.start("pgjobs_cancel", str(job.id), "--force").wait() == 0
 

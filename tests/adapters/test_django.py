@@ -12,7 +12,7 @@ from django.db.transaction import Atomic, atomic, on_commit
 from django.db.utils import DatabaseErrorWrapper
 
 from django_pgjobs.adapters.django import ASSUMPTIONS, REDIS_POOLS
-from django_pgjobs.store.outages import connection_of
+from django_pgjobs.store.outages import find_failed_connection
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.startup_checks import StartupChecks
 from tests.worker.options import worker_options
@@ -76,7 +76,7 @@ def test_the_connection_of_an_error_is_found_under_any_name():
     errors.renamed = errors.wrapper
     errors.wrapper = None
 
-    assert connection_of(raised.value) is connection
+    assert find_failed_connection(raised.value) is connection
 
 
 def test_a_commit_hook_is_found_in_any_local_variable(db, declare, monkeypatch, settings):

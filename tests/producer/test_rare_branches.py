@@ -13,7 +13,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.producer.gates.dependents import unblock_dependents
 from django_pgjobs.store.children import check_children, request_cancellation
 from django_pgjobs.store.finish import Success, complete_jobs
-from django_pgjobs.store.gates.dependencies import gates_of
+from django_pgjobs.store.gates.dependencies import gates_opened_by
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
 from tests.factories import pending_job
@@ -106,7 +106,7 @@ def test_a_parent_that_finishes_during_the_enqueue_unblocks_the_job(
         success = Success(claimed.id, claimed.fence_token, result=None)
         (ended,) = complete_jobs(connection, [success], worker_id=calls.WORKER)
         if ended.batch_id:
-            unblock_dependents(connection, gates_of(ended.id, ended.batch_id))
+            unblock_dependents(connection, gates_opened_by(ended.id, ended.batch_id))
 
     with statements(finish_like_a_worker):
         job = noop.using(after=parent).enqueue()

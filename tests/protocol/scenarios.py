@@ -31,7 +31,7 @@ from django_pgjobs.store.gates.dependencies import (
     Dependency,
     add_dependencies,
     find_dependents,
-    gates_of,
+    gates_opened_by,
     hold_cancellations,
     hold_jobs,
 )
@@ -226,7 +226,7 @@ def ending_parent(index: int):
         (ended,) = finish.complete_jobs(
             connection, [Success(job.id, job.fence_token, None)], worker_id=job.locked_by
         )
-        env["ended", index] = gates_of(job.id, ended.batch_id) if ended.batch_id else []
+        env["ended", index] = gates_opened_by(job.id, ended.batch_id) if ended.batch_id else []
         return True
 
     return end

@@ -24,7 +24,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
 from django_pgjobs.operations import clone, run_schedule
 from django_pgjobs.producer.inserting import COPY_FROM
 from django_pgjobs.producer.options import EnqueueOptions
-from django_pgjobs.schema.job_columns import CLAIMED, COLUMNS, INHERITED, columns_of
+from django_pgjobs.schema.job_columns import CLAIMED, COLUMNS, INHERITED, carried_columns
 from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.maintenance.upkeep import expire_jobs
@@ -232,7 +232,7 @@ def test_a_claim_reaches_the_context_in_a_child_process(filled, connection, clai
 
 
 def test_a_claimed_job_has_its_fields_in_the_order_of_the_list():
-    listed = [column.name for column in columns_of(CLAIMED)]
+    listed = [column.name for column in carried_columns(CLAIMED)]
 
     assert ClaimedJob.__match_args__ == (
         *listed,
@@ -339,7 +339,7 @@ def test_a_hook_inherits_every_option_that_it_does_not_declare(work, declare):
     row = CompletedJob.objects.values().get(job_name=hook.name)
     own = {"job_name", "queue_name", "priority", "max_attempts", "group_key", "idempotency_key"}
     assert changed(as_row(OPTIONS) | CONTENT, row) == own
-    assert as_row(OPTIONS).keys() - own == {column.name for column in columns_of(INHERITED)}
+    assert as_row(OPTIONS).keys() - own == {column.name for column in carried_columns(INHERITED)}
     assert row["meta"]["data"] == {"b": 1}
 
 

@@ -8,7 +8,7 @@ from django.db import connection
 
 from django_pgjobs.store import hung_jobs
 from django_pgjobs.store.connections.pgpool import PGPOOL_COMMENT
-from django_pgjobs.store.monitoring.jobs import comment_of
+from django_pgjobs.store.monitoring.jobs import job_query_comment
 from tests.factories import pending_job
 from tests.store.rows import HOUR
 
@@ -23,9 +23,9 @@ def test_a_session_is_spared_if_it_was_not_found_has_moved_on_or_belongs_to_pgpo
     with psycopg.connect(conninfo) as handler:
         found = [handler.info.backend_pid]
         for comment, pids in [
-            (comment_of(1), []),
-            (comment_of(2), found),
-            (f"{comment_of(1)} {PGPOOL_COMMENT}", found),
+            (job_query_comment(1), []),
+            (job_query_comment(2), found),
+            (f"{job_query_comment(1)} {PGPOOL_COMMENT}", found),
         ]:
             handler.execute(f"{comment} SELECT 1")
 

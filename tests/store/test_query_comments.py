@@ -11,13 +11,13 @@ from django_pgjobs.store.connections.pgpool import PGPOOL_COMMENT
 from django_pgjobs.store.handlers import cancel_orphaned_query
 from django_pgjobs.store.hung_jobs import cancel_job_queries, end_sessions
 from django_pgjobs.store.monitoring import jobs
-from django_pgjobs.store.monitoring.jobs import comment_of, find_lock_holder, find_query
+from django_pgjobs.store.monitoring.jobs import find_lock_holder, find_query, job_query_comment
 from tests import factories
 from tests.fixtures.database import TIMEOUT, wait_until_blocked
 from tests.store.rows import HOUR
 
 DATADOG = "/*dddbs='postgres',ddps='shop',traceparent='00-1-2-01'*/ "
-OURS = comment_of(7)
+OURS = job_query_comment(7)
 
 
 @pytest.mark.parametrize(
@@ -26,10 +26,10 @@ OURS = comment_of(7)
         (f"{OURS} SELECT 1", True),
         (f"{DATADOG}{OURS} SELECT 1", True),
         (f"/** a*b/c **/\n{DATADOG}{OURS} SELECT 1", True),
-        (f"{DATADOG}{comment_of(70)} SELECT 1", False),
+        (f"{DATADOG}{job_query_comment(70)} SELECT 1", False),
         (f"SELECT '{OURS}'", False),
         (f"{DATADOG}SELECT '*/ {OURS}'", False),
-        (f"{comment_of(8)} SELECT 1 /* seen */ {OURS}", False),
+        (f"{job_query_comment(8)} SELECT 1 /* seen */ {OURS}", False),
     ],
 )
 def test_only_comments_may_precede_that_of_the_job(connect, query, is_found):
@@ -67,8 +67,10 @@ def test_both_jobs_of_a_lock_wait_are_named(connect, background, monkeypatch):
     lock = "SELECT pg_advisory_xact_lock(1)"
 
     with holder.transaction():
-        holder.execute(f"{DATADOG}{comment_of(holding.id)} {lock}")
-        waiting = background(waiter.execute, f"{DATADOG}{comment_of(holding.id + 1)} {lock}")
+        holder.execute(f"{DATADOG}{job_query_comment(holding.id)} {lock}")
+        waiting = background(
+            waiter.execute, f"{DATADOG}{job_query_comment(holding.id + 1)} {lock}"
+        )
         wait_until_blocked(worker, waiter)
         found = find_lock_holder(worker, holding.id + 1)
     waiting.result(TIMEOUT)

@@ -13,7 +13,7 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.finish import EndedJob, Success, complete_jobs
-from django_pgjobs.store.gates.dependencies import gates_of
+from django_pgjobs.store.gates.dependencies import gates_opened_by
 from django_pgjobs.worker.claim.admission import Admission
 from django_pgjobs.worker.declarations import Declarations
 from django_pgjobs.worker.unblocker import Unblocker
@@ -83,7 +83,9 @@ class Turns:
 
     def _unblock(self, jobs: Sequence[ClaimedJob], ended: Sequence[EndedJob]) -> None:
         self.unblocker.unblock_after(self.connection, jobs)
-        gates = [gate for job in ended if job.batch_id for gate in gates_of(job.id, job.batch_id)]
+        gates = [
+            gate for job in ended if job.batch_id for gate in gates_opened_by(job.id, job.batch_id)
+        ]
         self.unblocker.unblock(self.connection, dict.fromkeys(gates, 0))
 
     def drain(self, most: int = 200) -> list[ClaimedJob]:

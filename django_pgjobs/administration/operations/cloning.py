@@ -24,7 +24,7 @@ from ...models.jobs import ActiveJob, CompletedJob, find_job
 from ...parsing.tenants import with_stored_key
 from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import arguments_by_name, enqueue_copy
-from ...schema.job_columns import CLONED, columns_of
+from ...schema.job_columns import CLONED, carried_columns
 from ...schema.job_meta import DATA, LANGUAGE, TAGS, TENANT_KEY
 from ...shards import ask_for, on_shard, shard_for
 from ...states import EVENT_JOBS, MAX_AGE
@@ -116,7 +116,7 @@ def options_of_copy(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     """Return the arguments of ``using()`` that a copy of a job gets."""
     meta = job.meta or {}
     definition = registry.load(job.job_name)
-    options = {column.option: getattr(job, column.name) for column in columns_of(CLONED)}
+    options = {column.option: getattr(job, column.name) for column in carried_columns(CLONED)}
     if definition is not None and definition.group_by:
         # The group is derived from the arguments.
         del options["group"]

@@ -10,7 +10,7 @@ from django.conf import settings
 
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, CronSchedule
-from ...schema.job_data import place_of
+from ...schema.job_data import place_for_table
 from ...schema.job_meta import TASK_ID, TENANT_KEY
 from .erasure_search import read_payload
 from .task_formats import read_message, walk
@@ -37,7 +37,7 @@ def find_addressees(subjects: Collection[Subject]) -> Iterator[str]:
             # part of a footer than a person's.
             if isinstance(meta := getattr(row, "meta", None), dict):
                 meta.pop(TENANT_KEY, None)
-            columns = place_of(row._meta.db_table).columns
+            columns = place_for_table(row._meta.db_table).columns
             values = [getattr(row, name) for name in columns if name != "payload"]
             addresses = _addresses_in(walk([arguments, values])) - site_addresses
         yield from addresses

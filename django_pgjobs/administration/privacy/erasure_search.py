@@ -32,7 +32,7 @@ from ...exceptions import (
 from ...models import ActiveJob, CompletedJob, CronSchedule, JobCursor
 from ...models.internal import BatchOutcome, JobDependency, OutputPiece
 from ...models.steps import VALUE_COLUMNS, JobStep
-from ...schema.job_data import ATTEMPT, PART, TRACE, Place, place_of, places_of
+from ...schema.job_data import ATTEMPT, PART, TRACE, Place, place_for_table, places_by_kind
 from ...schema.job_meta import KEPT_FILES, PARENT_TAGS, TAGS, TASK_ID, TENANT_KEY
 from ...states import EVENT_JOBS
 from ...store.connections.hidden_values import bound_on_server
@@ -160,7 +160,7 @@ class Search:
         doubtful_jobs = {key for kind, key in self.texts.find_doubtful() if kind == "job"}
         known_jobs = doubtful_jobs.union(jobs)
         with bound_on_server(get_connection()):
-            for place in places_of(TRACE):
+            for place in places_by_kind(TRACE):
                 if place.table not in _SHORT_LIVED_TABLES:
                     self._search_records(place, known_jobs)
         remaining = self.texts.find_doubtful().difference(self.texts.matches)
@@ -252,7 +252,7 @@ class Search:
 
     def _read_parts(self, jobs: models.QuerySet[Any]) -> Iterator[tuple[int, Any]]:
         """Yield a job's id and values, for the candidates among its attempts, steps and so on."""
-        for model in {place.model for place in places_of(ATTEMPT, PART)} - {OutputPiece}:
+        for model in {place.model for place in places_by_kind(ATTEMPT, PART)} - {OutputPiece}:
             parts = _with_text(model.objects.filter(job_id__in=_ids(jobs)))
             for row in parts.filter(self._has_spelling).values_list("job_id", *_columns(model)):
                 yield row[0], row[1:]
@@ -415,7 +415,9 @@ def _ids(rows: models.QuerySet[Any]) -> Any:
 
 
 def _columns(model: type[Any]) -> list[str]:
-    return [name for name in place_of(model._meta.db_table).columns if name != _NOT_SEARCHED]
+    return [
+        name for name in place_for_table(model._meta.db_table).columns if name != _NOT_SEARCHED
+    ]
 
 
 def _with_text(rows: models.QuerySet[Any]) -> Any:

@@ -9,7 +9,7 @@ from typing import Any, Final
 from uuid import UUID
 
 from ...conf import get_settings
-from ...schema.job_columns import DECLARED, fields_of
+from ...schema.job_columns import DECLARED, carried_fields
 from ..definition import JobDefinition
 
 #: Longer calls are split over several lines.
@@ -31,7 +31,7 @@ def format_enqueue_code(
     **options: Any,
 ) -> str:
     """Return code that enqueues a job. ``definition`` is None if the job is not registered."""
-    defaults = {name: getattr(definition, name, None) for name in fields_of(DECLARED)}
+    defaults = {name: getattr(definition, name, None) for name in carried_fields(DECLARED)}
     defaults["queue"] = defaults["queue"] or get_settings().default_queue
     options = {
         option: value

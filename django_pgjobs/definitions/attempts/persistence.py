@@ -11,7 +11,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import errors
 
 from ...conf import get_settings
-from ...store.outages import LONGEST_OUTAGE, connection_of, is_unavailable
+from ...store.outages import LONGEST_OUTAGE, find_failed_connection, is_unavailable
 
 if TYPE_CHECKING:
     from .context import JobContext
@@ -49,7 +49,7 @@ def retry_write(write: Callable[[], T], pauses: Iterable[float]) -> T:
         try:
             return write()
         except Error as error:
-            connection = connection_of(error)
+            connection = find_failed_connection(error)
             if connection is None or is_in_transaction(connection):
                 raise
             if is_unavailable(error) and not _has_session_state(connection):

@@ -14,7 +14,7 @@ from django.db import connections
 
 from ...adapters.pickles import pickled_with
 from ...conf import get_settings
-from ...schema.job_columns import DECLARED, fields_of
+from ...schema.job_columns import DECLARED, carried_fields
 from ...schema.job_meta import KEY_ORDER, MISSED, SCHEDULE, SLOT, TIMEZONE, read_entry, read_meta
 from ...store.connections.blocking import read_blocking
 from ...store.schedules import Firing, find_timezone
@@ -151,7 +151,7 @@ def build_firing(
         meta[KEY_ORDER] = order
     options: dict[str, Any] = {"priority": 0, **asdict(defaults)}
     if definition:
-        for name in fields_of(DECLARED):
+        for name in carried_fields(DECLARED):
             if (value := getattr(definition, name)) is not None:
                 options[name] = value
         payload = decrypt_for_keys(

@@ -21,7 +21,7 @@ from ...exceptions import AttemptError, InvalidPayload, LeaseLost, StepError
 from ...outcomes import Cancel, Retry, Snooze, checked_delay, raise_if_outcome
 from ...parsing import short_repr
 from ...store.migrations import awaited_migration
-from ...store.outages import connection_of, is_unavailable
+from ...store.outages import find_failed_connection, is_unavailable
 from ...store.steps import Step
 from ..attempts.errors import class_path, error_chain
 from ..attempts.free_retries import SHUTDOWN, count_retry, slowdown
@@ -209,7 +209,8 @@ class Call:
         causes = error_chain(error) if self._has_retries else [error]
         connection = self.journal.connection
         return any(
-            is_unavailable(cause) and connection_of(cause) is connection for cause in causes
+            is_unavailable(cause) and find_failed_connection(cause) is connection
+            for cause in causes
         )
 
     def _delay(self, tries: int, error: Exception) -> timedelta | None:

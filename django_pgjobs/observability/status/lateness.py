@@ -17,7 +17,7 @@ from ...definitions.attempts.errors import was_refused
 from ...definitions.attempts.lifecycle import TIME_LIMIT
 from ...definitions.registry import registry
 from ...exceptions import UnknownJob
-from ...schema.gate_names import BATCH, BREAKER, JOB, LIMIT, host_breaker_of
+from ...schema.gate_names import BATCH, BREAKER, JOB, LIMIT, host_breaker_name
 from ...states import EVENT_JOBS, JobStatus
 from ...store.breakers import BreakerState
 from ...store.execute import Executor
@@ -159,7 +159,7 @@ def _find_excused(connection: Executor, breakers: list[BreakerState]) -> set[str
     hosts: dict[str, timedelta] = {}
     excused = set()
     for breaker in breakers:
-        host = host_breaker_of(breaker.name)
+        host = host_breaker_name(breaker.name)
         if outbox and outbox._is_customer(host):  # noqa: SLF001
             hosts[host] = min(breaker.changed_for, hosts.get(host, timedelta.max))
             excused.add(BREAKER + breaker.name)

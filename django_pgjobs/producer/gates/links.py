@@ -13,7 +13,7 @@ from ...exceptions import EnqueueError, InvalidOption
 from ...store.enqueue import NewJob
 from ...store.execute import JobId
 from ...store.gates.batches import find_outsiders, hold_batch, join_batch, read_outsiders
-from ...store.gates.dependencies import Dependency, add_dependencies, id_of
+from ...store.gates.dependencies import Dependency, add_dependencies, parse_gate_id
 from ..keys.succession import follow_successors
 from .after_commit import unblock_after_commit
 
@@ -40,7 +40,7 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
         outsiders = {batch.batch_id: batch.job_ids for batch in batches}
         gates = _add_parents(connection, _collect_dependencies(connection, jobs, outsiders))
         # A new batch can't end before its callbacks are visible, so its last member unblocks them.
-        unblock_after_commit(gate for gate in gates if id_of(gate) not in new_batch_ids)
+        unblock_after_commit(gate for gate in gates if parse_gate_id(gate) not in new_batch_ids)
     for batch_id, ids in _by_batch(jobs).items():
         if batch_id not in new_batch_ids:
             hold_batch(connection, batch_id)

@@ -24,7 +24,7 @@ from ...exceptions import ShardUnavailable
 from ...parsing import Duration
 from ...shards import on_shard
 from ...store.execute import JobId
-from ...store.outages import connection_of, is_unavailable
+from ...store.outages import find_failed_connection, is_unavailable
 from ..guards.mistakes import sync_only
 from ..guards.row_security import find_tenant_settings, reading_as
 from .output import JobOutput, Reader, find_output, parse_position
@@ -181,7 +181,7 @@ class _Follower:
             self._alias, output = _read((self._id, self._position), self._tenants)
         except (Error, ShardUnavailable) as error:
             unchanged = self._ignore_outage(error)
-            if broken := connection_of(error):
+            if broken := find_failed_connection(error):
                 broken.close()
             sleep(_RECONNECT_EVERY)
             return unchanged

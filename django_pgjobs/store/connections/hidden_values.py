@@ -53,7 +53,7 @@ def bound_on_server(wrapper: BaseDatabaseWrapper) -> Iterator[None]:
     # A project that has chosen server-side binding gets it for its own queries too.
     is_chosen = wrapper.settings_dict["OPTIONS"].get("server_side_binding") is True
     factory = DiscreetServerCursor if is_chosen else _SharedCursor
-    with cursors_of(wrapper, factory), single_statements(wrapper, _uses_our_models):
+    with using_cursor_class(wrapper, factory), single_statements(wrapper, _uses_our_models):
         yield
 
 
@@ -65,7 +65,7 @@ def _uses_our_models(query: Any) -> bool:
 
 
 @contextmanager
-def cursors_of(wrapper: BaseDatabaseWrapper, factory: type[Any]) -> Iterator[None]:
+def using_cursor_class(wrapper: BaseDatabaseWrapper, factory: type[Any]) -> Iterator[None]:
     """Have Django create cursors of another class. Query logging and wrappers still see them."""
     # Connect first: a replacement for a broken connection would have Django's own factory.
     wrapper.close_if_health_check_failed()

@@ -124,7 +124,7 @@ class BatchProgress:
         return self.unfinished + self.completed + self.dead + self.cancelled
 
 
-def gates_of(job_id: JobId, batch_id: int) -> list[str]:
+def gates_opened_by(job_id: JobId, batch_id: int) -> list[str]:
     """Return the gates that may open when a job finishes.
 
     ``batch_id`` is the job's own id if the job has dependents but is not in a batch.
@@ -133,7 +133,7 @@ def gates_of(job_id: JobId, batch_id: int) -> list[str]:
     return gates if batch_id == job_id else [*gates, f"{BATCH}{batch_id}"]
 
 
-def id_of(gate: str) -> int:
+def parse_gate_id(gate: str) -> int:
     """Return the id in ``job ID`` or ``batch ID``."""
     return int(gate.rpartition(" ")[2])
 
@@ -180,7 +180,7 @@ def resolve_dependents(
     unique_gates = sorted(set(gates))
     params = {
         "gates": unique_gates,
-        "ids": bigints(map(id_of, unique_gates)),
+        "ids": bigints(map(parse_gate_id, unique_gates)),
         "is_locked": is_locked,
     }
     return fetch_rows(connection, "dependencies/resolve_dependents", params, ResolvedJob)
@@ -188,7 +188,7 @@ def resolve_dependents(
 
 def find_unsettled(connection: Executor, gates: Sequence[str]) -> list[str]:
     """Return the gates of the jobs and batches whose dependents no worker is going to unblock."""
-    params = {"gates": list(gates), "ids": bigints(map(id_of, gates))}
+    params = {"gates": list(gates), "ids": bigints(map(parse_gate_id, gates))}
     return fetch_values(connection, "dependencies/find_unsettled", params)
 
 

@@ -120,13 +120,13 @@ def read_usual_times(
     return {usual.job_name: usual for usual in usual_times}
 
 
-def comment_of(job_id: int) -> str:
+def job_query_comment(job_id: int) -> str:
     """Return the SQL comment that workers prepend to each query of a job."""
     return f"{JOB_COMMENT}{job_id} */"
 
 
 def find_query(connection: Executor, job_id: int) -> RunningQuery | None:
     """Return the query of a job's handler."""
-    params = {"comment": comment_of(job_id)}
+    params = {"comment": job_query_comment(job_id)}
     queries = fetch_rows(connection, "observe/find_query", params, RunningQuery)
     return queries[0] if queries else None

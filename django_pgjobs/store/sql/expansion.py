@@ -30,8 +30,8 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from ...schema.gate_names import PREFIXES
-from ...schema.job_columns import ENQUEUED, FIRED, Path, columns_of
-from ...schema.job_data import ERASED_RESULT, FIELD_NAME, PART, places_of
+from ...schema.job_columns import ENQUEUED, FIRED, Path, carried_columns
+from ...schema.job_data import ERASED_RESULT, FIELD_NAME, PART, places_by_kind
 from ...schema.mail_names import BULK_EMAIL_JOB, EMAIL_JOB
 from ...states import SETTLE, SUSPECT_AFTER, EndReason
 
@@ -48,11 +48,13 @@ _COLUMN_LIST: Final = re.compile(
 
 
 def _parameters(path: Path) -> str:
-    return ", ".join(f"%({column.field})s::{column.type}" for column in columns_of(path))
+    return ", ".join(f"%({column.field})s::{column.type}" for column in carried_columns(path))
 
 
 def _arrays(path: Path) -> str:
-    return ", ".join(f"%({column.field}_array)s::{column.type}[]" for column in columns_of(path))
+    return ", ".join(
+        f"%({column.field}_array)s::{column.type}[]" for column in carried_columns(path)
+    )
 
 
 _CONSTANTS: Final = {
@@ -114,12 +116,12 @@ def expand(source: str, **arguments: str) -> str:
 
 
 def _repeat_for_parts(line: re.Match[str]) -> str:
-    return ",\n".join(line[0].replace("@PART", place.table) for place in places_of(PART))
+    return ",\n".join(line[0].replace("@PART", place.table) for place in places_by_kind(PART))
 
 
 def _list_columns(use: re.Match[str]) -> str:
     row, path, excluded = use.groups(default="")
-    names = [column.name for column in columns_of(Path[path])]
+    names = [column.name for column in carried_columns(Path[path])]
     for name in re.findall(r"\w+", excluded):
         names.remove(name)
     return ", ".join(row + name for name in names)

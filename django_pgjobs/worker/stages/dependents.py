@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ... import signals
 from ...schema.gate_names import JOB
-from ...store.gates.dependencies import gates_of
+from ...store.gates.dependencies import gates_opened_by
 from .finishing import RecordedAttempt
 
 
@@ -13,7 +13,7 @@ def note_gates(recorded: list[RecordedAttempt]) -> None:
     for record in recorded:
         job = record.attempt.job
         if record.stored.batch_id is not None:
-            job.gates = [*job.gates, *gates_of(job.id, record.stored.batch_id)]
+            job.gates = [*job.gates, *gates_opened_by(job.id, record.stored.batch_id)]
         if cancelled := list(record.stored.cancelled_ids):
             job.gates = [*job.gates, *(f"{JOB}{job_id}" for job_id in cancelled)]
             signals.jobs_cancelled.send_robust(None, job_ids=cancelled, reason="dependency")

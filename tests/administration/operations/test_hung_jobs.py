@@ -18,7 +18,7 @@ from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
 from django_pgjobs.store.finish import find_force_stopped
 from django_pgjobs.store.hung_jobs import report_inspection
-from django_pgjobs.store.monitoring.jobs import comment_of
+from django_pgjobs.store.monitoring.jobs import job_query_comment
 from tests import factories
 from tests.factories import WORKER
 from tests.fixtures.database import url_of
@@ -112,13 +112,13 @@ def test_a_job_that_another_session_has_locked_names_that_session(connection, ot
 def test_the_handlers_transaction_is_ended_at_the_commit(connection, other):
     job, neighbor = factories.running_job(), factories.running_job()
     other.execute("BEGIN")
-    other.execute(f"{comment_of(job.id)} SELECT pg_advisory_xact_lock(1)")
+    other.execute(f"{job_query_comment(job.id)} SELECT pg_advisory_xact_lock(1)")
 
     operations.force_stop(neighbor)
     with transaction.atomic():
         operations.force_stop(job)
         transaction.set_rollback(True)
-    other.execute(f"{comment_of(job.id)} SELECT 1")
+    other.execute(f"{job_query_comment(job.id)} SELECT 1")
     operations.force_stop(job)
 
     connection.execute("SELECT pg_advisory_xact_lock(1)")
@@ -129,7 +129,7 @@ def test_the_handlers_transaction_is_ended_at_the_commit(connection, other):
 def test_a_transaction_from_before_the_attempt_is_left_alone(connection, other):
     job = factories.running_job()
     other.execute("BEGIN")
-    other.execute(f"{comment_of(job.id)} SELECT 1")
+    other.execute(f"{job_query_comment(job.id)} SELECT 1")
     ActiveJob.objects.update(locked_at=factories.server_now())
 
     assert operations.force_stop(job)
@@ -143,12 +143,14 @@ def test_a_query_is_cancelled_but_its_session_is_kept(connection, other):
     pid = other.info.backend_pid
 
     with ThreadPoolExecutor(1) as thread:
-        query = thread.submit(other.execute, f"{comment_of(job.id)} SELECT pg_sleep({PATIENCE})")
+        query = thread.submit(
+            other.execute, f"{job_query_comment(job.id)} SELECT pg_sleep({PATIENCE})"
+        )
         wait_until(lambda: connection.execute(waits_for, [pid]).fetchone()[0], "the query runs")
         operations.force_stop(job)
         assert isinstance(query.exception(), psycopg.errors.QueryCanceled)
 
-    other.execute(f"{comment_of(next_job.id)} SELECT 1")
+    other.execute(f"{job_query_comment(next_job.id)} SELECT 1")
     operations.force_stop(next_job)
     other.execute("SELECT 1")
 
@@ -160,7 +162,9 @@ def test_a_transaction_that_outlasts_its_cancelled_query_is_terminated(connectio
     other.execute("BEGIN; SELECT pg_advisory_xact_lock(1); SAVEPOINT inner_block")
 
     with ThreadPoolExecutor(1) as thread:
-        query = thread.submit(other.execute, f"{comment_of(job.id)} SELECT pg_sleep({PATIENCE})")
+        query = thread.submit(
+            other.execute, f"{job_query_comment(job.id)} SELECT pg_sleep({PATIENCE})"
+        )
         wait_until(lambda: connection.execute(waits_for, [pid]).fetchone()[0], "the query runs")
         operations.force_stop(job, run_again=True)
         # On a busy machine, the session may be terminated before it notices the cancellation.

@@ -9,7 +9,7 @@ from django_pgjobs import operations
 from django_pgjobs.administration.operations import force_stops
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.store.monitoring.jobs import comment_of
+from django_pgjobs.store.monitoring.jobs import job_query_comment
 from tests import factories
 from tests.store import calls
 
@@ -51,7 +51,7 @@ def test_a_force_stop_ends_the_handlers_own_lock(connect, monkeypatch):
     monkeypatch.setattr(force_stops, "_TRIES", 1_000)
     monkeypatch.setattr(force_stops, "_RETRY_AFTER", 0.005)
     job, handler = factories.running_job(), connect(autocommit=False)
-    handler.execute(f"{comment_of(job.id)} SELECT FROM jobs_active FOR UPDATE")
+    handler.execute(f"{job_query_comment(job.id)} SELECT FROM jobs_active FOR UPDATE")
 
     assert operations.force_stop(job)
     handler.close()

@@ -42,7 +42,7 @@ def wait_for_row(site, connect, holder):
     def wait_for_row(job):
         session = connect()
         pid = session.info.backend_pid
-        threads.submit(session.execute, f"{jobs.comment_of(job.pk)} {UPDATE}")
+        threads.submit(session.execute, f"{jobs.job_query_comment(job.pk)} {UPDATE}")
         wait_until(lambda: site.execute(is_waiting, [pid]).fetchone()[0], "the query waits")
         return job
 
@@ -122,10 +122,10 @@ def migration(site, connect, monkeypatch):
     def line_up():
         first = running_for(job_name="tests.payroll")
         atomic.execute("BEGIN")
-        atomic.execute(f"{jobs.comment_of(first.pk)} SELECT FROM auth_group")
+        atomic.execute(f"{jobs.job_query_comment(first.pk)} SELECT FROM auth_group")
         wait("BEGIN; SELECT FROM jobs_epoch; LOCK auth_group; ROLLBACK")
         for name in ("tests.mail", "tests.sync"):
-            comment = jobs.comment_of(running_for(job_name=name).pk)
+            comment = jobs.job_query_comment(running_for(job_name=name).pk)
             wait(f"{comment} SELECT FROM jobs_active, auth_group")
         return SimpleNamespace(job=first, job_pid=atomic.info.backend_pid)
 

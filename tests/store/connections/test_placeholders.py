@@ -6,7 +6,7 @@ import pytest
 
 from django_pgjobs.store.connections.placeholders import NumberedCursor, _numbered, numbered
 from django_pgjobs.store.connections.sessions import connect
-from django_pgjobs.store.monitoring.jobs import comment_of
+from django_pgjobs.store.monitoring.jobs import job_query_comment
 
 
 def test_a_name_has_one_number():
@@ -33,7 +33,7 @@ def test_values_go_where_their_names_were(tables):
 def test_a_jobs_comment_is_sent_but_not_cached(connection):
     _numbered.cache_clear()
     for job_id in range(3):
-        query = f"{comment_of(job_id)} SELECT current_query()"
+        query = f"{job_query_comment(job_id)} SELECT current_query()"
         assert NumberedCursor(connection).execute(query, {}).fetchall() == [(query,)]
 
     assert _numbered.cache_info().currsize == 1

@@ -12,7 +12,7 @@ from django.db.models import Max, Subquery
 from django_pgjobs.migrations._sql import make_tables
 from django_pgjobs.models import QueueConfig
 from django_pgjobs.store.connections.sessions import SessionOptions, connect
-from django_pgjobs.store.execute import cursor_of
+from django_pgjobs.store.execute import open_cursor
 from tests.worker.slots import query
 
 STYLES = ["postgres", "postgres_verbose", "sql_standard", "iso_8601"]
@@ -49,7 +49,7 @@ def test_statements_read_intervals_in_any_style(configure, connection, style):
         connect("default", "test", SessionOptions(keeps_state=False)) as stateless,
     ):
         for executor in (direct, stateless, connections["default"]):
-            with cursor_of(executor) as cursor:
+            with open_cursor(executor) as cursor:
                 cursor.execute(INTERVALS, {})
                 assert cursor.fetchall() == expected
     assert query("SHOW IntervalStyle") == style

@@ -33,7 +33,7 @@ from ....store.connections.pgpool import PGPOOL_COMMENT, is_pgpool, may_be_proxi
 from ....store.connections.poolers import is_behind_pooler, is_direct
 from ....store.connections.sessions import SessionOptions, connect_beside
 from ....store.handlers import cancel_orphaned_query, end_orphaned_session, is_session_working
-from ....store.monitoring.jobs import comment_of
+from ....store.monitoring.jobs import job_query_comment
 from ....store.outages import LONGEST_OUTAGE, is_unavailable
 from ...outages import LONGEST_PAUSE
 
@@ -74,8 +74,8 @@ def label_query(wrapper: BaseDatabaseWrapper, job_id: int, query: str) -> str:
     Behind Pgpool-II, a second comment says so.
     """
     if _uses_pgpool.get(wrapper.alias):
-        return f"{comment_of(job_id)} {PGPOOL_COMMENT} {query}"
-    return f"{comment_of(job_id)} {query}"
+        return f"{job_query_comment(job_id)} {PGPOOL_COMMENT} {query}"
+    return f"{job_query_comment(job_id)} {query}"
 
 
 def label_transaction(wrapper: BaseDatabaseWrapper, job_id: int) -> None:
@@ -89,7 +89,7 @@ def label_transaction(wrapper: BaseDatabaseWrapper, job_id: int) -> None:
     if is_pooled and connection.info.transaction_status == TransactionStatus.IDLE:
         with wrapper.wrap_database_errors:
             # Unlike set_config(), this leaves the handler free to choose an isolation level.
-            connection.execute(f"SET LOCAL application_name = '{comment_of(job_id)}'")
+            connection.execute(f"SET LOCAL application_name = '{job_query_comment(job_id)}'")
 
 
 class _Watch:
@@ -139,7 +139,7 @@ class _Watch:
 
     def _comment(self) -> str | None:
         job = running_job()
-        return None if job is None or self._connection.autocommit else comment_of(job.id)
+        return None if job is None or self._connection.autocommit else job_query_comment(job.id)
 
     def _is_lost(self) -> bool:
         """Return whether this check and the previous one have both found the session missing."""

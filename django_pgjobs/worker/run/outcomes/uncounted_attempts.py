@@ -20,7 +20,7 @@ from ....definitions.attempts.free_retries import SHUTDOWN, count_retry
 from ....exceptions import JobInterrupted, JobTimeout
 from ....states import Outcome
 from ....store.finish import UnsuccessfulEnding
-from ....store.outages import connection_of, failed_to_connect, is_unavailable
+from ....store.outages import failed_to_connect, find_failed_connection, is_unavailable
 from ...attempts import Attempt
 from ...outages import describe
 from .reporting import log
@@ -118,7 +118,7 @@ def _free_retry_cause(
 
 
 def _is_outage(error: BaseException, attempt: Attempt) -> bool:
-    if not is_unavailable(error) or (connection := connection_of(error)) is None:
+    if not is_unavailable(error) or (connection := find_failed_connection(error)) is None:
         return False
     failed_settings = connection.settings_dict
     job_settings = connections.settings[attempt.context.database]

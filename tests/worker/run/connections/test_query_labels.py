@@ -10,7 +10,7 @@ from django.db import connections, transaction
 from django_pgjobs import JobContext
 from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.store.connections import poolers
-from django_pgjobs.store.monitoring.jobs import comment_of
+from django_pgjobs.store.monitoring.jobs import job_query_comment
 from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
 from tests.app.jobs import noop
 
@@ -27,7 +27,7 @@ def test_the_comment_that_a_force_stop_looks_for_comes_first(connection, monkeyp
 
     def annotate(execute, sql, *rest):
         # django-pghistory tells by the first word whether it may add a statement.
-        assert comment_of(42) not in sql
+        assert job_query_comment(42) not in sql
         return execute(f"/* context */ {sql}", *rest)
 
     monitor = QueryMonitor(comments=True)
@@ -38,7 +38,7 @@ def test_the_comment_that_a_force_stop_looks_for_comes_first(connection, monkeyp
 
     pid = wrapper.connection.info.backend_pid
     ((sent,),) = connection.execute("SELECT query FROM pg_stat_activity WHERE pid = %s", [pid])
-    assert sent.startswith(f"{comment_of(42)} /* context */")
+    assert sent.startswith(f"{job_query_comment(42)} /* context */")
 
 
 def test_behind_a_pooler_a_transaction_without_comments_is_labeled(tables, monkeypatch):
@@ -49,6 +49,8 @@ def test_behind_a_pooler_a_transaction_without_comments_is_labeled(tables, monke
 
     with transaction.atomic():
         context.run(query)
-        assert wrapper.connection.info.parameter_status("application_name") == comment_of(42)
+        assert wrapper.connection.info.parameter_status("application_name") == job_query_comment(
+            42
+        )
 
-    assert wrapper.connection.info.parameter_status("application_name") != comment_of(42)
+    assert wrapper.connection.info.parameter_status("application_name") != job_query_comment(42)
