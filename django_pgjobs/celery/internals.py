@@ -307,7 +307,7 @@ def has_chosen_queues(app: Any) -> bool:
     return app.amqp.queues._consume_from is not None
 
 
-def queue_of(task: Any) -> str:
+def find_routed_queue(task: Any) -> str:
     """Return the queue to which a call without arguments or options is routed."""
     amqp = _copy_amqp(task.app)
     router = copy(amqp.router)
@@ -346,7 +346,7 @@ def allow_gossip(driver: str) -> None:
         resolve_name(f"celery.worker.consumer:{step}").compatible_transports.add(driver)
 
 
-def slots_of(consumer: Any) -> int:
+def count_slots(consumer: Any) -> int:
     """Return how many tasks Celery's worker can run at once."""
     if autoscaler := getattr(consumer.controller, "autoscaler", None):
         return int(autoscaler.max_concurrency)

@@ -73,7 +73,7 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
         return [values.get(text) for text in texts]
 
     def set(self, key: str, value: bytes | str) -> None:
-        self._save(key, value, kept=expiry_of(self.expires))
+        self._save(key, value, kept=parse_expiry(self.expires))
 
     def delete(self, key: str) -> None:
         self._execute(lambda connection: delete_result(connection, _escape_key(key)), [key])
@@ -105,7 +105,7 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
         self._save(
             self.get_key_for_task(task_id),
             self.encode({**meta, "task_id": bytes_to_str(task_id)}),
-            kept=expiry_of(self.prepare_expires(expires)),
+            kept=parse_expiry(self.prepare_expires(expires)),
             is_success=state == states.SUCCESS,
         )
         return result
@@ -133,7 +133,7 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
             if joined is not None and _joined_keys.has_any(joined, keys):
                 return statement(joined)
             with connection_outside_transaction(first_shard()) as connection:
-                return statement(repaired(connection))
+                return statement(close_if_broken(connection))
 
         return self._retry(execute, **policy)
 
@@ -207,7 +207,7 @@ def _pace(
         sleep(pause if timeout is None else min(pause, timeout - waited))
 
 
-def repaired(connection: BaseDatabaseWrapper) -> BaseDatabaseWrapper:
+def close_if_broken(connection: BaseDatabaseWrapper) -> BaseDatabaseWrapper:
     """Close a connection if it is broken, so that it reconnects."""
     # A result matters more than what the task has set in its session: see retry_write().
     vars(connection).pop("pgjobs_changed_session", None)
@@ -216,7 +216,7 @@ def repaired(connection: BaseDatabaseWrapper) -> BaseDatabaseWrapper:
     return connection
 
 
-def expiry_of(seconds: float | None) -> timedelta | None:
+def parse_expiry(seconds: float | None) -> timedelta | None:
     """Convert an expiry setting, for which both 0 and None mean never."""
     return timedelta(seconds=float(seconds)) if seconds else None
 

@@ -40,7 +40,7 @@ from ..store.celery_results import (
 from ..store.outages import is_unavailable
 from . import internals
 from .bookkeeping import connection_for_send, connection_outside_transaction, standing_in
-from .result_storage import ResultStorage, expiry_of, repaired
+from .result_storage import ResultStorage, close_if_broken, parse_expiry
 
 logger: Final = get_logger(__name__)
 
@@ -100,8 +100,8 @@ class ResultBackend(ResultStorage):
     @property
     def _chord_kept(self) -> timedelta | None:
         if (expires := self.app.conf.get("result_chord_expires")) is not None:
-            return expiry_of(self.prepare_expires(expires))
-        kept = expiry_of(self.expires)
+            return parse_expiry(self.prepare_expires(expires))
+        kept = parse_expiry(self.expires)
         return kept and max(kept, _CHORD_KEPT)
 
     def apply_chord(self, header_result_args: Sequence[Any], body: Any, **kwargs: Any) -> None:
@@ -206,7 +206,7 @@ class ResultBackend(ResultStorage):
         django_connection = connections[first_shard()]
         with (
             connection_outside_transaction(django_connection.alias) as connection,
-            standing_in(repaired(connection)),
+            standing_in(close_if_broken(connection)),
             locked_chord(connection, group_id, kept=self._chord_kept),
             # Sending the body runs the project's routers and receivers.
             standing_in(django_connection),

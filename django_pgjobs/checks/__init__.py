@@ -370,11 +370,13 @@ def _check_outbox(targets: Mapping[str, Any] | None) -> list[CheckMessage]:
     if not targets:
         return problems
     # Imported late, because importing the outbox declares jobs.
-    from ..outbox.targets import get_target, warnings_of  # noqa: PLC0415
+    from ..outbox.targets import get_target, list_warnings  # noqa: PLC0415
 
     for name in targets:
         try:
-            problems += [Warning(text, id="pgjobs.W011") for text in warnings_of(get_target(name))]
+            problems += [
+                Warning(text, id="pgjobs.W011") for text in list_warnings(get_target(name))
+            ]
         except ImproperlyConfigured as error:
             problems.append(Error(str(error), id="pgjobs.E009"))
     return problems

@@ -31,7 +31,7 @@ from ..producer.transactions import list_transactions
 from .attributes import OF_SENDGRID
 from .backlog import has_bulk_mail
 from .delivery import create_backend, send_bulk_email, send_email
-from .options import may_need_priority, options_of
+from .options import choose_options, may_need_priority
 from .serialization import StoredMessage, check_size, serialize
 
 logger = logging.getLogger("django_pgjobs")
@@ -139,7 +139,7 @@ class EmailBackend(BaseEmailBackend):
     def _prepare(
         self, message: EmailMessage, backend: Any, count: int, *, outranks_bulk: bool
     ) -> PreparedJob:
-        is_bulk, options = options_of(
+        is_bulk, options = choose_options(
             message, is_one_of_many=count > _BULK_THRESHOLD, outranks_bulk=outranks_bulk
         )
         is_sendgrid = any(base.__name__ == "SendgridBackend" for base in type(backend).__mro__)

@@ -47,7 +47,7 @@ def may_need_priority() -> bool:
     return bool((conf.email_options or {}).get("limits")) and not names_take_turns
 
 
-def options_of(
+def choose_options(
     message: Any, *, is_one_of_many: bool, outranks_bulk: bool = False
 ) -> tuple[bool, dict[str, Any]]:
     """Return whether a message is bulk mail, and the arguments for its job's ``using``."""
@@ -65,7 +65,7 @@ def options_of(
 def read_limits(*keys: str) -> list[Limit]:
     """Check ``PGJOBS["EMAIL_OPTIONS"]``, and return the limits under these keys."""
     try:
-        EnqueueOptions().changed(**_merge({}, options_of(None, is_one_of_many=False)[1]))
+        EnqueueOptions().changed(**_merge({}, choose_options(None, is_one_of_many=False)[1]))
         site_options = get_settings().email_options or {}
         return [Limit(**values) for key in keys for values in site_options.get(key, ())]
     except (InvalidHandler, InvalidOption, TypeError) as error:

@@ -145,7 +145,7 @@ def _has_failed(future: asyncio.Future[Any]) -> bool:
     return future.done() and (future.cancelled() or future.exception() is not None)
 
 
-def warnings_of(target: Target | AsyncTarget) -> list[str]:
+def list_warnings(target: Target | AsyncTarget) -> list[str]:
     """Return what the system checks should say about a target whose options are valid."""
     return [f"PGJOBS['OUTBOX'][{target.name!r}]: {warning}" for warning in target._warnings]
 

@@ -215,7 +215,7 @@ def _query_task(node: _Node, ids: Any, **ignored: Any) -> dict[str | None, Any]:
             "active" if job.status == JobStatus.RUNNING else "reserved",
             _describe(job, node, False),
         ]
-        for job in _list_jobs(lambda: revoking.jobs_of(maybe_list(ids)))
+        for job in _list_jobs(lambda: revoking.find_jobs(maybe_list(ids)))
         if (job.locked_by in worker_ids if job.locked_by else node.is_first)
     }
 

@@ -49,7 +49,7 @@ def task_jobs() -> QuerySet[ActiveJob]:
     return ActiveJob.objects.filter(meta__has_key=TASK_ID)
 
 
-def jobs_of(task_ids: list[str]) -> QuerySet[ActiveJob]:
+def find_jobs(task_ids: list[str]) -> QuerySet[ActiveJob]:
     """Return the unfinished jobs of these tasks on the current shard."""
     ids = find_task_jobs(get_connection(), task_ids)
     return ActiveJob.objects.filter(pk__in=ids)
@@ -60,7 +60,7 @@ def revoke(app: Any, task_ids: list[str], *, terminate: bool) -> None:
 
     def revoke_here() -> list[str]:
         _record_revocations(task_ids)
-        return _stop_jobs(jobs_of(task_ids), terminate=terminate)
+        return _stop_jobs(find_jobs(task_ids), terminate=terminate)
 
     running = {task_id for ids in ask_each(revoke_here).values() for task_id in ids}
     if app is None or not internals.stores_results(app.backend):

@@ -184,14 +184,14 @@ def _routes(app: Any) -> Iterator[Mapping[str, Any]]:
 
 def _unusable_tasks(tasks: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     # Imported here, because that module imports Celery.
-    from ..running.definitions import definition_of  # noqa: PLC0415
+    from ..running.definitions import build_definition  # noqa: PLC0415
 
     for name, task in sorted(tasks.items()):
         if (definition := registry.find(name)) is not None and not definition.is_foreign:
             hint = "Give the job another name with @job(name=…), or delete the task."
             yield f"{name!r} is the name of both a Celery task and a job.", hint
         try:
-            definition_of(task)
+            build_definition(task)
         except InvalidHandler as error:
             yield f"The Celery task {name!r} cannot run as a job: {error}", ""
 
@@ -207,14 +207,14 @@ def _rate_limits(app: Any) -> Iterator[tuple[str, str]]:
 
 
 def _worker_gaps(app: Any) -> Iterator[str]:
-    from ..running.definitions import pool_of  # noqa: PLC0415
+    from ..running.definitions import choose_pool  # noqa: PLC0415
     from .traps import list_worker_gaps  # noqa: PLC0415
 
     conf = app.conf
     yield from list_worker_gaps(app)
     if conf.worker_send_task_events or conf.task_send_sent_event:
         yield "events are not sent, so Flower shows nothing"
-    if pool_of(app) == THREADS:
+    if choose_pool(app) == THREADS:
         limited = [
             name for name, task in app.tasks.items() if task.time_limit or task.soft_time_limit
         ]

@@ -17,7 +17,7 @@ from .. import internals
 from ..broker.options import EXCHANGES, PRIORITY_ADVICE, TransportOptions
 from ..broker.sending import MAX_ATTEMPTS
 from ..loading import uses_transport
-from ..running.definitions import definition_of, pool_of
+from ..running.definitions import build_definition, choose_pool
 from . import traps
 
 #: The kinds of difference that don't apply to ``celery worker``.
@@ -86,7 +86,7 @@ def compare_tasks(app: Any) -> list[TaskReport]:
 
 def _find_queue(task: Any) -> str | None:
     try:
-        return internals.queue_of(task)
+        return internals.find_routed_queue(task)
     except Exception:
         # A project's router may need the arguments of a call.
         return None
@@ -94,7 +94,7 @@ def _find_queue(task: Any) -> str | None:
 
 def _list_obstacles(task: Any, queue: str | None) -> Iterator[str]:
     try:
-        definition_of(task)
+        build_definition(task)
     except InvalidHandler as error:
         yield str(error)
     if (definition := registry.find(task.name)) is not None and not definition.is_foreign:
@@ -127,7 +127,7 @@ def _compare_time_limit(task: Any) -> Iterator[Difference]:
     conf = task.app.conf
     hard = task.time_limit or conf.task_time_limit
     if limit := hard or task.soft_time_limit or conf.task_soft_time_limit:
-        if pool_of(task.app) == THREADS:
+        if choose_pool(task.app) == THREADS:
             yield Difference("time_limit", f"{limit} s")
         if float(limit) > get_settings().shutdown_timeout.total_seconds():
             yield Difference("shutdown", f"may run for {limit} s")

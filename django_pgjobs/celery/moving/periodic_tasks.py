@@ -299,7 +299,7 @@ def _timing(row: Any) -> tuple[str, str]:
         except Exception as error:
             # Celery's parser and the time zone field raise unrelated types.
             raise InvalidSchedule(f"Beat can't read its crontab either: {error}") from None
-        return expression_of(crontab), str(crontab.tz)
+        return to_cron_expression(crontab), str(crontab.tz)
     if row.solar_id is not None:
         raise InvalidSchedule(
             f"Solar schedules ({row.solar}) are not supported. Have a daily job compute the time "
@@ -345,7 +345,7 @@ def _read_column(row: Any, column: str, kind: type[Any]) -> Any:
     raise InvalidSchedule(f"Its {column} are not a JSON {kind.__name__}: {short_repr(text)}")
 
 
-def expression_of(crontab: Crontab) -> str:
+def to_cron_expression(crontab: Crontab) -> str:
     """Return the cron expression that is equivalent to a Celery crontab.
 
     If both the day of the month and the day of the week are restricted, Celery requires both to

@@ -31,7 +31,7 @@ from ..runs import patch_tasks
 from .delivery import run_task
 from .settling import SETTLE_QUEUE, settle_purged, settle_task
 
-__all__ = ["TaskDefinition", "definition_of", "pool_of", "register"]
+__all__ = ["TaskDefinition", "build_definition", "choose_pool", "register"]
 
 logger: Final = logging.getLogger("django_pgjobs")
 
@@ -76,7 +76,7 @@ def register(app: Any, registry: Registry, names: Iterable[str]) -> None:
     for name in names:
         if registry.peek(name) is None:
             try:
-                _add_unless_taken(registry, definition_of(app.tasks[name], hook, name))
+                _add_unless_taken(registry, build_definition(app.tasks[name], hook, name))
             except InvalidHandler as error:
                 logger.error("The Celery task %r cannot run as a job: %s", name, error)
 
@@ -88,7 +88,9 @@ def _add_unless_taken(registry: Registry, definition: TaskDefinition) -> None:
         registry.add(definition)
 
 
-def definition_of(task: Any, hook: TaskDefinition | None = None, name: str = "") -> TaskDefinition:
+def build_definition(
+    task: Any, hook: TaskDefinition | None = None, name: str = ""
+) -> TaskDefinition:
     """Return the definition of a task's job. Raises InvalidHandler."""
 
     @brings_stages("django_pgjobs.celery.running.queues.CeleryStages")
@@ -111,7 +113,7 @@ def definition_of(task: Any, hook: TaskDefinition | None = None, name: str = "")
         discard_on=(Exception,),
         limits=_rate_limits(task),
         on_failure=hook,
-        pool=pool_of(task.app),
+        pool=choose_pool(task.app),
     )
 
 
@@ -141,7 +143,7 @@ def _settle_definition(app: Any) -> TaskDefinition:
     )
 
 
-def pool_of(app: Any) -> str:
+def choose_pool(app: Any) -> str:
     """Return the pool that runs an app's tasks, which follows its ``worker_pool``."""
     pool = app.conf.worker_pool
     name = pool if isinstance(pool, str) else getattr(pool, "__module__", "")
@@ -158,7 +160,7 @@ def _acks_on_timeout(task: Any) -> bool:
 def _usual_queue(task: Any) -> str | None:
     """Return the task's queue, so that a worker serves it from the start."""
     try:
-        queue = internals.queue_of(task)
+        queue = internals.find_routed_queue(task)
     except Exception:
         # A project's router may need the arguments of a call.
         queue = task.app.conf.task_default_queue

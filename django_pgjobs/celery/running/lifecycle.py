@@ -26,7 +26,7 @@ from ...worker.run.connections.cleanup import close_connections
 from .. import internals
 from ..connections import keep_connections
 from ..moving.checks import list_worker_problems, log_problems
-from .definitions import pool_of, register
+from .definitions import choose_pool, register
 from .delivery import HOSTNAME, process
 from .logs import set_up_logging
 from .settling import SETTLE_QUEUE
@@ -72,7 +72,7 @@ class CeleryExtension:
         if options.queues:
             options = replace(options, queues={SETTLE_QUEUE: 1, **options.queues})
         kilobytes = _positive_int(conf.worker_max_memory_per_child)
-        in_processes = pool_of(self._app) == PROCESSES
+        in_processes = choose_pool(self._app) == PROCESSES
         concurrency = 1 if conf.worker_pool == "solo" else _positive_int(conf.worker_concurrency)
         if concurrency and not in_processes and options.is_concurrency_default:
             # A number that was meant for greenlets may be far too many threads.
@@ -95,7 +95,7 @@ class CeleryExtension:
 
     def worker_starting(self, options: WorkerOptions) -> None:
         """Warn of what only Celery's worker can do, and send the signals of a starting worker."""
-        pool = pool_of(self._app)
+        pool = choose_pool(self._app)
         self._worker.concurrency = size = options.sizes[pool]
         logger.info(
             "Celery tasks run in %s: concurrency=%s (set with %s)",

@@ -27,14 +27,14 @@ from ...worker.run.outcomes.failures import classify, requeued
 from .. import internals
 from ..bookkeeping import note_return
 from ..connections import keep_connections
-from ..running.definitions import definition_of
+from ..running.definitions import build_definition
 from ..runs import TaskRun, patch_tasks
 from .sessions import reuse_sessions
 
 #: The delay of a task whose process has a startup hook that failed.
 _UNPREPARED_DELAY: Final = timedelta(seconds=10)
 
-_definition_of: Final = cache(definition_of)
+_definition_of: Final = cache(build_definition)
 
 
 class Report(NamedTuple):

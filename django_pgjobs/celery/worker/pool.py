@@ -89,7 +89,7 @@ class CeleryPool:
     @property
     def size(self) -> int:
         """The number of slots, which remote control can change."""
-        return internals.slots_of(self._consumer)
+        return internals.count_slots(self._consumer)
 
     @property
     def is_busy(self) -> bool:

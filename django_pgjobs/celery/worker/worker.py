@@ -60,7 +60,7 @@ class CeleryWorker(Worker):
             is_strict=orders_queues(transport_options),
             concurrency=1,
             async_concurrency=1,
-            process_concurrency=internals.slots_of(consumer),
+            process_concurrency=internals.count_slots(consumer),
             settings=get_settings(),
         )
         self.served = options.served
@@ -74,7 +74,7 @@ class CeleryWorker(Worker):
     def extra_connections(self) -> int:
         """The connections for reading the bus, and for the starts, sends and results of tasks."""
         bus = starter = 1
-        slots = internals.slots_of(self._consumer)
+        slots = internals.count_slots(self._consumer)
         if isinstance(self._consumer.pool, prefork.TaskPool):
             return bus + slots
         return bus + starter + min(slots, SHARED_AT_MOST)
@@ -125,7 +125,7 @@ class CeleryWorker(Worker):
         self._wake_claimers()
 
     def _shared_parts(self, concurrency: int) -> SharedParts:
-        return super()._shared_parts(internals.slots_of(self._consumer))
+        return super()._shared_parts(internals.count_slots(self._consumer))
 
     def _new_pools(self, registry: Registry) -> PoolGroup:
         dependencies = self._pool_dependencies(registry)

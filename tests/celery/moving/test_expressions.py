@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from django_pgjobs.celery.moving.periodic_tasks import expression_of
+from django_pgjobs.celery.moving.periodic_tasks import to_cron_expression
 from django_pgjobs.definitions.schedules.timetables import read_timetable
 from django_pgjobs.exceptions import InvalidSchedule
 
@@ -39,7 +39,7 @@ def crontab(**fields):
     ],
 )
 def test_a_crontab_has_an_expression(fields, expression):
-    assert expression_of(crontab(**fields)) == expression
+    assert to_cron_expression(crontab(**fields)) == expression
 
 
 def test_both_days_have_to_match():
@@ -47,7 +47,7 @@ def test_both_days_have_to_match():
         minute={0}, hour={6}, day_of_month=[*range(1, 8), 29, 30, 31], day_of_week={1}
     )
 
-    expression = expression_of(monday_of_first_or_last_week)
+    expression = to_cron_expression(monday_of_first_or_last_week)
 
     slots = islice(read_timetable(expression, "UTC").slots(START), 4)
     assert [f"{slot.at:%a %d %b}" for slot in slots] == [
@@ -60,4 +60,4 @@ def test_both_days_have_to_match():
 
 def test_days_that_cron_cannot_express_are_rejected():
     with pytest.raises(InvalidSchedule, match=r"month \(13\).*week \(5\)"):
-        expression_of(crontab(day_of_month={13}, day_of_week={5}))
+        to_cron_expression(crontab(day_of_month={13}, day_of_week={5}))

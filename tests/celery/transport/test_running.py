@@ -15,7 +15,7 @@ from kombu.exceptions import ContentDisallowed, DecodeError
 
 from django_pgjobs import operations
 from django_pgjobs.administration.privacy.erased_tasks import SETTLE
-from django_pgjobs.celery.running.definitions import definition_of
+from django_pgjobs.celery.running.definitions import build_definition
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidHandler, InvalidPayload, UnknownJob
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
@@ -141,7 +141,7 @@ class TestRunning:
     def test_a_rate_limit_keeps_its_rate(self, monkeypatch, rate, period, count):
         monkeypatch.setattr(tasks.limited, "rate_limit", rate)
 
-        limit, spacing = definition_of(tasks.limited).limits
+        limit, spacing = build_definition(tasks.limited).limits
 
         assert getattr(limit, period) == count
         whole, part = limit.declared, spacing.declared
@@ -151,7 +151,7 @@ class TestRunning:
         monkeypatch.setattr(tasks.limited, "rate_limit", "5/week")
 
         with pytest.raises(InvalidHandler, match="5/week"):
-            definition_of(tasks.limited)
+            build_definition(tasks.limited)
 
 
 class TestRetries:
