@@ -16,7 +16,7 @@ from ..administration.operations.tenant_caps import ADD_TENANT, CHANGE_TENANT, s
 from ..exceptions import OperationError
 from ..models import TenantConfig
 from ..observability.tenant_keys import names_or_keys
-from ..observability.tenant_names import label_of, tenant_in
+from ..observability.tenant_names import format_tenant, tenant_in
 from ..translation import gettext as _
 from ..translation import gettext_lazy
 from .common.base import LinkedAdmin, may_see_payloads, reason_field
@@ -66,7 +66,7 @@ class _CapConfirmation(Confirmation[Tenant]):
         names = names_or_keys([tenant_id], shows_payloads=may_see_payloads(request))
         tenant = Tenant(
             tenant_id,
-            label_of(tenant_id, names),
+            format_tenant(tenant_id, names),
             None if config is None else config.max_concurrent_jobs,
             id_in(request.GET.get("max_concurrent_jobs", "")),
         )

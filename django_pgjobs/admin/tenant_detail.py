@@ -19,7 +19,7 @@ from ..administration.access.tenants import is_own, tenant_scope
 from ..conf import get_settings
 from ..models import ActiveJob, CompletedJob, CronSchedule, Limit, Quota, TenantConfig
 from ..observability.tenant_keys import names_or_keys
-from ..observability.tenant_names import label_of, tenant_in
+from ..observability.tenant_names import format_tenant, tenant_in
 from ..states import EVENT_JOBS, JobStatus
 from ..translation import gettext as _
 from .common.base import LinkedAdmin, may_see_payloads
@@ -84,7 +84,7 @@ def tenant_title(request: HttpRequest, tenant: int) -> str:
 
 
 def _title(tenant: int, names: dict[int, str]) -> str:
-    return label_of(tenant, names) if names else _("Tenant %(id)s") % {"id": tenant}
+    return format_tenant(tenant, names) if names else _("Tenant %(id)s") % {"id": tenant}
 
 
 def _read_jobs(

@@ -22,7 +22,7 @@ from hashlib import sha256
 from typing import Any, Final, Self
 from uuid import uuid4
 
-from ..observability.database.findings import grouped
+from ..observability.database.findings import format_number
 from ..observability.errors import escalation_threshold
 from ..observability.status.problems import Kind, Problem, Subject
 from ..translation import gettext as _
@@ -351,7 +351,7 @@ def _track_growth(
 
 def _build_recovery(incident: Incident, alert: Alert) -> Alert:
     total = incident.growth.total_lost if incident.growth else 0
-    detail = _("Jobs affected in total: %(jobs)s.") % {"jobs": grouped(total)}
+    detail = _("Jobs affected in total: %(jobs)s.") % {"jobs": format_number(total)}
     return dataclasses.replace(
         alert, detail=detail if total > incident.peak else "", ended_at=incident.seen_at
     )

@@ -42,7 +42,7 @@ from ..observability.status.disruptions import find_write_problem
 from ..observability.status.health import READ_AT_MOST, HealthData, read_health_data
 from ..observability.status.lateness import GATES_EACH
 from ..observability.status.named_tenants import find_hashed_tenants
-from ..observability.status.problems import COUNT_AT_MOST, Kind, Problem, key_of
+from ..observability.status.problems import COUNT_AT_MOST, Kind, Problem, problem_key
 from ..observability.tenant_keys import public_names
 from ..observability.tenant_names import with_labels
 from ..shards import on_shard
@@ -399,7 +399,7 @@ def problems_to_alert(health_data: HealthData) -> list[Problem]:
     the check's row limit could cause a false recovery.
     """
     return [
-        replace(cause, sequels=(*cause.sequels, key_of("unread", cause.kind)))
+        replace(cause, sequels=(*cause.sequels, problem_key("unread", cause.kind)))
         for cause in capped(health_data.causes, _ALERTS_AT_MOST)
     ]
 
@@ -418,5 +418,5 @@ def ongoing_keys(health_data: HealthData) -> frozenset[str]:
         Kind.SKIPPED_SCHEDULE: len(health_data.backlog.skipped) >= GATES_EACH,
     }
     return health_data.ongoing | {
-        key_of("unread", kind) for kind in is_cut_off if is_cut_off[kind]
+        problem_key("unread", kind) for kind in is_cut_off if is_cut_off[kind]
     }

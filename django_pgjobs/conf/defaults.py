@@ -99,7 +99,7 @@ def is_at_least(version: str | None, release: str) -> bool:
     return version in releases[releases.index(release) :]
 
 
-def defaults_of(version: object) -> Mapping[str, Any]:
+def versioned_defaults(version: object) -> Mapping[str, Any]:
     """Return a version's values by field name, or raise ``ImproperlyConfigured``."""
     if version is None:
         return {}

@@ -26,7 +26,7 @@ def release_or_checksum() -> str:
     return get_settings().current_release or _checksum_of_project()
 
 
-def checksum_of(packages: Iterable[str]) -> str:
+def checksum_packages(packages: Iterable[str]) -> str:
     """Return a checksum of top-level packages' source, which is the same on every host."""
     digest = sha256()
     for package in sorted(packages):
@@ -51,7 +51,7 @@ def _checksum_of_project() -> str:
         # The URLconf leads to the project's package even if it is installed like a library.
         getattr(settings, "ROOT_URLCONF", None),
     ]
-    return checksum_of({name.partition(".")[0] for name in modules if isinstance(name, str)})
+    return checksum_packages({name.partition(".")[0] for name in modules if isinstance(name, str)})
 
 
 def _package_files(package: str) -> Iterator[Path]:

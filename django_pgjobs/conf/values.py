@@ -11,7 +11,7 @@ from typing import Any, Final
 from django.core.exceptions import ImproperlyConfigured
 
 from ..parsing.suggestions import suggest
-from .defaults import defaults_of
+from .defaults import versioned_defaults
 from .reading import read_settings
 from .validation import (
     LONGEST_DURATION,
@@ -373,7 +373,7 @@ class PgJobsSettings:
                     f"Unknown PGJOBS key {key!r}. {suggest(str(key).upper(), sorted(field_names))}"
                 )
         configured = read_settings(dataclasses.fields(cls), mapping)
-        return cls(**{**defaults_of(configured.get("defaults")), **configured})
+        return cls(**{**versioned_defaults(configured.get("defaults")), **configured})
 
 
 def _derive_defaults(values: PgJobsSettings) -> None:

@@ -45,7 +45,7 @@ def add_status_option(
     )
 
 
-def facts_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+def summarize_job(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     """Return a job's summary fields, without its arguments."""
     return {
         "id": job.pk,
@@ -64,7 +64,7 @@ def facts_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     }
 
 
-def time_of(job: ActiveJob | CompletedJob) -> tuple[str, datetime]:
+def most_relevant_time(job: ActiveJob | CompletedJob) -> tuple[str, datetime]:
     """Return the time that matters most in a job's status, and a word for what it is."""
     if isinstance(job, CompletedJob):
         return "finished", job.completed_at

@@ -24,11 +24,11 @@ def run_supervised(number: int, lifeline: int, maintains: int, text: str) -> NoR
 
 def _run(number: int, lifeline: int, maintains: int, text: str) -> NoReturn:
     # This imports the models, so it has to wait until the apps are ready.
-    from .worker_process import options_of, run_worker  # noqa: PLC0415
+    from .worker_process import decode_options, run_worker  # noqa: PLC0415
 
     try:
         run_worker(
-            options_of(text), maintains=bool(maintains), lifeline=lifeline, label=f"[{number}]"
+            decode_options(text), maintains=bool(maintains), lifeline=lifeline, label=f"[{number}]"
         ).exit_process()
     except CommandError as error:
         sys.exit(f"CommandError: {error}")

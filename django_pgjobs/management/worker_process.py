@@ -270,6 +270,6 @@ def _to_text(options: WorkerOptions) -> str:
     return json.dumps({name: getattr(options, name) for name in names})
 
 
-def options_of(text: str) -> WorkerOptions:
+def decode_options(text: str) -> WorkerOptions:
     """Decode the options that ``supervise`` has encoded."""
     return WorkerOptions(settings=get_settings(), **json.loads(text))

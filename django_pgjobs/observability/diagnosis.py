@@ -20,7 +20,7 @@ from ..store.redrives import find_expiring_jobs
 from ..translation import gettext as _
 from ..translation import gettext_lazy
 from .durations import local_time
-from .jobs.holds import Hold, behind_others, explain_job_pause, find_hold, span
+from .jobs.holds import Hold, behind_others, explain_job_pause, find_hold, rounded_duration
 from .jobs.lock_waits import explain_lock_wait
 from .jobs.obstacles import (
     Snapshot,
@@ -295,12 +295,15 @@ def _explain_running(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
             "Job #%(job)d was running on worker %(worker)s, which has died or cannot reach the "
             "database. Its lease expired %(time)s ago. The maintenance process will recover it."
         )
-        yield text % {**values, "time": span(late_by)}
+        yield text % {**values, "time": rounded_duration(late_by)}
         if snapshot.vitals.leader_id is None:
             yield str(_NO_MAINTENANCE)
         return
     text = _("Job #%(job)d has been running on worker %(worker)s for %(time)s.")
-    yield text % {**values, "time": span(snapshot.now - (job.locked_at or snapshot.now))}
+    yield text % {
+        **values,
+        "time": rounded_duration(snapshot.now - (job.locked_at or snapshot.now)),
+    }
     yield from explain_lock_wait(job.pk, snapshot.locker, is_limited=snapshot.is_limited)
     if job.cancel_requested:
         text = _(
@@ -318,7 +321,7 @@ def _explain_waiting(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         return
     if due_in < -_STAGED_WITHIN:
         text = _("Job #%(job)d has been due for %(time)s but has not become pending.")
-        yield text % {"job": job.pk, "time": span(-due_in)}
+        yield text % {"job": job.pk, "time": rounded_duration(-due_in)}
         if snapshot.vitals.leader_id is None:
             yield str(_NO_MAINTENANCE)
         return
@@ -327,7 +330,7 @@ def _explain_waiting(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         advice = _(
             "It expires before it is due. To run it now: manage.py pgjobs_reschedule %(job)d"
         )
-    yield f"{_cause_of_delay(snapshot, job)} {advice % {'job': job.pk, 'time': span(due_in)}}"
+    yield f"{_cause_of_delay(snapshot, job)} {advice % {'job': job.pk, 'time': rounded_duration(due_in)}}"
 
 
 def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:
@@ -353,7 +356,7 @@ def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:
         attempts = JobAttempt.objects.filter(job_id=job.pk, generation=job.generation)
         snoozes = attempts.filter(outcome=Outcome.SNOOZED)[:COUNT_AT_MOST].count()
         age = snapshot.now - (job.started_at or last.started_at)
-        values |= {"snoozes": counted(snoozes), "age": span(age)}
+        values |= {"snoozes": counted(snoozes), "age": rounded_duration(age)}
         text = _("Job #%(job)d was snoozed by its handler.")
         if values["reason"] and not last.error_class:
             text += " %(reason)s."

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from .samples import METRICS, Histogram, MetricType, Sample, labels_of, read_samples
+from .samples import METRICS, Histogram, MetricType, Sample, label_names, read_samples
 
 try:
     from prometheus_client.core import (
@@ -66,7 +66,7 @@ class HealthCollector(Collector):
 
 def _families(samples: Iterable[Sample]) -> list[Family]:
     families = {
-        name: _FAMILIES[metric.kind](name, metric.text, labels=labels_of(name))
+        name: _FAMILIES[metric.kind](name, metric.text, labels=label_names(name))
         for name, metric in METRICS.items()
     }
     for name, labels, value in samples:

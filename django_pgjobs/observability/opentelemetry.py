@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from time import monotonic
 from typing import Final
 
-from .samples import METRICS, Histogram, MetricType, Sample, labels_of, read_samples
+from .samples import METRICS, Histogram, MetricType, Sample, label_names, read_samples
 
 try:
     from opentelemetry.metrics import CallbackOptions, MeterProvider, Observation, get_meter
@@ -81,7 +81,7 @@ class _Reading:
 
 def _to_observations(sample: Sample) -> Iterator[tuple[str, Observation]]:
     name, values, value = sample
-    labels = dict(zip(labels_of(name), values, strict=True))
+    labels = dict(zip(label_names(name), values, strict=True))
     if not isinstance(value, Histogram):
         yield name, Observation(float(value), labels)
         return

@@ -170,7 +170,7 @@ METRICS: Final[dict[str, Metric]] = {
 }
 
 
-def labels_of(name: str) -> tuple[str, ...]:
+def label_names(name: str) -> tuple[str, ...]:
     """Return a metric's label names, including ``shard`` if the project is sharded."""
     return (*METRICS[name].labels, *(["shard"] if get_settings().shards else []))
 

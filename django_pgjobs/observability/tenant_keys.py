@@ -21,7 +21,7 @@ from ..schema.job_meta import TENANT_KEY
 from ..store.execute import Executor
 from ..store.monitoring.server import read_in_time
 from ..store.monitoring.tenant_keys import StoredKey, read_keys_of_jobs, search_tenant_keys
-from .tenant_names import names_of
+from .tenant_names import read_tenant_names
 
 #: The most unfinished jobs that are read to find keys.
 _READ_AT_MOST: Final = 10_000
@@ -36,7 +36,7 @@ _STORED: Final = "_pgjobs_stored_key"
 def names_or_keys(tenant_ids: Iterable[int], *, shows_payloads: bool) -> dict[int, str]:
     """Return each tenant's name, or else a key from its newest jobs or its schedules."""
     tenants = set(tenant_ids)
-    names = names_of(tenants)
+    names = read_tenant_names(tenants)
     unnamed = sorted(filter(may_be_hash, tenants - names.keys()))
     if not unnamed:
         return names
@@ -47,7 +47,7 @@ def names_or_keys(tenant_ids: Iterable[int], *, shows_payloads: bool) -> dict[in
 def public_names(connection: Executor, tenant_ids: Iterable[int]) -> dict[int, str]:
     """Like ``names_or_keys``, on a worker's own connection, and never with a string key."""
     tenants = set(tenant_ids)
-    names = names_of(tenants, timeout="1s")
+    names = read_tenant_names(tenants, timeout="1s")
     unnamed = sorted(tenants - names.keys())
     keys = search_tenant_keys(connection, unnamed, most=_READ_AT_MOST) if unnamed else []
     return shown_keys(keys, shows_payloads=False) | names
@@ -61,7 +61,7 @@ def with_keys(jobs: QuerySet[Any]) -> QuerySet[Any]:
 
 def names_of_jobs(jobs: Sequence[BaseJob], *, shows_payloads: bool) -> dict[int, str]:
     """Return the name of each job's tenant, or else the key that it was enqueued with."""
-    names = names_of(job.tenant_id for job in jobs)
+    names = read_tenant_names(job.tenant_id for job in jobs)
     unnamed = [job for job in jobs if job.tenant_id not in names]
     return keys_of_jobs(unnamed, shows_payloads=shows_payloads) | names
 

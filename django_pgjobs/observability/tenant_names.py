@@ -77,7 +77,7 @@ def find_tenant(text: str, among: Collection[int] | None = None) -> int:
         raise ParseError(problem, text)
     matches = [
         pk
-        for pk, name in names_of(ids).items()
+        for pk, name in read_tenant_names(ids).items()
         if _normalized_words(name) == _normalized_words(text)
     ]
     if len(matches) > 1:
@@ -91,7 +91,10 @@ def find_tenant(text: str, among: Collection[int] | None = None) -> int:
 def find_named(tenant_ids: Iterable[int], text: str) -> list[int]:
     """Return the tenants whose names contain every word of ``text``, ignoring case and accents."""
     words = _normalized_words(text)
-    names = ((pk, " ".join(_normalized_words(name))) for pk, name in names_of(tenant_ids).items())
+    names = (
+        (pk, " ".join(_normalized_words(name)))
+        for pk, name in read_tenant_names(tenant_ids).items()
+    )
     return sorted(pk for pk, name in names if all(word in name for word in words))
 
 
@@ -99,9 +102,9 @@ def _normalized_words(text: str) -> list[str]:
     return unicodedata.normalize("NFD", text.casefold()).translate(_PLAIN).split()
 
 
-def label_of(tenant: int, names: dict[int, str] | None = None) -> str:
+def format_tenant(tenant: int, names: dict[int, str] | None = None) -> str:
     """Return how a tenant is shown: its name and id. A hash is shown only if there is no name."""
-    names = names_of([tenant]) if names is None else names
+    names = read_tenant_names([tenant]) if names is None else names
     if not (name := Truncator(" ".join(names.get(tenant, "").split())).chars(80)):
         return str(tenant)
     return name if may_be_hash(abs(tenant)) else f"{name} ({tenant})"
@@ -111,7 +114,7 @@ def with_labels(text: str, names: dict[int, str]) -> str:
     """Replace hashed ids in a text, such as a gate's name, but not in a command to be copied."""
 
     def label(number: re.Match[str]) -> str:
-        return label_of(int(number[0]), names)
+        return format_tenant(int(number[0]), names)
 
     return _HASH.sub(label, text)
 
@@ -122,7 +125,7 @@ def hashes_in(texts: Iterable[str]) -> set[int]:
     return {number for number in numbers if may_be_hash(number) and number in _BIGINT}
 
 
-def names_of(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[int, str]:
+def read_tenant_names(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[int, str]:
     """Return the tenants' names, with one call to the project's function for the whole page."""
     ids = sorted(set(tenant_ids) - {0})
 

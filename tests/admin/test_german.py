@@ -15,7 +15,7 @@ from django_pgjobs.administration import bulk, operations
 from django_pgjobs.administration.filters import UnsuccessfulFilter
 from django_pgjobs.definitions.gates.breakers import due_change
 from django_pgjobs.models import AuditEntry, Breaker, BulkAct
-from django_pgjobs.observability.jobs.holds import reason_of
+from django_pgjobs.observability.jobs.holds import translate_breaker_reason
 from django_pgjobs.store.breakers import read_breakers
 from tests import factories
 from tests.admin.conftest import url
@@ -137,5 +137,5 @@ def test_the_reasons_that_breakers_give_themselves_are_in_german(german, state):
     (found,) = read_breakers(connection)
     change = due_change(replace(found, failures=breaker.minimum, is_due=True))
 
-    assert reason_of(change) != change.reason
-    assert not ENGLISH.search(reason_of(change))
+    assert translate_breaker_reason(change) != change.reason
+    assert not ENGLISH.search(translate_breaker_reason(change))

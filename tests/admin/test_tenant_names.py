@@ -106,14 +106,14 @@ def test_a_tenant_without_a_row_is_searched_once_a_minute(jobs, monkeypatch):
     late, new = Organization(UUID(int=3), "Late"), Organization(UUID(int=4), "New")
     late_id, new_id = tenant_number(late.pk), tenant_number(new.pk)
     monkeypatch.setattr(tenant_names, "monotonic", lambda: 0.0)
-    assert tenant_names.names_of([late_id]) == {}
+    assert tenant_names.read_tenant_names([late_id]) == {}
 
     new.save()
-    assert tenant_names.names_of([late_id, new_id]) == {new_id: "New"}
+    assert tenant_names.read_tenant_names([late_id, new_id]) == {new_id: "New"}
     late.save()
-    assert tenant_names.names_of([late_id]) == {}
+    assert tenant_names.read_tenant_names([late_id]) == {}
     monkeypatch.setattr(tenant_names, "monotonic", lambda: 60.0)
-    assert tenant_names.names_of([late_id]) == {late_id: "Late"}
+    assert tenant_names.read_tenant_names([late_id]) == {late_id: "Late"}
 
 
 def test_an_unsaved_instance_is_refused():

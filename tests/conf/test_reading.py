@@ -10,7 +10,7 @@ import pytest
 from django.core.exceptions import ImproperlyConfigured
 
 from django_pgjobs.conf import PgJobsSettings, get_settings, get_shards
-from django_pgjobs.conf.releases import checksum_of
+from django_pgjobs.conf.releases import checksum_packages
 
 CENTURY = timedelta(days=36_525)
 FIELDS = {field.name.upper(): field for field in dataclasses.fields(PgJobsSettings)}
@@ -325,10 +325,10 @@ def test_the_checksum_of_a_release_covers_modules_but_not_settings_or_uploads(
     tmp_path, monkeypatch
 ):
     def changes(name):
-        before, path = checksum_of(["released", "missing"]), tmp_path / "released" / name
+        before, path = checksum_packages(["released", "missing"]), tmp_path / "released" / name
         path.parent.mkdir(exist_ok=True)
         path.write_text("pass")
-        return checksum_of(["released", "missing"]) != before
+        return checksum_packages(["released", "missing"]) != before
 
     (tmp_path / "released").mkdir()
     monkeypatch.syspath_prepend(tmp_path)

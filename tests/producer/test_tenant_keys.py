@@ -31,7 +31,7 @@ from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import TenantKeyUnknown
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
-from django_pgjobs.observability.tenant_names import names_of
+from django_pgjobs.observability.tenant_names import read_tenant_names
 from django_pgjobs.producer.guards import privileges
 from django_pgjobs.producer.inserting import COPY_FROM
 from django_pgjobs.testing import make_job, run_jobs
@@ -206,7 +206,7 @@ def test_the_tenant_model_knows_missing_keys_even_in_async_code(settings):
     assert async_to_sync(read)() == "acme"
     with CaptureQueriesContext(connection) as queries:
         assert context.tenant == "acme"
-        assert names_of([context.tenant_id]) == {context.tenant_id: "acme"}
+        assert read_tenant_names([context.tenant_id]) == {context.tenant_id: "acme"}
     assert len(queries) == 1
 
 

@@ -12,7 +12,7 @@ from datetime import timedelta
 import psycopg
 import pytest
 
-from django_pgjobs.observability.database.plans import _problems_of, judge_statements, nodes
+from django_pgjobs.observability.database.plans import _find_plan_problems, judge_statements, nodes
 from django_pgjobs.store.connections.sessions import connect as connect_worker
 from django_pgjobs.store.sql import statement
 from tests.fixtures.database import database
@@ -115,7 +115,7 @@ def test_the_plan_check_reports_only_a_sort_that_grows_with_the_queue(
         filled.execute("SET LOCAL enable_seqscan = off")
         [(plans,)] = filled.execute(f"EXPLAIN (FORMAT JSON) {query}")
 
-    assert any(_problems_of(plans[0]["Plan"], {"jobs_active": 1_000})) == is_reported
+    assert any(_find_plan_problems(plans[0]["Plan"], {"jobs_active": 1_000})) == is_reported
 
 
 # The contents of the table at its last ANALYZE, which may be far from its contents now.

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from django.utils.formats import date_format
 
-from ...observability.database.findings import grouped
+from ...observability.database.findings import format_number
 from ...observability.durations import duration, local_time
 from ...translation import gettext as _
 
@@ -43,11 +43,11 @@ def chart_of_counts(
     """Chart the completed jobs and failed attempts of consecutive periods."""
     text = _("%(good)s completed, %(bad)s failed")
     bars = [
-        (text % {"good": grouped(good), "bad": grouped(bad)}, good + bad, bad)
+        (text % {"good": format_number(good), "bad": format_number(bad)}, good + bad, bad)
         for good, bad in zip(completed, failed, strict=True)
     ]
     top = _rounded_up(max(bar[1] for bar in bars))
-    return _chart(since, period, bars, top, grouped(top), grouped(top // 2))
+    return _chart(since, period, bars, top, format_number(top), format_number(top // 2))
 
 
 def chart_of_times(since: datetime, period: timedelta, times: Sequence[timedelta | None]) -> Chart:

@@ -10,9 +10,9 @@ from django import template
 
 from ...administration.access.actors import display_actor_name
 from ...observability.durations import duration
-from ...observability.jobs.holds import reason_of
+from ...observability.jobs.holds import translate_breaker_reason
 from ...observability.tenant_keys import names_or_keys
-from ...observability.tenant_names import label_of, with_labels
+from ...observability.tenant_names import format_tenant, with_labels
 from ...translation import gettext as _
 from ..audit.labels import describe_entry, reason_to_stop
 from ..jobs.search import prefixed
@@ -41,12 +41,12 @@ register.filter("reason_to_stop", reason_to_stop)
 register.filter("sentence", describe_entry)
 register.filter("shorten", markup.shorten)
 register.filter("shows_tenants", shows_tenants)
-register.filter("tenant_label", label_of)
+register.filter("tenant_label", format_tenant)
 register.filter("with_labels", with_labels)
 register.filter("without_controls", markup.without_controls)
 register.filter("without_dead_links", without_dead_links)
 register.filter("without_forbidden_links", without_forbidden_links)
-register.filter("why", reason_of)
+register.filter("why", translate_breaker_reason)
 register.simple_tag(tenant_url, name="pgjobs_tenant_url")
 
 _OVERVIEW: Final = "pgjobs_overview"

@@ -42,7 +42,7 @@ from ...administration.operations.step_forecasts import REPEATS_FAILURE
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import AuditEntry
-from ...observability.database.findings import grouped
+from ...observability.database.findings import format_number
 from ...observability.durations import local_time
 from ...shards import ask_each, on_shard
 from ...states import JobStatus
@@ -276,7 +276,7 @@ def _blocked_url(request: HttpRequest, wanted: JobFilter) -> str | None:
 def _report_shards(request: HttpRequest, counts: dict[str, int], unreachable: list[str]) -> None:
     """Add messages with the number of jobs on each shard, and about shards that are down."""
     if get_settings().shards and counts:
-        parts = "; ".join(f"{alias}: {grouped(jobs)}" for alias, jobs in counts.items())
+        parts = "; ".join(f"{alias}: {format_number(jobs)}" for alias, jobs in counts.items())
         messages.info(request, _("Matching jobs by shard: %(parts)s.") % {"parts": parts})
     for alias in unreachable:
         messages.warning(
@@ -350,7 +350,7 @@ class _Move(BulkConfirmation):
             refused.update(entry.details.get("refused", {}))
         for reason, jobs in refused.items():
             text = ngettext("%(count)s job was not moved.", "%(count)s jobs were not moved.", jobs)
-            messages.warning(request, text % {"count": grouped(jobs)} + " " + _(reason))
+            messages.warning(request, text % {"count": format_number(jobs)} + " " + _(reason))
         if queue := form.cleaned_data["to_queue"]:
             for text in warn_of_queue(queue, get_settings().database):
                 messages.warning(request, text)

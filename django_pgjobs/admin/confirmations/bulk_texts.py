@@ -14,7 +14,7 @@ from ...administration.bulk import Preview
 from ...administration.operations.forecasts import CANCELLED_AGAIN
 from ...conf import get_settings
 from ...models import CompletedJob, JobAttempt
-from ...observability.database.findings import grouped
+from ...observability.database.findings import format_number
 from ...observability.durations import duration
 from ...observability.jobs.obstacles import attempts_of
 from ...states import JobStatus
@@ -35,7 +35,7 @@ def button_text(action: str, jobs: int) -> str:
         "move": ngettext("Move %(count)s job", "Move %(count)s jobs", jobs),
         "purge": ngettext("Delete %(count)s job", "Delete %(count)s jobs", jobs),
     }
-    return labels[action] % {"count": grouped(jobs)}
+    return labels[action] % {"count": format_number(jobs)}
 
 
 def explain_cancel(preview: Preview) -> str:
@@ -136,4 +136,4 @@ def _explain(preview: Preview, *effects: tuple[int, str]) -> str:
         sentences.append((jobs, text % {"count": count} + " " + _(note)))
     if not preview.is_checked:
         sentences.append((1, _("There was no time to check every job, so more may be skipped.")))
-    return " ".join(text % {"count": grouped(count)} for count, text in sentences if count)
+    return " ".join(text % {"count": format_number(count)} for count, text in sentences if count)

@@ -19,7 +19,7 @@ from ...conf import get_connection
 from ...models import ActiveJob, JobBatch
 from ...observability.durations import duration
 from ...observability.tenant_keys import names_or_keys
-from ...observability.tenant_names import label_of
+from ...observability.tenant_names import format_tenant
 from ...states import JobStatus
 from ...store.monitoring.lists import (
     BatchRow,
@@ -202,7 +202,9 @@ def _with_tenants(request: HttpRequest, lines: Sequence[BatchLine]) -> list[Batc
     tenants = [line.row.tenants[0] for line in lines if line.row.tenants]
     names = names_or_keys(tenants, shows_payloads=may_see_payloads(request))
     return [
-        replace(line, tenant=label_of(line.row.tenants[0], names)) if line.row.tenants else line
+        replace(line, tenant=format_tenant(line.row.tenants[0], names))
+        if line.row.tenants
+        else line
         for line in lines
     ]
 

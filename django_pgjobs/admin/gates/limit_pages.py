@@ -20,7 +20,7 @@ from ...definitions.gates.keys import shared_key, split_key
 from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration, local_time
 from ...observability.tenant_keys import names_or_keys
-from ...observability.tenant_names import hashes_in, label_of, tenant_in
+from ...observability.tenant_names import format_tenant, hashes_in, tenant_in
 from ...parsing.tenants import tenant_of_text
 from ...schema.gate_names import GROUP, LIMIT
 from ...store.monitoring.gates import count_held
@@ -190,7 +190,7 @@ def _label_groups(
     groups: Paged[tuple[str, int, str, int]], names: dict[int, str]
 ) -> Paged[tuple[str, str, str, int]]:
     return groups.with_rows(
-        (gate, label_of(tenant, names), key, jobs) for gate, tenant, key, jobs in groups
+        (gate, format_tenant(tenant, names), key, jobs) for gate, tenant, key, jobs in groups
     )
 
 
@@ -276,7 +276,7 @@ def label_key(key: str, names: dict[int, str]) -> str:
     tenant, arguments = split_key(key)
     if tenant is None or tenant not in names:
         return key
-    label = _("tenant %(id)s") % {"id": label_of(tenant, names)}
+    label = _("tenant %(id)s") % {"id": format_tenant(tenant, names)}
     return f"{label}, {arguments}" if arguments else label
 
 

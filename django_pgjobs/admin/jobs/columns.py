@@ -25,7 +25,7 @@ from ...definitions.attempts.progress import decode_progress
 from ...exceptions import UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import completed_by
-from ...observability.database.findings import grouped
+from ...observability.database.findings import format_number
 from ...observability.durations import duration
 from ...observability.jobs.steps import describe_wait
 from ...observability.tenant_names import with_labels
@@ -130,9 +130,9 @@ def progress_text(job: ActiveJob, *, shows_payloads: bool) -> str:
     progress = decode_progress(job.progress)
     if progress is None:
         return ""
-    count = grouped(progress.current)
+    count = format_number(progress.current)
     if progress.total is not None:
-        total = grouped(progress.total)
+        total = format_number(progress.total)
         count = _("%(count)s of %(total)s") % {"count": count, "total": total}
     if progress.percent is not None:
         count = _("%(percent)d%%, %(count)s") % {"percent": progress.percent, "count": count}

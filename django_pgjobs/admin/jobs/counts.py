@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from django.db import models
 
-from ...observability.database.findings import grouped
+from ...observability.database.findings import format_number
 
 #: The number at which the count of one state stops.
 COUNTED_AT_MOST: Final = 10_000
@@ -25,7 +25,7 @@ class Count:
     is_cut: bool = False
 
     def __str__(self) -> str:
-        text = grouped(self.jobs)
+        text = format_number(self.jobs)
         return f"{text}+" if self.is_cut else text
 
 

@@ -14,7 +14,7 @@ from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import completed_by
 from ...models.steps import JobStep
-from ...observability.database.findings import grouped
+from ...observability.database.findings import format_number
 from ...observability.durations import duration
 from ...observability.jobs.steps import describe_deadline, describe_wait
 from ...states import EndReason, JobStatus
@@ -242,7 +242,7 @@ def _describe_usual_time(usual: UsualTime | None) -> list[str]:
     return [
         _("The last %(jobs)s jobs with this name: median %(median)s, longest %(longest)s.")
         % {
-            "jobs": grouped(usual.jobs),
+            "jobs": format_number(usual.jobs),
             "median": duration(usual.median),
             "longest": duration(usual.longest),
         }

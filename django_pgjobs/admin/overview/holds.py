@@ -19,7 +19,7 @@ from ...observability.durations import duration
 from ...observability.status.health import HealthData, read_health_data
 from ...observability.status.lateness import GATES_EACH, is_late
 from ...observability.status.problems import COUNT_AT_MOST, Kind, Problem, counted
-from ...observability.tenant_names import label_of
+from ...observability.tenant_names import format_tenant
 from ...schema.gate_names import LIMIT, PAUSE
 from ...store.monitoring.holds import StoredHold, list_holds
 from ...store.monitoring.queues import QueueState
@@ -142,7 +142,7 @@ def describe_holds(
     for hold in holds:
         gate = LIMIT + hold.subject
         if hold.tenant_id is not None:
-            notices.append(_tenant_notice(request, hold, label_of(hold.tenant_id, names)))
+            notices.append(_tenant_notice(request, hold, format_tenant(hold.tenant_id, names)))
         # A key inherits its tenant's pause, which only the tenant's button ends.
         elif paused.isdisjoint(_applicable_overrides(gate) - {gate}):
             notices.append(_limit_notice(request, hold, health.backlog.blocked, names))

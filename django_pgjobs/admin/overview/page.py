@@ -18,7 +18,7 @@ from ...administration.filters import UnsuccessfulFilter
 from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_connection, get_settings
 from ...models import ActiveJob, BulkAct, CompletedJob, CronSchedule
-from ...observability.database.findings import grouped
+from ...observability.database.findings import format_number
 from ...observability.status.causes import rank
 from ...observability.status.disruptions import find_write_problem
 from ...observability.status.health import (
@@ -30,7 +30,7 @@ from ...observability.status.problems import Kind, Problem, counted
 from ...observability.status.remedies import remedy
 from ...observability.status.site_problems import problems_of_locks
 from ...observability.tenant_keys import shown_keys
-from ...observability.tenant_names import names_of
+from ...observability.tenant_names import read_tenant_names
 from ...producer.options import aware
 from ...states import JobStatus
 from ...store.history import CLOCK_SKEW
@@ -347,7 +347,7 @@ def _summary(figures: QueueFigures) -> str:
         "%(count)s jobs completed in the last hour.",
         completed,
     )
-    return text % {"count": grouped(completed)}
+    return text % {"count": format_number(completed)}
 
 
 def _describe_retries(health: HealthData) -> str:
@@ -407,7 +407,7 @@ def _read_deleted_runs(schedules: list[CronSchedule]) -> dict[int, NextSchedule]
 
 def _name_tenants(request: HttpRequest, rows: list[NextSchedule]) -> dict[int, str]:
     keys = [StoredKey(row.schedule.tenant_id, vars(row.schedule)["stored_key"]) for row in rows]
-    names = names_of(key.tenant_id for key in keys)
+    names = read_tenant_names(key.tenant_id for key in keys)
     return shown_keys(keys, shows_payloads=may_see_payloads(request)) | names
 
 

@@ -15,11 +15,11 @@ from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.database.schema import require_schema
 from ...observability.durations import local_time
 from ...observability.tenant_keys import names_of_jobs
-from ...observability.tenant_names import label_of
+from ...observability.tenant_names import format_tenant
 from ...schema.job_meta import TASK_ID
 from ...states import FINAL, JobStatus
 from ..arguments import add_job_filter_options, add_period_options, check_period, positive
-from ..job_facts import LARGE, add_status_option, facts_of, shown_status, time_of
+from ..job_facts import LARGE, add_status_option, most_relevant_time, shown_status, summarize_job
 from ..names import check_queues, resolve_jobs
 from ..options import Many
 from ..output import as_json, write_table
@@ -60,7 +60,9 @@ class Command(ShardCommand):
         jobs = _read_newest_jobs(options)
         errors = _read_errors(jobs)
         if options["json"]:
-            self.stdout.write(as_json([facts_of(job) | {"error": errors[job.pk]} for job in jobs]))
+            self.stdout.write(
+                as_json([summarize_job(job) | {"error": errors[job.pk]} for job in jobs])
+            )
             return
         titles = ("ID", "STATUS", "TIME", "QUEUE", "TENANT", "JOB", "ERROR")
         names = names_of_jobs(jobs, shows_payloads=True)
@@ -68,13 +70,13 @@ class Command(ShardCommand):
 
 
 def _job_row(job: ActiveJob | CompletedJob, error: str | None, names: dict[int, str]) -> Any:
-    event, time = time_of(job)
+    event, time = most_relevant_time(job)
     return (
         job.pk,
         shown_status(job.status),
         f"{event:8} {local_time(time):%Y-%m-%d %H:%M:%S}",
         job.queue_name,
-        label_of(job.tenant_id, names) if job.tenant_id else None,
+        format_tenant(job.tenant_id, names) if job.tenant_id else None,
         job.job_name,
         error and Truncator(" ".join(error.split())).chars(_ERROR_WIDTH),
     )

@@ -27,7 +27,7 @@ from ...exceptions import InvalidSchedule, ShardUnavailable
 from ...models import CronSchedule
 from ...observability.database.schema import require_schema
 from ...observability.tenant_keys import names_or_keys
-from ...observability.tenant_names import label_of
+from ...observability.tenant_names import format_tenant
 from ...parsing import parse_list
 from ...parsing.suggestions import nearest
 from ...shards import ask_each
@@ -281,7 +281,7 @@ def _read_end(options: dict[str, Any]) -> datetime | None:
 
 
 def _format_schedule(facts: dict[str, Any], names: dict[int, str]) -> Iterator[str]:
-    whose = f" of tenant {label_of(facts['tenant'], names)}" if facts["tenant"] else ""
+    whose = f" of tenant {format_tenant(facts['tenant'], names)}" if facts["tenant"] else ""
     dates = (("from", facts["start_at"]), ("until", facts["end_at"]))
     when = f"{facts['cron']} ({facts['timezone']})"
     when += "".join(f" {word} {date:%Y-%m-%d %H:%M:%S}" for word, date in dates if date)

@@ -22,12 +22,12 @@ from ...observability.database.schema import require_schema
 from ...observability.jobs.output import show_output
 from ...observability.jobs.steps import describe_wait, find_wait
 from ...observability.tenant_keys import shown_keys
-from ...observability.tenant_names import label_of, names_of
+from ...observability.tenant_names import format_tenant, read_tenant_names
 from ...schema.job_meta import TENANT_KEY
 from ...store.monitoring.tenant_keys import StoredKey
 from ..arguments import add_ids_argument
 from ..interaction import shell_user
-from ..job_facts import facts_of, shown_status
+from ..job_facts import shown_status, summarize_job
 from ..names import refuse_unknown_ids
 from ..output import as_json, one_line, printable, write_table
 from ..shard_command import ShardCommand
@@ -115,8 +115,8 @@ def _prepare_for_display(facts: dict[str, Any]) -> dict[str, Any]:
     if "payload" not in facts:
         return facts
     key = StoredKey(facts["tenant"], (facts["meta"] or {}).get(TENANT_KEY))
-    names = names_of([key.tenant_id]) or shown_keys([key], shows_payloads=True)
-    masked = {"meta": mask(facts["meta"]), "tenant": label_of(key.tenant_id, names)}
+    names = read_tenant_names([key.tenant_id]) or shown_keys([key], shows_payloads=True)
+    masked = {"meta": mask(facts["meta"]), "tenant": format_tenant(key.tenant_id, names)}
     if "arguments" in facts and (call := read_call(facts["payload"])):
         masked["arguments"] = show_call(call)
     else:
@@ -127,7 +127,7 @@ def _prepare_for_display(facts: dict[str, Any]) -> dict[str, Any]:
 def _history_facts(history: JobHistory) -> dict[str, Any]:
     facts: dict[str, Any] = {}
     if history.job is not None:
-        facts = facts_of(history.job) | _job_details(history.job) | _step_facts(history.job)
+        facts = summarize_job(history.job) | _job_details(history.job) | _step_facts(history.job)
     return facts | {"attempts": [_attempt_facts(attempt) for attempt in history.attempts]}
 
 

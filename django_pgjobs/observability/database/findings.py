@@ -55,6 +55,6 @@ class Check:
     findings: tuple[Finding, ...] = ()
 
 
-def grouped(count: float) -> str:
+def format_number(count: float) -> str:
     """Format a number with thousands separators."""
     return number_format(count, force_grouping=True)

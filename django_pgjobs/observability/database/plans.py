@@ -92,12 +92,15 @@ def judge_statements(connection: psycopg.Connection[Any], *, queue: str) -> list
         if table.pages > SMALL_PAGES and not table.name.endswith("_default")
     }
     return [
-        Verdict(name, list(dict.fromkeys(_problems_of(explain(connection, name, values), large))))
+        Verdict(
+            name,
+            list(dict.fromkeys(_find_plan_problems(explain(connection, name, values), large))),
+        )
         for name in routine_statements()
     ]
 
 
-def _problems_of(plan: Plan, large: Mapping[str, int]) -> Iterator[str]:
+def _find_plan_problems(plan: Plan, large: Mapping[str, int]) -> Iterator[str]:
     """Yield the problems in a plan. ``large`` maps each large table to its size in pages."""
     for node in nodes(plan):
         table = node.get("Relation Name", "")

@@ -16,7 +16,7 @@ from ...store.shards.moves import MOVE
 from ...translation import gettext as _
 from ...translation import ngettext
 from ..durations import age_of, duration
-from .findings import Check, Finding, Step, configure_server, grouped
+from .findings import Check, Finding, Step, configure_server, format_number
 
 #: Vacuum counts as held back when the xmin horizon is this many transactions old.
 OLD_HORIZON: Final = 1_000_000
@@ -57,7 +57,7 @@ def _check_vacuum(state: ServerState) -> Check:
     return Check(
         "vacuum",
         _("Vacuum held back"),
-        behind % {"count": grouped(oldest)} if oldest else _("no"),
+        behind % {"count": format_number(oldest)} if oldest else _("no"),
         _("over 1,000,000 transactions behind, or a transaction is idle for 10 min"),
         tuple(
             _vacuum_finding(transaction)
@@ -85,7 +85,7 @@ def _vacuum_finding(transaction: OpenTransaction) -> Finding:
     effect = _("Vacuum cannot remove rows that the last %(count)s transactions deleted.")
     return Finding(
         text % values,
-        f"{detail % values} {effect % {'count': grouped(transaction.transactions)}}".strip(),
+        f"{detail % values} {effect % {'count': format_number(transaction.transactions)}}".strip(),
         tuple(_vacuum_steps(transaction)),
         transaction.query,
     )
@@ -158,7 +158,7 @@ def check_locks(state: ServerState, *, names_all: bool) -> Check:
     return Check(
         "locks",
         _("Locks on the job tables"),
-        sessions % {"count": grouped(waiting)} if waiting else _("no sessions waiting"),
+        sessions % {"count": format_number(waiting)} if waiting else _("no sessions waiting"),
         _("a session has waited for 10 s, or a whole table has been locked for 10 s"),
         tuple(
             _lock_finding(blocker, age)
@@ -176,7 +176,7 @@ def _lock_finding(blocker: Blocker, age: timedelta) -> Finding:
         "application": blocker.application or _("Unnamed session"),
         "owner": blocker.owner,
         "client": blocker.client or _("the database host"),
-        "waiting": grouped(blocker.waiting),
+        "waiting": format_number(blocker.waiting),
     }
     text = (
         _("Table %(table)s has been locked for %(time)s.")
@@ -205,7 +205,7 @@ def _check_slots(state: ServerState) -> Check:
     return Check(
         "slots",
         _("Unused replication slots"),
-        grouped(len(state.unused_slots)),
+        format_number(len(state.unused_slots)),
         _("a slot retains over 1 GiB of WAL"),
         tuple(
             Finding(
@@ -273,7 +273,7 @@ def _check_connections(state: ServerState) -> Check:
 
 
 def _check_ids(state: ServerState) -> Check:
-    values = {"left": grouped(_TRANSACTION_IDS - state.oldest_id)}
+    values = {"left": format_number(_TRANSACTION_IDS - state.oldest_id)}
     finding = Finding(
         _("Only %(left)s transaction IDs are left before wraparound.") % values,
         _("When they run out, PostgreSQL rejects all writes."),

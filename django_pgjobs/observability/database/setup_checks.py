@@ -14,7 +14,7 @@ from ...store.execute import Executor
 from ...store.maintenance.database_state import DatabaseState
 from ...store.maintenance.indexes import is_leftover
 from ...translation import gettext as _
-from .findings import Check, Finding, Step, configure_server, grouped
+from .findings import Check, Finding, Step, configure_server, format_number
 
 #: Larger values are stored out of line, in the TOAST table.
 _MOST_PAYLOAD: Final = 2_000
@@ -169,7 +169,7 @@ def _check_row_security(state: DatabaseState) -> Check:
     return Check(
         "row_security",
         _("Unprotected partitions"),
-        grouped(len(exposed)),
+        format_number(len(exposed)),
         _("a partition lacks its table's row-level security"),
         (finding,) if exposed else (),
     )
@@ -179,7 +179,7 @@ def _check_indexes(state: DatabaseState) -> Check:
     return Check(
         "indexes",
         _("Invalid indexes"),
-        grouped(len(state.invalid_indexes)),
+        format_number(len(state.invalid_indexes)),
         _("an index is invalid"),
         tuple(
             Finding(

@@ -10,7 +10,7 @@ from ...conf import get_settings
 from ...store.maintenance.database_state import DatabaseState
 from ...translation import gettext as _
 from ..durations import age_of, duration
-from .findings import Check, Finding, Step, grouped
+from .findings import Check, Finding, Step, format_number
 
 MOST_DEAD_ROWS: Final = 1_000_000
 _DEAD_FOR_EACH: Final = 5
@@ -25,8 +25,8 @@ def check_tables(state: DatabaseState) -> list[Check]:
 def _check_dead_rows(state: DatabaseState) -> Check:
     jobs = state.jobs
     values = {
-        "live": grouped(jobs.live),
-        "dead": grouped(jobs.dead),
+        "live": format_number(jobs.live),
+        "dead": format_number(jobs.dead),
         "size": filesizeformat(jobs.bytes),
         "indexes": filesizeformat(jobs.index_bytes),
         "time": duration(age_of(jobs.vacuumed_at)),

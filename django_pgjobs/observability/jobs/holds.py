@@ -34,7 +34,7 @@ from ...store.monitoring.stuck import LimitRule, list_blockers, list_limit_rules
 from ...store.pauses import read_job_pauses
 from ...translation import gettext as _
 from ...translation import ngettext
-from ..database.findings import grouped
+from ..database.findings import format_number
 from ..durations import duration, local_time
 from ..status.problems import COUNT_AT_MOST
 from .restarts import explain_wait_for_hook
@@ -85,7 +85,7 @@ def behind_others(hold: Hold, job: ActiveJob) -> Hold:
     return replace(hold, reason=reason, details=f"{hold.details} {order}".lstrip())
 
 
-def reason_of(breaker: Breaker | BreakerState) -> str:
+def translate_breaker_reason(breaker: Breaker | BreakerState) -> str:
     """Translate a breaker's stored reason, unless an operator wrote it."""
     if counts := _TOO_MANY_FAILURES.fullmatch(breaker.reason):
         return _("%(failures)s of %(seen)s attempts failed in %(seconds)s s.") % counts.groupdict()
@@ -107,8 +107,8 @@ def explain_breaker(job: ActiveJob, breaker: Breaker, now: datetime) -> Hold:
         advice = _("Its probes are due. They run only while the maintenance process is running.")
     elif breaker.retry_at is not None:
         advice = _("The next probes run in %(time)s. You can close it in the admin, under Limits.")
-        values["time"] = span(breaker.retry_at - now)
-    return Hold(text % values, f"{reason_of(breaker)} {advice % values}".lstrip())
+        values["time"] = rounded_duration(breaker.retry_at - now)
+    return Hold(text % values, f"{translate_breaker_reason(breaker)} {advice % values}".lstrip())
 
 
 def explain_job_pause(connection: Executor, job: ActiveJob) -> Hold | None:
@@ -125,10 +125,10 @@ def explain_job_pause(connection: Executor, job: ActiveJob) -> Hold | None:
         return None
     values = {
         "job": pause.job_name,
-        "time": span(pause.paused_for),
+        "time": rounded_duration(pause.paused_for),
         "actor": display_actor_name(pause.paused_by),
         "reason": pause.pause_reason,
-        "left": span(max(pause.resumes_in or timedelta(0), timedelta(0))),
+        "left": rounded_duration(max(pause.resumes_in or timedelta(0), timedelta(0))),
     }
     details = [
         _("Paused by %(actor)s: “%(reason)s”.")
@@ -201,7 +201,7 @@ def _explain_exhaustion(job: ActiveJob, gate: str, now: datetime, remaining: tim
         "in the admin, under Limits."
     )
     until = f"{local_time(now + remaining):%H:%M:%S %Z}"
-    values = {"job": job.pk, "limit": gate, "time": until, "left": span(remaining)}
+    values = {"job": job.pk, "limit": gate, "time": until, "left": rounded_duration(remaining)}
     return Hold(text % values, details % values)
 
 
@@ -224,7 +224,11 @@ def _explain_shortage(job: ActiveJob, limit: LimitRule, free: LimitCapacity) -> 
         return _(
             "The rate limit is %(most)d per %(period)s, and capacity frees up in %(time)s. You "
             "can raise it in the admin, under Limits."
-        ) % {"most": limit.per_period, "period": span(limit.period), "time": span(free.opens_in)}
+        ) % {
+            "most": limit.per_period,
+            "period": rounded_duration(limit.period),
+            "time": rounded_duration(free.opens_in),
+        }
     return None
 
 
@@ -301,10 +305,10 @@ _FINDERS: Final[dict[str, Callable[[Executor, ActiveJob, str, datetime], Hold]]]
 def count_jobs(number: int) -> str:
     """Return ``1 job``, ``2 jobs`` or ``10,000 jobs or more``."""
     if number >= COUNT_AT_MOST:
-        return _("%(count)s jobs or more") % {"count": grouped(COUNT_AT_MOST)}
-    return ngettext("%(count)s job", "%(count)s jobs", number) % {"count": grouped(number)}
+        return _("%(count)s jobs or more") % {"count": format_number(COUNT_AT_MOST)}
+    return ngettext("%(count)s job", "%(count)s jobs", number) % {"count": format_number(number)}
 
 
-def span(time: timedelta | None) -> str:
+def rounded_duration(time: timedelta | None) -> str:
     """Format a duration, rounded to whole seconds."""
     return duration(timedelta(seconds=round((time or timedelta(0)).total_seconds())))

@@ -36,8 +36,8 @@ from ...translation import ngettext
 from ..status.job_problems import advice_on_refusal
 from ..status.lateness import is_unknown_job
 from ..status.problems import COUNT_AT_MOST
-from ..tenant_names import label_of
-from .holds import count_jobs, explain_breaker, span
+from ..tenant_names import format_tenant
+from .holds import count_jobs, explain_breaker, rounded_duration
 
 #: How many job names are listed for busy workers.
 _NAMES_LISTED: Final = 5
@@ -159,7 +159,7 @@ def find_lock(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
             "job": job.pk,
             "pid": locker.pid,
             "application": locker.application,
-            "time": span(locker.open_for),
+            "time": rounded_duration(locker.open_for),
         }
 
 
@@ -170,7 +170,7 @@ def find_expiry(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
             "Job #%(job)d expired %(time)s ago and will be cancelled. If it still needs to run, "
             "enqueue it again."
         )
-        yield text % {"job": job.pk, "time": span(snapshot.now - job.expires_at)}
+        yield text % {"job": job.pk, "time": rounded_duration(snapshot.now - job.expires_at)}
 
 
 def find_pause(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
@@ -185,7 +185,7 @@ def find_pause(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         values = {
             "queue": queue.pk,
             "actor": display_actor_name(queue.paused_by),
-            "time": span(snapshot.now - (queue.paused_at or snapshot.now)),
+            "time": rounded_duration(snapshot.now - (queue.paused_at or snapshot.now)),
         }
         sentences = [text % values]
         if queue.pause_reason and not snapshot.is_limited:
@@ -249,13 +249,13 @@ def find_cap(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         # Do not suggest raising the cap: the jobs would run while their data is being moved.
         text = _("Tenant %(tenant)s is on hold for a move between shards.")
         advice = _("Finish the move with manage.py pgjobs_move_tenant.")
-        yield f"{text % {'tenant': label_of(job.tenant_id)}} {advice}"
+        yield f"{text % {'tenant': format_tenant(job.tenant_id)}} {advice}"
     elif cap.running >= cap.cap:
         text = _(
             "Tenant %(tenant)s is at its concurrency cap of %(jobs)s, with %(running)d running. "
             "You can raise the cap in the admin, under Tenants."
         )
-        tenant = label_of(job.tenant_id)
+        tenant = format_tenant(job.tenant_id)
         yield text % {"tenant": tenant, "jobs": count_jobs(cap.cap), "running": cap.running}
 
 
@@ -264,7 +264,7 @@ def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     if not snapshot.ahead:
         return
     jobs = count_jobs(snapshot.ahead)
-    tenant = label_of(job.tenant_id)
+    tenant = format_tenant(job.tenant_id)
     if job.held_by and job.tenant_id:
         text = _("Job #%(job)d is in line behind %(jobs)s of tenant %(tenant)s.")
         tenant = tenant.removesuffix(".")

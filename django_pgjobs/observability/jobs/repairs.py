@@ -19,7 +19,7 @@ from ...states import EndReason, JobStatus
 from ...store.execute import JobId
 from ...store.gates.hooks import find_hook_jobs
 from ...translation import gettext as _
-from ..database.findings import grouped
+from ..database.findings import format_number
 from ..status.remedies import Action, Remedy, remedy
 from .steps import find_failed_step, steps_of
 
@@ -197,4 +197,4 @@ def _describe_steps(text: str, steps: QuerySet[Any]) -> Iterator[str]:
         quoted = [f"'{name}'" for name in names[:_MAX_NAMED_STEPS]]
         if len(names) > _MAX_NAMED_STEPS:
             quoted.append("…")
-        yield text % {"count": grouped(len(names)), "names": ", ".join(quoted)}
+        yield text % {"count": format_number(len(names)), "names": ", ".join(quoted)}

@@ -18,7 +18,7 @@ from ...states import JobStatus
 from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..status.stalls import describe_misnamed
-from .holds import Hold, span
+from .holds import Hold, rounded_duration
 
 _WAITS: Final = {
     "sleep": gettext_lazy("Sleeping in step '%(name)s'"),
@@ -101,7 +101,7 @@ def describe_deadline(wait: JobStep, now: datetime) -> str:
     text = (
         _("It wakes up in %(time)s.") if wait.kind == "sleep" else _("It times out in %(time)s.")
     )
-    return text % {"time": span(max(wait.deadline, now) - now)}
+    return text % {"time": rounded_duration(max(wait.deadline, now) - now)}
 
 
 def explain_wait(job: ActiveJob, wait: JobStep, now: datetime) -> Hold:

@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Final
 
 from ...translation import ngettext
-from ..database.findings import grouped
-from .problems import Kind, Problem, key_of
+from ..database.findings import format_number
+from .problems import Kind, Problem, problem_key
 
 #: The first part of the key of a problem that stands for several.
 MORE: Final = "more"
@@ -58,12 +58,12 @@ def _summary(others: list[Problem], most_named: int) -> Problem:
     if len(others) > most_named:
         texts.append("…")
     return Problem(
-        text % {"count": grouped(len(others))},
+        text % {"count": format_number(len(others))},
         " ".join(texts),
         subject=others[0].subject,
         is_error=any(problem.is_error for problem in others),
         kind=others[0].kind,
-        key=key_of(MORE, others[0].kind),
+        key=problem_key(MORE, others[0].kind),
         size=sum(problem.size for problem in others),
     )
 

@@ -18,11 +18,11 @@ from ...store.execute import Executor
 from ...store.monitoring.stuck import Failures
 from ...store.monitoring.workers import CrashedWorker, UnresponsiveWorker, list_crashed_workers
 from ...translation import gettext as _
-from ..database.findings import grouped
+from ..database.findings import format_number
 from ..errors import is_muted
 from .problems import COUNT_AT_MOST, Kind, Problem, describe
 from .remedies import Remedy, remedy
-from .site_problems import first_of
+from .site_problems import list_first_names
 
 #: How long a crash is reported.
 _CRASHED_WITHIN: Final = timedelta(hours=1)
@@ -81,11 +81,11 @@ def problems_of_crashes(workers: Sequence[CrashedWorker], lease: timedelta) -> I
     if not workers:
         return
     counts = Counter(name for worker in workers for name in worker.job_names)
-    names = first_of(name for name, _count in counts.most_common())
+    names = list_first_names(name for name, _count in counts.most_common())
     is_urgent = len(workers) >= _URGENT_FROM
     yield describe(
         _("Workers keep crashing with jobs in flight: %(names)s.") % {"names": names},
-        _("Workers lost in the last hour: %(count)s.") % {"count": grouped(len(workers))},
+        _("Workers lost in the last hour: %(count)s.") % {"count": format_number(len(workers))},
         *_explain(workers),
         kind=Kind.CRASHING_WORKERS,
         tenants=[tenant for worker in workers for tenant in worker.tenants],

@@ -13,7 +13,7 @@ from ...store.monitoring.server import ClockStall, ServerMode, read_server_mode
 from ...translation import gettext as _
 from ..database.findings import Check, Finding
 from ..durations import local_time
-from .problems import Kind, Problem, Subject, describe, key_of
+from .problems import Kind, Problem, Subject, describe, problem_key
 from .remedies import remedy
 
 #: The problems that the health check finds when no process can write.
@@ -103,7 +103,7 @@ def problems_of_clock(stalls: Sequence[ClockStall]) -> Iterator[Problem]:
             listed = ", ".join(names[:_NAMED])
             if len(names) > _NAMED:
                 listed += ", …"
-            key = key_of(Kind.CLOCK, subject)
+            key = problem_key(Kind.CLOCK, subject)
             yield Problem(
                 text % {"names": listed},
                 subject=subject,

@@ -85,7 +85,7 @@ from .lateness import (
 )
 from .losses import Losses, expired_jobs_problem, problems_of_losses, read_losses
 from .overlap_warnings import with_overlap_warnings
-from .problems import COUNT_AT_MOST, Problem, key_of, name_tenants, problems_as_dict
+from .problems import COUNT_AT_MOST, Problem, name_tenants, problem_key, problems_as_dict
 from .roots import Tracer
 from .site_problems import (
     STRAYS_AT_MOST,
@@ -187,11 +187,11 @@ class HealthData:
         errors: list[DeadJobs | Failures] = [*self.dead, *failing]
         unserved = [queue for queue in self.queues if queue.pending and not queue.workers]
         return frozenset(problem.key for problem in self._every_problem) | {
-            *(key_of("error", error.job_name, error.fingerprint or "") for error in errors),
+            *(problem_key("error", error.job_name, error.fingerprint or "") for error in errors),
             # When the first cause is gone, the next one takes over its plain key. Keeping the
             # longer key here stops that change from being reported as a recovery.
             *(key_of_cause(jobs) for jobs in self.dead if jobs.fingerprint == EXPIRED),
-            *(key_of("queue", queue.queue_name) for queue in unserved),
+            *(problem_key("queue", queue.queue_name) for queue in unserved),
         }
 
     @cached_property
@@ -242,7 +242,7 @@ class HealthData:
             breakers=[
                 breaker
                 for breaker in self.breakers
-                if key_of("breaker", breaker.name) in known_keys
+                if problem_key("breaker", breaker.name) in known_keys
             ],
             pauses=self.pauses,
             muted={
@@ -398,7 +398,7 @@ def read_problems_of_tenants(
     for jobs in blocked:
         is_slow = jobs.gate.startswith(LIMIT) and declared_name(jobs.gate) in settings.slow_limits
         if is_late(jobs) and not is_slow and not is_dependency(jobs.gate):
-            late_at_gates[key_of("blocked", jobs.queue_name)].append(jobs)
+            late_at_gates[problem_key("blocked", jobs.queue_name)].append(jobs)
     stuck = [blocked_problem(key, jobs) for key, jobs in late_at_gates.items()]
     lost = [jobs for jobs in expired if jobs.job_name not in settings.expected_cancellations]
     failing = [

@@ -21,13 +21,13 @@ from ...store.monitoring.stuck import Failures
 from ...store.monitoring.workers import Vitals
 from ...translation import gettext as _
 from ...translation import ngettext
-from ..database.findings import grouped
+from ..database.findings import format_number
 from ..durations import duration
 from ..jobs.redrives import advise_on_address, warn_of_order, warn_of_work
 from ..jobs.repairs import advice_on_recorded_failure
 from .late_queues import Occupancy, explain_wait
 from .lateness import is_unknown_job
-from .problems import Kind, Problem, Subject, counted, describe, key_of
+from .problems import Kind, Problem, Subject, counted, describe, problem_key
 from .remedies import Action, Remedy, remedy
 
 #: Workers discover a new queue within seconds and report it in their next heartbeat.
@@ -103,7 +103,7 @@ def _queue_problem(
         text,
         *sentences,
         kind=kind,
-        key=key_of("queue", name),
+        key=problem_key("queue", name),
         subject=subject,
         name=name,
         is_error=True,
@@ -202,7 +202,7 @@ def late_tenant_jobs(wait: QueueWait, target: timedelta) -> Problem:
         _describe_wait(wait.queue_name, wait.age, target),
         remedy(_("Open a job to see what it is waiting for.")),
         kind=Kind.LATE_QUEUE,
-        key=key_of("queue", wait.queue_name),
+        key=problem_key("queue", wait.queue_name),
         subject=Subject.PENDING_JOBS,
         name=wait.queue_name,
         is_error=True,
@@ -236,8 +236,8 @@ def _late_mail(queue: QueueState, emails: int) -> Problem:
     return Problem(
         text % {"count": counted(emails)},
         kind=Kind.LATE_QUEUE,
-        key=key_of("mail", queue.queue_name),
-        cause=key_of("queue", queue.queue_name),
+        key=problem_key("mail", queue.queue_name),
+        cause=problem_key("queue", queue.queue_name),
         # Its cause counts the jobs.
         size=0,
         is_error=True,
@@ -270,10 +270,10 @@ def renamed_job_advice(name: str) -> Remedy:
 
 def key_of_cause(jobs: DeadJobs) -> str:
     """Return a key that separates these dead jobs from others with the same fingerprint."""
-    return key_of("error", jobs.job_name, jobs.fingerprint, jobs.error_class)
+    return problem_key("error", jobs.job_name, jobs.fingerprint, jobs.error_class)
 
 
-def statuses_of(failures: Failures) -> str:
+def format_status_option(failures: Failures) -> str:
     """Return the value of ``--status`` that selects failing jobs."""
     counts = {"retrying": failures.jobs - failures.in_steps, "snoozed": failures.in_steps}
     return ",".join(status for status, jobs in counts.items() if jobs)
@@ -287,7 +287,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
     )
     count = counted(jobs.jobs, has_more=jobs.has_more)
     error = error_name(jobs.error_class, jobs.fingerprint)
-    key = key_of("error", jobs.job_name, jobs.fingerprint or "")
+    key = problem_key("error", jobs.job_name, jobs.fingerprint or "")
     advice = _advice_on_dead_jobs(jobs)
     is_typo = is_unknown_address(jobs.fingerprint)
     is_final = is_typo or jobs.repeating == jobs.jobs
@@ -303,7 +303,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         _explain_poison_pill() if jobs.error_class == _POISON_PILL else "",
         advice,
         warn_of_order(is_grouped=jobs.is_grouped and jobs.is_redrivable and not is_typo),
-        remedy(retry, name=jobs.job_name, status=statuses_of(latest))
+        remedy(retry, name=jobs.job_name, status=format_status_option(latest))
         if latest and latest.jobs
         else "",
         kind=Kind.DEAD_JOBS,
@@ -347,10 +347,10 @@ def unchecked_dead_jobs_problem() -> Problem:
         "Most are webhooks to customers. Retry or delete those, so that they hide no others."
     )
     return describe(
-        text % {"jobs": grouped(DEAD_EXAMINED)},
+        text % {"jobs": format_number(DEAD_EXAMINED)},
         remedy(advice),
         kind=Kind.DEAD_JOBS,
-        key=key_of(Kind.DEAD_JOBS, "unchecked"),
+        key=problem_key(Kind.DEAD_JOBS, "unchecked"),
         subject=Subject.DEAD_JOBS,
     )
 
@@ -427,7 +427,7 @@ def _unmigrated_jobs(jobs: RefusedJobs) -> Problem:
     return Problem(
         _("Jobs named %(name)s can't run.") % {"name": jobs.job_name},
         kind=Kind.UNAPPLIED_MIGRATION,
-        key=key_of("job", jobs.job_name),
+        key=problem_key("job", jobs.job_name),
         cause=Kind.UNAPPLIED_MIGRATION,
         # Its cause counts the jobs.
         size=0,
@@ -479,7 +479,7 @@ def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
         _first_line(jobs.reason),
         *([advice] if advice else _advice_on_missing_code(jobs)),
         kind=Kind.UNKNOWN_JOB,
-        key=key_of("job", jobs.job_name),
+        key=problem_key("job", jobs.job_name),
         subject=Subject.REFUSED_JOBS if advice else Subject.JOB,
         name=jobs.job_name,
         is_error=True,

@@ -14,7 +14,7 @@ from ...store.monitoring.occupancy import SlotHolder, count_late_emails, list_sl
 from ...store.monitoring.queues import QueueState, QueueWait, read_waits
 from ...store.monitoring.stuck import LongRun
 from ...translation import gettext as _
-from ..tenant_names import label_of, names_of
+from ..tenant_names import format_tenant, read_tenant_names
 from .lateness import ROWS_AT_MOST
 from .problems import COUNT_AT_MOST
 from .remedies import Action, Remedy, remedy
@@ -232,4 +232,4 @@ def _advice_on_noisy_tenant(tenant: int, label: str, most: int) -> Iterator[Reme
 
 def tenant_label(tenant: int) -> str:
     """Return a tenant's id and name, for the text of a problem."""
-    return label_of(tenant, names_of([tenant], timeout="1s"))
+    return format_tenant(tenant, read_tenant_names([tenant], timeout="1s"))

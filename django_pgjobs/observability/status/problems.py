@@ -16,9 +16,9 @@ from django.utils.formats import date_format
 
 from ...translation import gettext as _
 from ...translation import ngettext
-from ..database.findings import grouped
+from ..database.findings import format_number
 from ..durations import duration, local_time
-from ..tenant_names import label_of, names_of, with_labels
+from ..tenant_names import format_tenant, read_tenant_names, with_labels
 from .remedies import Remedy
 
 #: Job counts stop at this number.
@@ -198,7 +198,7 @@ class Problem:
         return replace(self, detail=detail, remedies=remedies)
 
 
-def key_of(*parts: object) -> str:
+def problem_key(*parts: object) -> str:
     """Return the key of a problem, as in ``queue:email``."""
     return ":".join(map(str, parts))
 
@@ -229,10 +229,10 @@ def name_tenants(problems: Sequence[Problem]) -> Iterator[Problem]:
 
     Reading the names has a timeout, so that a locked table can't delay an alert.
     """
-    names = names_of((problem.tenant_id for problem in problems), timeout="1s")
+    names = read_tenant_names((problem.tenant_id for problem in problems), timeout="1s")
     for problem in problems:
         if problem.tenant_id:
-            tenant = label_of(problem.tenant_id, names).removesuffix(".")
+            tenant = format_tenant(problem.tenant_id, names).removesuffix(".")
             text = _("Affects tenant %(tenant)s.") % {"tenant": tenant}
             yield replace(problem, detail=f"{text} {problem.detail}")
         else:
@@ -241,7 +241,7 @@ def name_tenants(problems: Sequence[Problem]) -> Iterator[Problem]:
 
 def counted(jobs: int, *, has_more: bool = False) -> str:
     """Return a bounded count, as in ``9,107`` or ``10,000+``. ``has_more`` forces the plus."""
-    count = grouped(min(jobs, COUNT_AT_MOST))
+    count = format_number(min(jobs, COUNT_AT_MOST))
     return f"{count}+" if has_more or jobs >= COUNT_AT_MOST else count
 
 

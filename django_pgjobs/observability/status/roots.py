@@ -25,7 +25,7 @@ from .lateness import (
     seems_hung,
     stays_exhausted,
 )
-from .problems import Kind, Problem, Subject, key_of
+from .problems import Kind, Problem, Subject, problem_key
 
 _DEPENDENTS: Final = "dependents"
 _POSTPONED: Final = frozenset({JobStatus.FAILED, JobStatus.RETRYABLE})
@@ -112,7 +112,7 @@ class Tracer:
         by_name: defaultdict[str, list[LongRun]] = defaultdict(list)
         for run in self._backlog.runs:
             # The problem of an unresponsive worker covers its jobs.
-            if key_of("worker", run.worker_id) not in self._known_keys:
+            if problem_key("worker", run.worker_id) not in self._known_keys:
                 by_name[run.job_name].append(run)
         for name, runs in by_name.items():
             usual = self._backlog.usual.get(name)
@@ -146,7 +146,7 @@ class Tracer:
             ):
                 problem = report.failing_problem(failure)
                 if (guard := guards.get(failure.job_name)) and self._may_explain(guard, failure):
-                    problem = replace(problem, cause=key_of("breaker", guard))
+                    problem = replace(problem, cause=problem_key("breaker", guard))
                 self._suspect(problem, [failure.job_name], is_proven=keeps_failing(failure))
 
     def _may_explain(self, breaker: str, failures: Failures) -> bool:
@@ -228,7 +228,7 @@ class Tracer:
 
     def _key(self, prefix: str, job: Blocker) -> str:
         """Return one key for all that waits for similar jobs, so that it sends one alert."""
-        return key_of(prefix, self._find_cause(job) or job.job_name)
+        return problem_key(prefix, self._find_cause(job) or job.job_name)
 
     def _trace(self, gate: str) -> _Trace:
         if gate not in self._traces:
@@ -241,9 +241,9 @@ class Tracer:
         name = declared_name(gate)
         blockers = self._backlog.blockers.get(gate)
         if gate in self._pauses:
-            return _Trace(key_of("pause", self._pauses[gate].job_name))
-        if gate.startswith(BREAKER) and key_of("breaker", name) in self._known_keys:
-            return _Trace(key_of("breaker", name))
+            return _Trace(problem_key("pause", self._pauses[gate].job_name))
+        if gate.startswith(BREAKER) and problem_key("breaker", name) in self._known_keys:
+            return _Trace(problem_key("breaker", name))
         if limit := self._backlog.limits.get(gate):
             cause = self._find_cause(self._stuck_blocker(gate))
             is_expected = name in self._slow_limits and not cause and not limit.is_zero
@@ -251,7 +251,7 @@ class Tracer:
         queue = self._late[gate][0].queue_name
         if not blockers:
             # Nothing keeps the gate closed, so the maintenance process should have opened it.
-            return _Trace(key_of("blocked", queue), Kind.MAINTENANCE)
+            return _Trace(problem_key("blocked", queue), Kind.MAINTENANCE)
         if gate.startswith(GROUP):
             return self._follow_group(blockers[0], queue)
         return self._follow_dependency(gate, queue)
@@ -261,7 +261,7 @@ class Tracer:
         gate = first.held_by or ""
         if not cause and gate.startswith(LIMIT) and declared_name(gate) in self._slow_limits:
             return _Trace()
-        return _Trace(key_of("group", cause or queue), cause, first)
+        return _Trace(problem_key("group", cause or queue), cause, first)
 
     def _follow_dependency(self, gate: str, queue: str) -> _Trace:
         is_batch = gate.startswith(BATCH)
@@ -272,7 +272,7 @@ class Tracer:
         if job.held_by and cause.startswith(_DEPENDENTS):
             # A whole chain is one problem, which names the job at its head.
             return self._trace(job.held_by)
-        return _Trace(key_of(_DEPENDENTS, cause or queue), cause, job)
+        return _Trace(problem_key(_DEPENDENTS, cause or queue), cause, job)
 
     def _stuck_blocker(self, gate: str) -> Blocker | None:
         """Return a job at a gate that has a problem, or that keeps being postponed."""
@@ -295,11 +295,11 @@ class Tracer:
             return ""
         if job.held_by:
             return self._trace(job.held_by).key if job.held_by in self._late else ""
-        keys = [key_of("job", job.job_name)]
+        keys = [problem_key("job", job.job_name)]
         if job.status == JobStatus.RUNNING:
-            keys = [key_of("worker", job.locked_by), self._suspected.get(job.id, "")]
+            keys = [problem_key("worker", job.locked_by), self._suspected.get(job.id, "")]
         elif job.status == JobStatus.PENDING:
-            keys += [key_of("queue", job.queue_name), Kind.NO_WORKERS]
+            keys += [problem_key("queue", job.queue_name), Kind.NO_WORKERS]
         elif job.status == JobStatus.FAILED and job.has_lingered:
             keys.append(self._suspected.get(job.job_name, ""))
         elif job.status == JobStatus.SCHEDULED:
@@ -312,7 +312,7 @@ def _blame_lock_holder(problem: Problem, runs: Sequence[LongRun]) -> Problem:
     holder = next((run.lock_holder for run in runs if run.lock_holder), None)
     if holder is None or holder.job_id is None or holder.job_name == problem.name:
         return problem
-    key = key_of(Kind.LONG_RUNNING, holder.job_name)
+    key = problem_key(Kind.LONG_RUNNING, holder.job_name)
     return replace(problem, cause=key, alert_key=key)
 
 

@@ -26,14 +26,14 @@ from ...store.monitoring.workers import (
 from ...store.schedules import LateSchedule
 from ...translation import gettext as _
 from ...translation import ngettext
-from ..database.findings import grouped
+from ..database.findings import format_number
 from ..database.server_checks import STALE_AFTER, check_locks, check_server
 from ..database.table_checks import advice_on_partitions, check_tables
 from ..durations import duration
-from ..jobs.holds import reason_of
+from ..jobs.holds import translate_breaker_reason
 from .job_problems import advice_to_start, error_name, in_release
 from .lateness import Backlog
-from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, key_of
+from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, problem_key
 from .remedies import Remedy, remedy
 
 #: How many of a breaker's keys, or of a worker's job names, a problem lists.
@@ -90,7 +90,7 @@ def unresponsive_worker_problem(
         "Worker %(pid)s on %(host)s is unresponsive with %(jobs)s jobs in flight.",
         worker.running,
     )
-    values = {"pid": worker.pid, "host": worker.hostname, "jobs": grouped(worker.running)}
+    values = {"pid": worker.pid, "host": worker.hostname, "jobs": format_number(worker.running)}
     if worker.lease_left:
         retry = _("Its leases expire in %(time)s. Its jobs are then retried automatically.")
         retry %= {"time": duration(worker.lease_left)}
@@ -102,18 +102,18 @@ def unresponsive_worker_problem(
     if unserved:
         start = _("No other worker serves %(queues)s.") + " " + advice_to_start()
         advice = remedy(start, queues=", ".join(f"'{name}'" for name in unserved))
-        sequels = (Kind.NO_WORKERS, *(key_of("queue", name) for name in unserved))
+        sequels = (Kind.NO_WORKERS, *(problem_key("queue", name) for name in unserved))
     return describe(
         text % values,
-        _("In flight: %(names)s.") % {"names": first_of(worker.job_names)},
+        _("In flight: %(names)s.") % {"names": list_first_names(worker.job_names)},
         retry,
         _("A job with no attempts left becomes dead instead."),
         advice,
         remedy(_("If the worker is gone for good, you can recover its jobs now in the admin.")),
         kind=Kind.UNRESPONSIVE_WORKER,
         sequels=sequels,
-        key=key_of("worker", worker.worker_id),
-        alert_key=key_of("host", worker.hostname),
+        key=problem_key("worker", worker.worker_id),
+        alert_key=problem_key("host", worker.hostname),
         # A restart needs no operator. If a job keeps causing one, it is reported when it is dead.
         grace=_GRACE if worker.is_replaced else timedelta(0),
         # Without maintenance, nothing recovers the jobs once their leases have expired.
@@ -137,16 +137,16 @@ def problems_of_shutdowns(failures: Sequence[Failures]) -> Iterator[Problem]:
     if names:
         yield describe(
             _("A worker was killed while stopping, before it could requeue its jobs."),
-            _("In flight: %(names)s.") % {"names": first_of(names)},
+            _("In flight: %(names)s.") % {"names": list_first_names(names)},
             remedy(_("Lower `SHUTDOWN_TIMEOUT`, or allow more time before SIGKILL.")),
             kind=Kind.KILLED_WHILE_STOPPING,
         )
 
 
-def first_of(names: Iterable[str]) -> str:
+def list_first_names(names: Iterable[str]) -> str:
     """Return the first few distinct names, and the number of the others."""
     distinct = list(dict.fromkeys(names))
-    more = f" (+{grouped(len(distinct) - _MAX_NAMED)})" if len(distinct) > _MAX_NAMED else ""
+    more = f" (+{format_number(len(distinct) - _MAX_NAMED)})" if len(distinct) > _MAX_NAMED else ""
     return ", ".join(distinct[:_MAX_NAMED]) + more
 
 
@@ -162,7 +162,7 @@ def late_schedule_problem(schedule: LateSchedule, vitals: Vitals) -> Problem:
         text % {"name": schedule.name, "problem": schedule.problem},
         "" if schedule.problem else remedy(advice),
         kind=Kind.LATE_SCHEDULE,
-        key=key_of("schedule", schedule.tenant_id, schedule.name),
+        key=problem_key("schedule", schedule.tenant_id, schedule.name),
         tenant_id=schedule.tenant_id,
         cause="" if schedule.problem else Kind.MAINTENANCE,
         subject=Subject.SCHEDULE,
@@ -175,7 +175,7 @@ def late_schedule_problem(schedule: LateSchedule, vitals: Vitals) -> Problem:
 def unsynced_schedules_problem(schedules: UnsyncedSchedules) -> Problem:
     return describe(
         _("Schedules differ between the workers' code and the database: %(names)s.")
-        % {"names": first_of(schedules.names)},
+        % {"names": list_first_names(schedules.names)},
         remedy(
             _(
                 "Run `manage.py migrate` with the current code, and restart workers that run "
@@ -183,7 +183,7 @@ def unsynced_schedules_problem(schedules: UnsyncedSchedules) -> Problem:
             )
         ),
         kind=Kind.UNSYNCED_SCHEDULES,
-        key=key_of(Kind.UNSYNCED_SCHEDULES, schedules.owner),
+        key=problem_key(Kind.UNSYNCED_SCHEDULES, schedules.owner),
         subject=Subject.SCHEDULE,
         name=schedules.names[0],
         age=schedules.age,
@@ -212,7 +212,7 @@ def problems_of_breakers(
         errors: Sequence[Failures | GateError] = failures
         if reported[0].keyed_by:
             errors = backlog.key_errors.get(declared) or _shared_by_all_keys(failures)
-        yield _with_error(replace(problem, key=key_of("breaker", declared)), errors)
+        yield _with_error(replace(problem, key=problem_key("breaker", declared)), errors)
 
 
 def _shared_by_all_keys(failures: Sequence[Failures]) -> list[Failures]:
@@ -238,15 +238,15 @@ def _open_keys(
     declared: str, opened: Sequence[BreakerState], held: Mapping[str, HeldJobs]
 ) -> Problem:
     jobs = sum(held[key.name].jobs for key in opened if key.name in held)
-    first = first_of(gate_label(key.name) for key in opened) + "."
+    first = list_first_names(gate_label(key.name) for key in opened) + "."
     text = ngettext(
         "Breaker '%(name)s' is open for %(keys)s key. Blocked jobs: %(jobs)s.",
         "Breaker '%(name)s' is open for %(keys)s keys. Blocked jobs: %(jobs)s.",
         len(opened),
     )
-    targets = first_of(filter(None, map(_find_outbox_target, opened)))
+    targets = list_first_names(filter(None, map(_find_outbox_target, opened)))
     return describe(
-        text % {"name": declared, "keys": grouped(len(opened)), "jobs": counted(jobs)},
+        text % {"name": declared, "keys": format_number(len(opened)), "jobs": counted(jobs)},
         _("Outbox targets: %(names)s.") % {"names": targets} if targets else "",
         first,
         kind=Kind.BREAKER,
@@ -278,7 +278,7 @@ def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Prob
         probe = remedy(_("It will let a probe job through in %(time)s."), time=wait)
     return describe(
         text % values,
-        reason_of(breaker),
+        translate_breaker_reason(breaker),
         probe,
         kind=Kind.BREAKER,
         cause=Kind.MAINTENANCE if breaker.is_due else "",
@@ -316,7 +316,7 @@ def problems_of_partitions(
     strays: Mapping[str, int | None], vitals: Vitals, database: DatabaseState | None
 ) -> Iterator[Problem]:
     """Yield a problem for each table whose default partition is missing or should be empty."""
-    missing = key_of(Kind.DATABASE, "partitions")
+    missing = problem_key(Kind.DATABASE, "partitions")
     cause = missing if vitals.leader_id else Kind.MAINTENANCE
     large = database.large_defaults if database else []
     for table, rows in strays.items():
@@ -342,7 +342,7 @@ def _default_partition_problem(table: str, rows: str | None) -> Problem:
         text % {"table": table, "rows": rows},
         remedy(fix),
         kind=Kind.PARTITIONS,
-        key=key_of(Kind.PARTITIONS, table),
+        key=problem_key(Kind.PARTITIONS, table),
         cause=Kind.MAINTENANCE,
     )
 
@@ -354,9 +354,9 @@ def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
     checked = _("Checked %(time)s ago.") % {"time": duration(state.age)}
     for check in (*check_server(state), *check_tables(state)):
         for number, finding in enumerate(check.findings, start=1):
-            key = key_of(Kind.DATABASE, check.id)
+            key = problem_key(Kind.DATABASE, check.id)
             if number > 1:
-                key = key_of(key, number)
+                key = problem_key(key, number)
             yield describe(
                 finding.text,
                 finding.detail,
@@ -387,7 +387,7 @@ def tenant_move_problem(tenant: int, age: timedelta) -> Problem:
         _("Tenant %(tenant)s is on hold for a move between shards.") % {"tenant": tenant},
         remedy(_("Finish the move with `manage.py pgjobs_move_tenant`.")),
         kind=Kind.TENANT_MOVE,
-        key=key_of(Kind.TENANT_MOVE, tenant),
+        key=problem_key(Kind.TENANT_MOVE, tenant),
         subject=Subject.TENANT_MOVE,
         tenant_id=tenant,
         age=age,

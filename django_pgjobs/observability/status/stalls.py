@@ -19,7 +19,7 @@ from ...translation import ngettext
 from ..durations import duration
 from .denials import read_denials, with_denials
 from .lateness import BLOCKERS_EACH, ROWS_AT_MOST, USUAL_WITHIN, is_dependency
-from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, key_of
+from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, problem_key
 from .remedies import Action, Remedy, remedy
 
 #: A job may snooze this often, and for this many times its queue's target.
@@ -139,7 +139,7 @@ def _deadlock_problem(cycle: Sequence[Blocker]) -> Problem:
         _("Jobs wait for each other (a deadlock): %(jobs)s.") % {"jobs": ", ".join(labels)},
         remedy(advice, id=cycle[-1].id).applied_by(Action.CANCEL_JOB, id=cycle[-1].id),
         kind=Kind.DEADLOCK,
-        key=key_of(Kind.DEADLOCK, min(job.job_name for job in cycle)),
+        key=problem_key(Kind.DEADLOCK, min(job.job_name for job in cycle)),
         subject=Subject.BLOCKING_JOB,
         job_id=cycle[-1].id,
         is_error=True,
@@ -159,7 +159,7 @@ def _message_problem(message: undone.UnreadMessage, meant: str) -> Problem:
         Remedy((describe_misnamed(message.sent_as, meant),)),
         _advice_on_expected_waits(),
         kind=Kind.MISNAMED_MESSAGE,
-        key=key_of(Kind.MISNAMED_MESSAGE, message.job_name),
+        key=problem_key(Kind.MISNAMED_MESSAGE, message.job_name),
         subject=Subject.AWAITED_MESSAGE,
         name=meant,
         job_id=message.job_id,
@@ -183,7 +183,7 @@ def _snoozing_problem(jobs: undone.SnoozingJobs) -> Problem:
         remedy(_("Fix what the handler is waiting for, or cancel the jobs.")),
         _advice_on_expected_waits(),
         kind=Kind.SNOOZING,
-        key=key_of(Kind.SNOOZING, jobs.job_name),
+        key=problem_key(Kind.SNOOZING, jobs.job_name),
         subject=Subject.BLOCKING_JOB,
         name=jobs.job_name,
         job_id=jobs.ids[0],
@@ -205,7 +205,7 @@ def _interrupted_problem(jobs: undone.InterruptedJobs) -> Problem:
             _("Check whether the job makes its worker restart. If it is just long, save a cursor.")
         ),
         kind=Kind.INTERRUPTED,
-        key=key_of(Kind.INTERRUPTED, jobs.job_name),
+        key=problem_key(Kind.INTERRUPTED, jobs.job_name),
         subject=Subject.BLOCKING_JOB,
         name=jobs.job_name,
         job_id=jobs.ids[0],

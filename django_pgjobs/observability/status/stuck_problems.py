@@ -15,9 +15,9 @@ from ...translation import gettext as _
 from ...translation import ngettext
 from ..durations import duration
 from ..jobs.lock_waits import describe_lock_wait
-from .job_problems import error_name, in_release, renamed_job_advice, statuses_of
+from .job_problems import error_name, format_status_option, in_release, renamed_job_advice
 from .late_queues import advice_on_cap, tenant_label
-from .problems import Kind, Problem, Subject, counted, describe, key_of
+from .problems import Kind, Problem, Subject, counted, describe, problem_key
 from .remedies import Action, Remedy, remedy
 
 #: How many jobs a problem names by id.
@@ -52,8 +52,8 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
         remedy(stop, id=first.id).applied_by(Action.FORCE_STOP, id=first.id),
         "" if usual else remedy(_("If it needs this long, set a timeout.")),
         kind=Kind.LONG_RUNNING,
-        key=key_of(Kind.LONG_RUNNING, first.job_name),
-        sequels=(key_of(Kind.CANCELLED_DEPENDENTS, first.job_name),),
+        key=problem_key(Kind.LONG_RUNNING, first.job_name),
+        sequels=(problem_key(Kind.CANCELLED_DEPENDENTS, first.job_name),),
         subject=Subject.RUNNING_JOB,
         name=first.job_name,
         job_id=first.id,
@@ -84,7 +84,7 @@ def failing_problem(failures: stuck.Failures) -> Problem:
         "Fix the cause. The jobs are retried automatically, or at once with: `manage.py "
         "pgjobs_reschedule --job %(name)s --status %(status)s`"
     )
-    advice = remedy(retry, name=name, status=statuses_of(failures))
+    advice = remedy(retry, name=name, status=format_status_option(failures))
     # The button's filter takes only one status.
     status = JobStatus.RETRYABLE if 2 * failures.in_steps > failures.jobs else JobStatus.FAILED
     return describe(
@@ -93,7 +93,7 @@ def failing_problem(failures: stuck.Failures) -> Problem:
         in_release(failures.release),
         advice.applied_by(Action.RETRY_JOBS, status=status.value, job=name),
         kind=Kind.FAILING,
-        key=key_of("error", name, failures.fingerprint),
+        key=problem_key("error", name, failures.fingerprint),
         subject=Subject.FAILING_JOBS,
         name=name,
         is_error=True,
@@ -136,10 +136,10 @@ def limit_key(limit: stuck.LimitRule) -> str:
     A paused tenant or key gets another one, so that its long pause can't hide the others' backlog.
     """
     if limit.is_of_schedule:
-        return key_of("behind", limit.name)
+        return problem_key("behind", limit.name)
     if limit.is_key_paused:
-        return key_of("limit", limit.name, "paused")
-    return key_of("limit", limit.name)
+        return problem_key("limit", limit.name, "paused")
+    return problem_key("limit", limit.name)
 
 
 def limit_problem(
@@ -224,7 +224,7 @@ def exhausted_limit_problem(limit: ExhaustedLimit, blocked: Blocked) -> Problem:
         remedy(advice),
         _advice_on_slow_limits(),
         kind=Kind.BLOCKED,
-        key=key_of("limit", limit.name),
+        key=problem_key("limit", limit.name),
         subject=Subject.LIMIT,
         name=limit.name,
         job_id=blocked[0].job_id if blocked else None,
@@ -251,7 +251,7 @@ def paused_job_problem(pause: JobPauseState, blocked: Blocked) -> Problem:
         f"“{pause.pause_reason}”" if pause.pause_reason else "",
         remedy(resume, name=name).applied_by(Action.RESUME_JOBS, job=name),
         kind=Kind.PAUSED_JOB,
-        key=key_of("pause", name),
+        key=problem_key("pause", name),
         subject=Subject.PAUSED_JOB,
         name=name,
     )
@@ -291,7 +291,7 @@ def behind_hold_problem(
         text = _("That job of tenant %(tenant)s is held back by an override of limit '%(name)s'.")
         cause = text % {"tenant": tenant, "name": hold.name}
         advice = next(_advice_on_limit(hold, blocked))
-    problem = behind_job_problem(key_of("hold", str(held_job.tenant_id)), blocked, held_job)
+    problem = behind_job_problem(problem_key("hold", str(held_job.tenant_id)), blocked, held_job)
     return problem.with_detail(problem.facts, cause, advice, *problem.remedies)
 
 
@@ -367,7 +367,7 @@ def missing_job_problem(name: stuck.ScheduledName) -> Problem:
         else remedy(_("Change the schedule's job, or pause or delete the schedule.")),
         renamed_job_advice(name.job_name),
         kind=Kind.UNKNOWN_JOB,
-        key=key_of("job", name.job_name),
+        key=problem_key("job", name.job_name),
         subject=Subject.SCHEDULE,
         name=name.schedule,
         is_error=True,

@@ -10,7 +10,7 @@ from django.db import connection
 
 from django_pgjobs.admin.common import timeouts
 from django_pgjobs.admin.job_names.figures import WEEK, Figures, Percentiles
-from django_pgjobs.conf.releases import checksum_of, release_or_checksum
+from django_pgjobs.conf.releases import checksum_packages, release_or_checksum
 from django_pgjobs.maintenance.statistics import MinutePruner
 from django_pgjobs.models.job_names import JobPeriod
 from django_pgjobs.store.monitoring.statistics import MinuteCount, count_minute
@@ -212,8 +212,8 @@ def test_the_checksum_changes_only_with_the_code(tmp_path_factory, monkeypatch):
             file.write_text(f"raise SystemExit({name == changed})")
         (host / "checksummed/broken.py").symlink_to("missing")
         monkeypatch.syspath_prepend(host)
-        return checksum_of(["checksummed", "missing", ""])
+        return checksum_packages(["checksummed", "missing", ""])
 
     assert checksum(None) == checksum("local_settings") == checksum("uploads/file")
     assert checksum(None) != checksum("sub/mail")
-    assert release_or_checksum() != checksum_of([])
+    assert release_or_checksum() != checksum_packages([])
