@@ -281,7 +281,7 @@ _ATTEMPTS_WITHOUT_ROW = frozenset({JobStatus.RUNNING, JobStatus.COMPLETED})
 
 
 def find_job(job_id: int, *, without: Iterable[str] = ()) -> ActiveJob | CompletedJob | None:
-    """Return an unfinished or finished job, or None. The fields in ``exclude_jobs`` are deferred."""
+    """Return an unfinished or finished job, or None. The fields in ``without`` are deferred."""
     tables = {model: model.objects.defer(*without) for model in (ActiveJob, CompletedJob)}
     return find_among(tables, job_id)
 

@@ -330,7 +330,8 @@ def _explain_waiting(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         advice = _(
             "It expires before it is due. To run it now: manage.py pgjobs_reschedule %(job)d"
         )
-    yield f"{_cause_of_delay(snapshot, job)} {advice % {'job': job.pk, 'time': rounded_duration(due_in)}}"
+    values = {"job": job.pk, "time": rounded_duration(due_in)}
+    yield f"{_cause_of_delay(snapshot, job)} {advice % values}"
 
 
 def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:

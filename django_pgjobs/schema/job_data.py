@@ -47,13 +47,13 @@ class Place(NamedTuple):
 
     Attributes:
         plain: the columns that are never encrypted.
-        sealed: the columns that may be encrypted, which a key rotation rewrites.
+        encrypted: the columns that may be encrypted, which a key rotation rewrites.
     """
 
     table: str
     kind: TableRelation
     plain: tuple[str, ...] = ()
-    sealed: tuple[str, ...] = ()
+    encrypted: tuple[str, ...] = ()
 
     @property
     def model(self) -> type[Any]:
@@ -64,7 +64,7 @@ class Place(NamedTuple):
     @property
     def columns(self) -> tuple[str, ...]:
         """All columns that may hold personal data, whether encrypted or not."""
-        return self.plain + self.sealed
+        return self.plain + self.encrypted
 
 
 _LABELS: Final = ("meta", "idempotency_key", "group_key")
@@ -72,30 +72,30 @@ _LABELS: Final = ("meta", "idempotency_key", "group_key")
 #: Values are copied only from earlier tables in this list to later ones. So a key rotation that
 #: follows this order misses no value that moves while it runs.
 PLACES: Final = (
-    Place("cron_schedules", OWNER, ("name",), sealed=("payload",)),
+    Place("cron_schedules", OWNER, ("name",), encrypted=("payload",)),
     Place(
         "jobs_active",
         OWNER,
         (*_LABELS, "held_by", "cancel_reason", "progress", "inspection"),
-        sealed=("payload",),
+        encrypted=("payload",),
     ),
-    Place("job_cursors", PART, sealed=("cursor",)),
+    Place("job_cursors", PART, encrypted=("cursor",)),
     Place(
         "jobs_completed",
         OWNER,
         (*_LABELS, "cause_gate", "error_message"),
-        sealed=("payload", "result", "log"),
+        encrypted=("payload", "result", "log"),
     ),
-    Place("job_attempts", ATTEMPT, ("error_message", "traceback"), sealed=("log",)),
-    Place("pgjobs_steps", PART, ("name", "topics", "message"), sealed=("result", "error")),
-    Place("pgjobs_messages", PART, ("name", "topic", "key"), sealed=("payload",)),
-    Place("pgjobs_output", PART, sealed=("text",)),
+    Place("job_attempts", ATTEMPT, ("error_message", "traceback"), encrypted=("log",)),
+    Place("pgjobs_steps", PART, ("name", "topics", "message"), encrypted=("result", "error")),
+    Place("pgjobs_messages", PART, ("name", "topic", "key"), encrypted=("payload",)),
+    Place("pgjobs_output", PART, encrypted=("text",)),
     Place("job_places", GATE, ("gate",)),
     Place("job_seats", GATE, ("gate",)),
     Place("pgjobs_tickets", GATE, ("gate",)),
     Place("pgjobs_reservations", GATE, ("waits_for", "costs")),
-    Place("job_dependencies", TRACE, sealed=("result",)),
-    Place("pgjobs_batch_outcomes", TRACE, sealed=("result",)),
+    Place("job_dependencies", TRACE, encrypted=("result",)),
+    Place("pgjobs_batch_outcomes", TRACE, encrypted=("result",)),
     Place("job_batches", TRACE, ("name",)),
     Place("job_keys", TRACE, ("idempotency_key",)),
     Place("limit_uses", TRACE, ("gate",)),
@@ -109,8 +109,8 @@ PLACES: Final = (
     Place("pgjobs_alerts", TRACE, ("state",)),
     Place("database_state", TRACE, ("facts",)),
     Place("pgjobs_limit_overrides", OVERRIDE, ("gate",)),
-    Place("pgjobs_celery_results", CELERY, sealed=("result",)),
-    Place("pgjobs_celery_chord_parts", CELERY, sealed=("result",)),
+    Place("pgjobs_celery_results", CELERY, encrypted=("result",)),
+    Place("pgjobs_celery_chord_parts", CELERY, encrypted=("result",)),
     Place("pgjobs_celery_bus", TRANSIENT, ("payload",)),
 )
 

@@ -211,7 +211,7 @@ class DatabaseWorker:
             worker_id=self._worker.id,
             unblocker=self.unblocker,
             room_in=self._worker.capacity.room,
-            release=lambda jobs: end(self._attempts_of(jobs)),
+            end_unstarted=lambda jobs: end(self._attempts_of(jobs)),
             find_slow=self._find_slow,
             prefetches=settings.prefetch,
             has_one_thread=self._worker.options.concurrency <= 1,
@@ -245,7 +245,7 @@ class DatabaseWorker:
             random=worker.random,
         )
         poller = Poller(
-            context, discovers_queues=worker.options.queues is None, left=self._excluded_queues
+            context, discovers_queues=worker.options.queues is None, excluded=self._excluded_queues
         )
         return Claimer(
             poller,

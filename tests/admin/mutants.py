@@ -25,7 +25,7 @@ PACKAGE = Path(django_pgjobs.__file__).parent
 
 
 class Mutant(NamedTuple):
-    """A file in which ``guard`` is replaced by ``exclude_jobs``, and the test that must then fail."""
+    """A file in which ``guard`` is replaced by ``without``, and the test that must then fail."""
 
     file: str
     guard: str

@@ -110,10 +110,12 @@ def test_only_deployment_checks_and_workers_need_the_libraries_of_tasks(in_proje
 
 
 @pytest.mark.exhaustive
-@pytest.mark.parametrize("action", ["Worker(options, registry)", "parameters_of('unknown')"])
+@pytest.mark.parametrize(
+    "action", ["Worker(options, registry)", "task_parameter_names('unknown')"]
+)
 def test_only_workers_and_erasure_run_the_receivers_of_import_modules(in_project, action):
     program = f"""
-    from django_pgjobs.administration.privacy.task_search import parameters_of
+    from django_pgjobs.administration.privacy.task_search import task_parameter_names
     from django_pgjobs.conf import get_settings
     from django_pgjobs.worker.options import WorkerOptions
     from django_pgjobs.worker.worker import Worker

@@ -245,12 +245,12 @@ def test_an_encrypted_keyword_argument_of_a_tenants_task_is_found(db, settings):
 
 def test_each_kind_of_value_without_its_key_is_reported(db, settings):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
-    sealed = RESULT.encrypt(rows.OTHER, CANARY)
-    returned, wrote = factories.completed_job(result=sealed), factories.completed_job()
+    encrypted = RESULT.encrypt(rows.OTHER, CANARY)
+    returned, wrote = factories.completed_job(result=encrypted), factories.completed_job()
     piece = {"tenant_id": 0, "claim": 1, "number": 1, "step": 0, "plain_length": 1}
     piece |= dict.fromkeys(("in_step", "is_closed", "is_cut"), False)
-    rows.insert("pgjobs_output", job_id=wrote.id, text=json.dumps(sealed), **piece)
-    rows.add_outcome(rows.OTHER, rows.OTHER, result=json.dumps(sealed))
+    rows.insert("pgjobs_output", job_id=wrote.id, text=json.dumps(encrypted), **piece)
+    rows.add_outcome(rows.OTHER, rows.OTHER, result=json.dumps(encrypted))
     rows.insert(
         "pgjobs_celery_results",
         key="celery-task-meta-7",

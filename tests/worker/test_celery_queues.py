@@ -39,7 +39,7 @@ def test_only_a_queue_with_nothing_but_tasks_is_left(registry, caplog):
     (database_worker,) = Worker(worker_options(), registry)._database_workers
 
     assert database_worker.order.served == {"default", SETTLE_QUEUE}
-    assert database_worker.claimer.poller.left.declared == {"celery"}
+    assert database_worker.claimer.poller.excluded.declared == {"celery"}
     assert "queue=default" in caplog.text
 
 
@@ -75,6 +75,6 @@ def test_excluding_a_queue_still_leaves_celerys_queues(db, registry):
     )._database_workers
 
     assert database_worker.order.served == {"default", SETTLE_QUEUE}
-    assert database_worker.claimer.poller.left.exclude(connection, ["routed", "video", "new"]) == [
-        "new"
-    ]
+    assert database_worker.claimer.poller.excluded.exclude(
+        connection, ["routed", "video", "new"]
+    ) == ["new"]

@@ -14,7 +14,7 @@ from django_pgjobs.store.finish import Success, start_attempts
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import PoolLoad
-from django_pgjobs.worker.run.execution import record_starts
+from django_pgjobs.worker.run.starts import record_starts
 from tests.app.jobs import noop
 from tests.store import calls
 from tests.worker.claims import orphans
@@ -27,7 +27,7 @@ def reap(connection, claimed):
 
 
 def orphan(connection, claimed):
-    orphans().release(connection, [])
+    orphans().requeue(connection, [])
 
 
 def shut_down(connection, claimed):
@@ -73,7 +73,7 @@ def test_a_job_that_always_crashes_before_its_start_ends_up_dead(connection):
 
 @pytest.mark.parametrize("is_reaped", [True, False])
 def test_a_job_does_not_start_after_its_lease_is_lost(connection, monkeypatch, is_reaped):
-    monkeypatch.setattr("django_pgjobs.worker.run.execution._PAUSES", [0, 0])
+    monkeypatch.setattr("django_pgjobs.worker.run.starts._PAUSES", [0, 0])
     noop.using(max_attempts=1).enqueue()
     attempt = claim(connection)
     if is_reaped:
@@ -93,4 +93,4 @@ def test_an_attempt_whose_outcome_is_rejected_is_no_orphan(connection):
     write(in_flight, [(attempt, Success(*attempt.key, None, log="\0"))])
 
     assert (len(in_flight), ActiveJob.objects.get().status) == (0, "running")
-    assert orphans().release(connection, in_flight.tokens()) == []
+    assert orphans().requeue(connection, in_flight.tokens()) == []

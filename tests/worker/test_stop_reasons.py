@@ -52,7 +52,7 @@ def start(tables, settings, monkeypatch, background):
 
 @pytest.fixture
 def busy(start):
-    """Return a worker whose only thread runs a job until ``requeued`` is set."""
+    """Return a worker whose only thread runs a job until ``released`` is set."""
     started, released = threading.Event(), threading.Event()
 
     def pay(context):

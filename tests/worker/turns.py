@@ -39,7 +39,7 @@ class Turns:
         connection: of its own.
         registry: the jobs that it knows.
         name: of the worker.
-        requeued: jobs that it could neither start nor block.
+        released: jobs that it could neither start nor block.
         places: its free slots.
         prefetches: as the setting PREFETCH.
     """
@@ -59,7 +59,7 @@ class Turns:
             worker_id=self.name,
             unblocker=self.unblocker,
             room_in=lambda queue: self.places,
-            release=self.released.extend,
+            end_unstarted=self.released.extend,
             prefetches=self.prefetches,
         )
 

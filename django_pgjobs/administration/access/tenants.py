@@ -8,8 +8,8 @@ An admin page enforces the scope like this:
 - It gets rows from ``page.get_queryset(request)``, never from ``Model.objects``.
 - It checks permissions with ``actors.may(request.user, permission)``, never with ``has_perm``.
   A limited user has no access to what all tenants share: queues, workers, limits and breakers.
-- It passes ``tenants=tenant_scope(request.user)`` to queries for statistics. A figure that can't be
-  broken down by tenant is hidden from limited users.
+- It passes ``tenants=tenant_scope(request.user)`` to queries for statistics. A figure that can't
+  be broken down by tenant is hidden from limited users.
 - It changes jobs through ``administration``, which treats other tenants' jobs as nonexistent.
 
 ``tests/admin/test_tenants.py`` checks that other tenants' jobs make no difference to any page.

@@ -196,7 +196,7 @@ def _visit_tables(current_pass: _Pass) -> None:
         counted_once = current_pass.readable.copy()
         _visit_jobs(ActiveJob, current_pass)
         current_pass.readable = counted_once
-    for model in (place.model for place in PLACES if place.sealed):
+    for model in (place.model for place in PLACES if place.encrypted):
         if model not in _ONLY_ARGUMENTS:
             holder = _HOLDERS_BY_MODEL[model]
             current_pass.write(_change_encrypted(holder, current_pass), holder.key)

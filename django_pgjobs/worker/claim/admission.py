@@ -35,7 +35,7 @@ class Admission:
 
     Attributes:
         room_in: Returns how many jobs the worker may claim from a queue, including prefetch.
-        release: Requeues jobs that can neither start nor be blocked, because their row is locked
+        end_unstarted: Requeues jobs that can neither start nor be blocked, as their row is locked
             or their cancellation was requested.
         find_slow: Returns the jobs at the end of a list that would wait too long for a slot.
         prefetches: If False, no claim exceeds the room: admitted jobs would wait for a slot.
@@ -46,7 +46,7 @@ class Admission:
     worker_id: WorkerId
     unblocker: Unblocker
     room_in: Callable[[str], int]
-    release: Callable[[list[ClaimedJob]], object]
+    end_unstarted: Callable[[list[ClaimedJob]], object]
     find_slow: Callable[[list[ClaimedJob]], list[ClaimedJob]] = lambda jobs: []
     prefetches: bool = True
     has_one_thread: bool = False
@@ -131,7 +131,7 @@ class Admission:
         tokens = [job.fence_token for job in jobs]
         blocked = set(block_jobs(connection, reasons, tokens, worker_id=self.worker_id))
         if not_blocked := [job for job in jobs if job.id not in blocked]:
-            self.release(not_blocked)
+            self.end_unstarted(not_blocked)
         # A gate may have opened just before these jobs were blocked, and another job may be able
         # to use a permit that they could not.
         self.unblocker.unblock_after(connection, jobs)

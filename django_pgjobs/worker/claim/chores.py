@@ -97,11 +97,11 @@ class OrphanedClaims:
         """Requeue the orphans if it is time to search. After a database error, it stays due."""
         if not self._search_at or monotonic() < self._search_at[0]:
             return
-        requeued_ids = self.release(session.connection, in_flight.tokens())
+        requeued_ids = self.requeue(session.connection, in_flight.tokens())
         if len(requeued_ids) < _MAX_ORPHANS:
             del self._search_at[0]
 
-    def release(self, connection: Executor, in_flight: Sequence[FenceToken]) -> list[int]:
+    def requeue(self, connection: Executor, in_flight: Sequence[FenceToken]) -> list[int]:
         """Requeue the worker's other jobs without counting the attempts, and return their IDs."""
         orphans = find_orphaned_claims(
             connection, worker_id=self.worker_id, fence_tokens=in_flight, limit=_MAX_ORPHANS

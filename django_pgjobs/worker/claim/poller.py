@@ -33,11 +33,11 @@ _MAX_POLLED: Final = 20
 
 @dataclass(slots=True)
 class Poller:
-    """Stages due jobs, polls, and discovers queues, except those ``left`` to other workers."""
+    """Stages due jobs, polls, and discovers queues, except the ``excluded`` ones."""
 
     context: ClaimContext
     discovers_queues: bool
-    left: ExcludedQueues | None = None
+    excluded: ExcludedQueues | None = None
     discover_at: float = 0.0
     _stage_at: float = 0.0
     _next_job_at: float = inf
@@ -91,8 +91,8 @@ class Poller:
 
     def _discover(self, queues: list[str]) -> bool:
         order = self.context.order
-        if self.left:
-            new_queues = self.left.exclude(
+        if self.excluded:
+            new_queues = self.excluded.exclude(
                 self.context.session.connection, set(queues) - order.served
             )
             queues = [*order.served.intersection(queues), *new_queues]
@@ -113,4 +113,4 @@ class Poller:
         return count_limited_jobs(self.context.session.connection, self._own_queues())
 
     def _own_queues(self) -> list[str] | None:
-        return None if self.discovers_queues and not self.left else self.context.order.names
+        return None if self.discovers_queues and not self.excluded else self.context.order.names

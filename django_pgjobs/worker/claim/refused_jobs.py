@@ -110,7 +110,7 @@ class RefusedJobStager:
         return by_queue
 
     def _serves(self, queue: str) -> bool:
-        serves_all = self._poller.discovers_queues and not self._poller.left
+        serves_all = self._poller.discovers_queues and not self._poller.excluded
         return serves_all or queue in self._context.order.served
 
     def _knows(self, name: str) -> bool:

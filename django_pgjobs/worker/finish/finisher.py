@@ -273,7 +273,7 @@ class Finisher(ServiceThread):
         if deferred:
             self._in_flight.free_slots([attempt for attempt, _ in deferred])
             for attempt, _ in deferred:
-                self.reports.release(attempt)
+                self.reports.stop_counting(attempt)
             self._locked += deferred
             self._retry_locked_at = monotonic() + RETRY_LOCKED_EVERY
             logger.info("outcomes are waiting for locked rows: jobs=%s", sorted(locked))

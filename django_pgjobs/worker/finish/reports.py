@@ -103,7 +103,7 @@ class ReportThread(VitalThread):
             call.size += added
             self._calls_size += added
 
-    def release(self, attempt: Attempt) -> None:
+    def stop_counting(self, attempt: Attempt) -> None:
         """Stop counting an attempt."""
         if attempt in self._small:
             self._small.remove(attempt)
@@ -138,7 +138,7 @@ class ReportThread(VitalThread):
             make_report = _abridged_report(attempt)
         if make_report is None or stored is None:
             if self._small or self._calls:
-                self.release(attempt)
+                self.stop_counting(attempt)
         elif not self.is_alive():
             make_report(stored)
         elif attempt in self._small or self._is_in_call(attempt):
@@ -196,7 +196,7 @@ class ReportThread(VitalThread):
             make_report, attempt = entry
             make_report()
             if attempt is not None:
-                self.release(attempt)
+                self.stop_counting(attempt)
             # Otherwise these variables would keep the job's data in memory until the next report.
             del entry, make_report, attempt
             self._made += 1

@@ -23,11 +23,10 @@ from contextvars import copy_context
 from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
-from time import perf_counter, sleep
-from typing import Any, Final, cast
+from time import perf_counter
+from typing import Any, cast
 
 from asgiref.sync import sync_to_async
-from django.db import Error, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ... import signals
@@ -48,17 +47,15 @@ from ...definitions.attempts.context import (
 from ...definitions.attempts.errors import class_path
 from ...definitions.attempts.languages import activate_language
 from ...definitions.attempts.middleware import GetResult
-from ...definitions.attempts.persistence import retry_write
 from ...definitions.attempts.reruns import find_rerun_error
 from ...definitions.attempts.results import has_exact_outcomes
 from ...definitions.attempts.timeouts import TimeoutExtension, has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...definitions.schedules.slots import read_scheduled_slot
-from ...exceptions import JobInterrupted, JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
+from ...exceptions import JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
 from ...producer.keys.origins import noting_hooks
-from ...store.finish import start_attempts
-from ..attempts import Attempt, Phase
+from ..attempts import Attempt
 from ..capacity import RunTime
 from ..frames import warn_of_unsafe_reads
 from ..process_changes import once, patch
@@ -81,6 +78,7 @@ from .outcomes.end_attempt import (
 from .outcomes.failures import classify, for_newer_code
 from .outcomes.reporting import asend, send, sentry_scope
 from .outcomes.system_exit import is_success, track_rollbacks
+from .starts import begin, needing_start, record_starts
 from .stopping.deadlines import Deadline, DeadlineWatch, SlotTimer, explain_timeout
 from .stopping.halts import end_calls
 from .stopping.interrupts import release_logging_locks
@@ -95,9 +93,6 @@ from .validators import (
 
 #: The attempts that share one handler call. The first one represents them in the pool.
 Chunk = Sequence[Attempt]
-
-#: Seconds to wait before each try to record a start. The heartbeat may briefly lock the job's row.
-_PAUSES: Final = (0.0, 0.01, 0.05, 0.2)
 
 
 @once
@@ -461,46 +456,3 @@ def _enter(first: Attempt) -> None:
 
 def _requeue_unknown(chunk: Chunk, error: UnknownJob) -> None:
     end(chunk, lambda attempt: for_newer_code(attempt, class_path(error), str(error)))
-
-
-def needing_start(attempts: Sequence[Attempt]) -> list[Attempt]:
-    """Return the attempts whose start the worker must record before it calls the handler."""
-    return [
-        attempt
-        for attempt in attempts
-        if attempt.job.max_attempts == 1 and not attempt.acknowledges_early
-    ]
-
-
-def record_starts(attempts: Sequence[Attempt]) -> None:
-    """Record the start of jobs that run at most once, and share a handler call.
-
-    This uses the handler's connection. If that is broken, the job keeps its only attempt.
-    See store/sql/fragments/starts.sql.
-
-    Raises:
-        JobInterrupted: The handler must not be called.
-    """
-    connection = connections[attempts[0].context.database]
-    keys = [attempt.key for attempt in attempts]
-    try:
-        for pause in _PAUSES:
-            sleep(pause)
-            if any(attempt.is_lost for attempt in attempts):
-                break
-            # One retry replaces a stale connection. In an outage, the job waits in its queue.
-            if len(retry_write(lambda: start_attempts(connection, keys), [0.0])) == len(keys):
-                if not (connection.autocommit or connection.in_atomic_block):
-                    connection.commit()
-                return
-    except Error as error:
-        raise JobInterrupted(f"The job's start could not be recorded: {error}") from error
-    raise JobInterrupted("The job could not start: its lease is lost, or its row is locked.")
-
-
-def begin(attempts: Sequence[Attempt]) -> None:
-    """Mark attempts as running. Raise JobInterrupted if another thread has already ended one."""
-    for attempt in attempts:
-        attempt.started_at = perf_counter()
-        if not attempt.advance(Phase.RUNNING):
-            raise JobInterrupted("The job was requeued before its handler was called.")

@@ -67,12 +67,12 @@ READS = {
     "preview_shard",
     "require",
     "start_inspection",
-    "tenants_of",
+    "tenant_scope",
     "within_reach",
     # These are helpers of the operations.
     "attribution",
     "cancel_next_runs",
-    "name_of",
+    "actor_name",
     "record",
     "record_jobs",
 }

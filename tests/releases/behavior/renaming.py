@@ -69,8 +69,10 @@ class _Renamer(ast.NodeTransformer):
             path = f"{node.module}.{alias.name}"
             self._imported[local_name] = path
             new_path = self._renames.new_path(path)
-            self.has_changed |= new_path != path
             module, _, name = new_path.rpartition(".")
+            if new_path.endswith(f".{alias.name}"):
+                name = self._renames.members.get(name, name)
+            self.has_changed |= (module, name) != (node.module, alias.name)
             local_name = self._renames.members.get(local_name, local_name)
             imports.append(ast.ImportFrom(module, [ast.alias(name, local_name)], 0))
         return imports

@@ -18,7 +18,7 @@ def test_orphans_are_requeued_without_counting_the_attempt(connection):
     job = factories.pending_job()
     claim_jobs(connection)
 
-    assert orphans().release(connection, []) == [job.id]
+    assert orphans().requeue(connection, []) == [job.id]
 
     job.refresh_from_db()
     assert (job.status, job.attempt, job.claims, job.locked_by) == ("pending", 0, 1, None)
@@ -29,7 +29,7 @@ def test_attempts_in_flight_are_left_alone(connection):
     factories.pending_job()
     (claimed,) = claim_jobs(connection).jobs
 
-    assert orphans().release(connection, [claimed.fence_token]) == []
+    assert orphans().requeue(connection, [claimed.fence_token]) == []
 
 
 @pytest.mark.parametrize("has_failed", [False, True])

@@ -115,7 +115,7 @@ def test_paused_queues_and_those_of_other_workers_hold_no_work(poller):
 
 def test_a_forced_search_discovers_every_queue_but_those_of_celery(poller):
     poller.discovers_queues, poller.discover_at = True, inf
-    poller.left = CeleryQueues(frozenset({"celery"}))
+    poller.excluded = CeleryQueues(frozenset({"celery"}))
     factories.pending_job(queue_name="celery")
     factories.pending_job(queue_name="routed", meta={"celery": {}})
     factories.pending_job(queue_name="new")

@@ -76,7 +76,7 @@ class TestStart:
     def test_once_only_jobs_run_only_if_all_starts_are_recorded(
         self, call, connection, monkeypatch, is_reaped
     ):
-        monkeypatch.setattr("django_pgjobs.worker.run.execution._PAUSES", [0])
+        monkeypatch.setattr("django_pgjobs.worker.run.starts._PAUSES", [0])
         factories.pending_jobs(2, job_name="tests.job", max_attempts=1)
         chunk = chunk_of({}, {})
         chunk[0].job, chunk[1].job = calls.claim_jobs(connection, starts=False).jobs

@@ -366,7 +366,9 @@ def _uninspectable(attempt: Attempt, failure: BaseException) -> UnsuccessfulEndi
         fence_token=fence_token,
         outcome=Outcome.FAILED,
         error_class=class_path(failure),
-        error_message=f"The handler's exception cannot be inspected: {error_message_text(failure)}",
+        error_message=(
+            f"The handler's exception cannot be inspected: {error_message_text(failure)}"
+        ),
         traceback=storable("".join(traceback.format_tb(frames)), MAX_TRACEBACK),
     )
 

@@ -17,8 +17,8 @@ from django_pgjobs.store.finish import UnsuccessfulEnding, end_attempts
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import PoolLoad
-from django_pgjobs.worker.run.execution import begin
 from django_pgjobs.worker.run.outcomes.failures import requeued
+from django_pgjobs.worker.run.starts import begin
 from tests import factories
 from tests.store import calls
 from tests.worker.finishing import claim, write

@@ -1,0 +1,60 @@
+"""Mark attempts as started: in the worker, and for a job that runs once, in the database."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from time import perf_counter, sleep
+from typing import Final
+
+from django.db import Error, connections
+
+from ...definitions.attempts.persistence import retry_write
+from ...exceptions import JobInterrupted
+from ...store.finish import start_attempts
+from ..attempts import Attempt, Phase
+
+#: Seconds to wait before each try to record a start. The heartbeat may briefly lock the job's row.
+_PAUSES: Final = (0.0, 0.01, 0.05, 0.2)
+
+
+def needing_start(attempts: Sequence[Attempt]) -> list[Attempt]:
+    """Return the attempts whose start the worker must record before it calls the handler."""
+    return [
+        attempt
+        for attempt in attempts
+        if attempt.job.max_attempts == 1 and not attempt.acknowledges_early
+    ]
+
+
+def record_starts(attempts: Sequence[Attempt]) -> None:
+    """Record the start of jobs that run at most once, and share a handler call.
+
+    This uses the handler's connection. If that is broken, the job keeps its only attempt.
+    See store/sql/fragments/starts.sql.
+
+    Raises:
+        JobInterrupted: The handler must not be called.
+    """
+    connection = connections[attempts[0].context.database]
+    keys = [attempt.key for attempt in attempts]
+    try:
+        for pause in _PAUSES:
+            sleep(pause)
+            if any(attempt.is_lost for attempt in attempts):
+                break
+            # One retry replaces a stale connection. In an outage, the job waits in its queue.
+            if len(retry_write(lambda: start_attempts(connection, keys), [0.0])) == len(keys):
+                if not (connection.autocommit or connection.in_atomic_block):
+                    connection.commit()
+                return
+    except Error as error:
+        raise JobInterrupted(f"The job's start could not be recorded: {error}") from error
+    raise JobInterrupted("The job could not start: its lease is lost, or its row is locked.")
+
+
+def begin(attempts: Sequence[Attempt]) -> None:
+    """Mark attempts as running. Raise JobInterrupted if another thread has already ended one."""
+    for attempt in attempts:
+        attempt.started_at = perf_counter()
+        if not attempt.advance(Phase.RUNNING):
+            raise JobInterrupted("The job was requeued before its handler was called.")
