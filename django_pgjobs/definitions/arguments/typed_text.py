@@ -62,7 +62,7 @@ def format_input_text(value: Any) -> str:
 
 
 def display(value: Any) -> str:
-    """Return a value as text for reading only. Tuples, sets and integer keys appear as in Python."""
+    """Return text for reading only. Tuples, sets and integer keys appear as in Python."""
     text = format_input_text(value)
     return repr(value) if not isinstance(value, str) and needs_guard(text) else text
 
