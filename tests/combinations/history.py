@@ -228,6 +228,11 @@ class Life:
         return any(old.has_returned for old in self.predecessors)
 
     @property
+    def may_have_ended_first(self):
+        """Whether it may have been a successor that ended while its predecessor was running."""
+        return not self.runs and any(self.ended < old.gone for old in self.predecessors)
+
+    @property
     def has_returned(self):
         """Whether its last handler returned, whatever was recorded."""
         return bool(self.runs) and self.runs[-1].ending == "return"

@@ -451,5 +451,7 @@ class Queue:
 
     def end(self, job, status, *, is_unneeded=False):
         job.status, job.is_unneeded, job.finished_at = status, is_unneeded, self.now
-        if job.has_failed and not job.is_spare:
+        predecessor = self.jobs.get(job.predecessor)
+        ends_first = predecessor is not None and predecessor.is_unfinished
+        if job.has_failed and not (job.is_spare or ends_first):
             self.hooks.append(job.name)

@@ -31,6 +31,7 @@ from ...store.gates.dependencies import (
 )
 from ...store.maintenance.deleted_runs import list_deleted_fallbacks
 from ...store.redrives import check_redrives, find_expiring_jobs
+from ...store.restarts import Outgoing, read_outgoing
 from ..privacy.erased_tasks import task_outline
 from ..renaming import SUPERSEDED
 from .moves import check_destination, movable, plan_moves
@@ -91,7 +92,10 @@ def plan_cancel(batches: Batches) -> tuple[Skips, Skips]:
         # keeps it from coming back when they are redriven.
         too_late += sorted(finished - find_contended(get_connection(), finished).keys())
         jobs = ActiveJob.objects.filter(pk__in=ids, job_name__in=names)
-        with_hook += sorted(map(JobId, jobs.values_list("pk", flat=True)))
+        hooked_ids = set(map(JobId, jobs.values_list("pk", flat=True)))
+        outgoing = read_outgoing(get_connection(), hooked_ids)
+        # A successor runs no hook if it ends before its predecessor.
+        with_hook += sorted(pk for pk in hooked_ids if outgoing.get(pk) is not Outgoing.STANDBY)
     return ((pk, FINISHED) for pk in too_late), ((pk, STARTS_HOOK) for pk in with_hook)
 
 

@@ -202,17 +202,21 @@ def _finished_unaware(history, life):
 
 
 def one_hook_for_each_unsuccessful_end(history):
-    """There is exactly one on_failure hook for each end that is a failure, by every path."""
+    """There is exactly one on_failure hook for each end that is a failure, by every path.
+
+    The exception is a successor that ends before its predecessor.
+    """
     hooks = {
         run.job: run.parents[0][0] for run in history.runs if run.kind == "hook" and run.parents
     }
     counts = Counter(hooks.values())
     for job, lives in history.jobs.items():
-        failures = sum(
-            life.has_failed and not (life.is_unneeded or life.done_by) for life in lives
-        )
-        ends = failures if lives[0].creator.kind.has_hook else 0
-        if counts[job] != ends:
+        failures = [
+            life for life in lives if life.has_failed and not (life.is_unneeded or life.done_by)
+        ]
+        ends = len(failures) if lives[0].creator.kind.has_hook else 0
+        exempt = sum(life.may_have_ended_first for life in failures)
+        if not ends - exempt <= counts[job] <= ends:
             yield lives[-1], f"{ends} unsuccessful ends, {counts[job]} hooks"
 
 

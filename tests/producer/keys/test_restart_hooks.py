@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import JobContext, get_job, operations
+from django_pgjobs.administration.operations import forecasts
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.observability.diagnosis import diagnose_row
 from django_pgjobs.testing import run_jobs
@@ -35,7 +36,7 @@ def export(declare, settings, done):
 
     @declare(name="export", unique_by=[], on_failure=clean_up)
     def export(context: JobContext, label: str):
-        if not context.is_cancelled:
+        if label == "unaware" or not context.is_cancelled:
             done.append(label)
 
     return export
@@ -49,6 +50,11 @@ def restart(export, label="old", **options):
         new = export.enqueue("new")
     assert not run_jobs()
     return new, ActiveJob.objects.get(job_name="clean_up")
+
+
+def hook_labels():
+    hooks = ActiveJob.objects.filter(job_name="clean_up").order_by("pk")
+    return [hook.payload["label"] for hook in hooks]
 
 
 def run_hooks():
@@ -125,3 +131,53 @@ def test_a_fallback_of_a_deleted_job_is_not_taken_for_its_hook(export, done):
     run_jobs()
 
     assert get_job(new.id).status == "completed"
+
+
+def test_a_successor_that_is_cancelled_first_leaves_the_old_jobs_work_alone(export, done):
+    old = export.enqueue("unaware")
+    with running():
+        old.cancel()
+        export.enqueue("second").cancel()
+        third = export.enqueue("third")
+    run_hooks()
+
+    assert done == ["unaware"]
+    assert third.status == "completed"
+
+
+@pytest.mark.parametrize("expires", [False, True])
+def test_only_the_old_job_runs_a_hook_if_its_successor_ends_first(export, expires):
+    old = export.enqueue("old")
+    with running():
+        old.cancel()
+        new = export.enqueue("new")
+        if expires:
+            ActiveJob.objects.filter(pk=new.id).update(expires_at="2020-01-01T00:00Z")
+            run_jobs()
+        else:
+            new.cancel()
+        assert new.status == "cancelled"
+
+    assert hook_labels() == ["old"]
+
+
+def test_a_successor_that_is_cancelled_later_runs_its_hook(export):
+    old = export.enqueue("old")
+    with running():
+        old.cancel()
+        new = export.enqueue("new")
+    new.cancel()
+
+    assert hook_labels() == ["old", "new"]
+
+
+def test_the_preview_says_whether_cancelling_a_successor_starts_a_hook(export):
+    old = export.enqueue("old")
+    with running():
+        old.cancel()
+        new = export.enqueue("new")
+        _, early_notes = forecasts.plan_cancel([[new.id]])
+    _, late_notes = forecasts.plan_cancel([[new.id]])
+
+    assert dict(early_notes) == {}
+    assert dict(late_notes) == {new.id: forecasts.STARTS_HOOK}

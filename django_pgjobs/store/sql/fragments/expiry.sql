@@ -67,7 +67,7 @@ finished AS (
 buried AS (
     @move_to_history(finished)
     RETURNING id,
-        @after_end(true) AS batch_id
+        @after_end(NOT @has_running_predecessor(jobs_completed)) AS batch_id
 )
 SELECT buried.id
 FROM buried

@@ -69,6 +69,10 @@ coalesce(nullif(ARRAY(SELECT jsonb_array_elements_text(@aliases -> @name)), '{}'
 -- is_standing_by(job): whether a job waits for its predecessor, whose outcome decides if the job is needed.
 ((@job.meta ? 'predecessor' AND @is_parent_gate(@job.held_by)) IS TRUE)
 
+-- has_running_predecessor(job): whether a job's predecessor is unfinished. If this job ends first, it runs no
+-- on_failure hook, which could undo the predecessor's work. The predecessor's outcome decides about the hook.
+@is_unfinished(@predecessor_of(@job))
+
 -- standing_by_for(id): an array of the unfinished jobs whose predecessor is this one.
 ARRAY(
     SELECT edge.job_id
