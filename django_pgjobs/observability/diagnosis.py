@@ -39,7 +39,7 @@ from .jobs.obstacles import (
 )
 from .jobs.redrives import advise_redrive, find_failed_parent
 from .jobs.repairs import describe_unreached
-from .jobs.restarts import describe_predecessor
+from .jobs.restarts import describe_predecessor, warn_of_restart
 from .jobs.steps import explain_wait, find_failed_step, find_wait
 from .status.disruptions import find_write_problem
 from .status.problems import COUNT_AT_MOST, counted
@@ -284,7 +284,7 @@ def _explain_finished(snapshot: Snapshot, job: CompletedJob) -> str:
         if job.status == JobStatus.DEAD
         else _("Job #%(job)d was cancelled at %(time)s. %(error)s.")
     )
-    return f"{text % values} {advise_redrive(job)}"
+    return " ".join([text % values, *warn_of_restart(job), advise_redrive(job)])
 
 
 def _explain_running(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:

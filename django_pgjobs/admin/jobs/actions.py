@@ -26,6 +26,7 @@ from ...models import ActiveJob
 from ...models.jobs import BaseJob
 from ...observability.jobs.redrives import explain_refusal, warn_of_order
 from ...observability.jobs.repairs import describe_retry, find_repeated_failure
+from ...observability.jobs.restarts import warn_of_restart
 from ...observability.jobs.steps import find_wait, steps_of
 from ...producer.handles.enqueued import get_job
 from ...states import FINAL, JobStatus
@@ -105,6 +106,10 @@ class JobAction(Confirmation[BaseJob]):
         """Say why the action would leave the job alone, although its status fits."""
         return explain_refusal(job) if self.permission == operations.REDRIVE_JOB else ""
 
+    def warnings(self, job: BaseJob) -> list[str]:
+        """Return what the confirmation page says before anything else."""
+        return warn_of_restart(job) if self.permission == operations.REDRIVE_JOB else []
+
     def may_view(self, page: LinkedAdmin, request: HttpRequest) -> bool:
         """Return whether the user may view either job table: jobs move between them."""
         return bool(visible_jobs(page.admin_site, request))
@@ -161,10 +166,11 @@ class JobAction(Confirmation[BaseJob]):
                     "deploy has removed the wait, it continues with the steps after it."
                 )
             )
+        refusal = self.refusal(job)
         return {
             "is_futile": is_futile,
             "title": _("%(action)s: %(job)s") % {"action": self.label, "job": job},
-            "paragraphs": [refusal] if (refusal := self.refusal(job)) else paragraphs,
+            "paragraphs": [*self.warnings(job), *([refusal] if refusal else paragraphs)],
             "alternative": alternative,
             "button": self.label,
             "back": back,
@@ -198,10 +204,12 @@ def actions_for_job(
     is_suspended: bool = False,
     has_steps: bool = False,
     repeats_failure: bool = False,
+    is_restarted: bool = False,
 ) -> Iterator[tuple[JobAction, str]]:
     """Yield the actions that the user may take on a job now, with their URLs.
 
-    The repairs of a workflow open their confirmation pages, which say what they will do.
+    The repairs of a workflow open their confirmation pages, which say what they will do. So does
+    the retry of a job whose work was restarted.
     """
     for action in (find() for find in JOB_ACTIONS.values()):
         if action.is_for_steps or (action is CLONE and task_id_of(job.meta)):
@@ -215,7 +223,9 @@ def actions_for_job(
             and not action.refusal(job)
         ):
             url = admin_url(request, job._meta.model_name, f"act-{action.name}", job.pk)
-            if action is REDRIVE and has_steps:
+            if action is REDRIVE and is_restarted:
+                yield replace(action, is_asking=True), url
+            elif action is REDRIVE and has_steps:
                 yield replace(action, is_asking=True, is_main=not repeats_failure), url
             elif action is RUN and is_suspended:
                 yield replace(action, is_asking=True), url

@@ -34,7 +34,7 @@ from ...observability.diagnosis import diagnose_row
 from ...observability.jobs.lock_waits import explain_lock_wait
 from ...observability.jobs.obstacles import attempts_of
 from ...observability.jobs.output import show_output
-from ...observability.jobs.restarts import describe_predecessor
+from ...observability.jobs.restarts import describe_predecessor, warn_of_restart
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
 from ...observability.tenant_keys import names_of_jobs
 from ...schema.job_meta import DATA, TAGS
@@ -153,7 +153,8 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     diagnosis = (
         diagnose_row(job, shows_errors=shows_payloads, tenants=tenants) if is_waiting else None
     )
-    reasons = diagnosis.reasons if diagnosis else describe_predecessor(job)
+    restart_warning = warn_of_restart(job)
+    reasons = diagnosis.reasons if diagnosis else [*describe_predecessor(job), *restart_warning]
     if is_running:
         holder = find_lock_holder(connection, job.pk)
         reasons = explain_lock_wait(job.pk, holder, is_limited=tenants is not None)
@@ -179,6 +180,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         is_suspended=wait is not None,
         has_steps=workflow.has_steps,
         repeats_failure=workflow.repeated is not None,
+        is_restarted=bool(restart_warning),
     )
     events = list(
         _past_events(

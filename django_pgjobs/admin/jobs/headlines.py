@@ -57,11 +57,9 @@ def job_headline(
     """
     now = datetime.now(job.created_at.tzinfo)
     if isinstance(job, CompletedJob):
-        if completed_by(job):
-            text = _("Completed %(ago)s ago.") % {"ago": duration(now - job.completed_at)}
-            return Headline(text, [*reasons, _at(job.completed_at)])
-        is_dead = job.status == JobStatus.DEAD
-        return _dead(job, attempts, fatal_step, now) if is_dead else _finished(job, usual, now)
+        if job.status == JobStatus.DEAD:
+            return _dead(job, attempts, fatal_step, now)
+        return _finished(job, usual, reasons, now)
     match job.status:
         case JobStatus.RUNNING:
             running = _running(job, usual, now, shows_payloads=shows_payloads)
@@ -224,10 +222,14 @@ def _covers(classes: Sequence[type], path: str | None) -> bool:
     )
 
 
-def _finished(job: CompletedJob, usual: UsualTime | None, now: datetime) -> Headline:
+def _finished(
+    job: CompletedJob, usual: UsualTime | None, reasons: Sequence[str], now: datetime
+) -> Headline:
     values = {"ago": duration(now - job.completed_at), "time": took(job)}
     if job.status == JobStatus.CANCELLED:
-        return Headline(_("Cancelled %(ago)s ago.") % values, [_at(job.completed_at)])
+        return Headline(_("Cancelled %(ago)s ago.") % values, [*reasons, _at(job.completed_at)])
+    if completed_by(job):
+        return Headline(_("Completed %(ago)s ago.") % values, [*reasons, _at(job.completed_at)])
     text = _("Completed %(ago)s ago. Took %(time)s.") % values
     return Headline(text, [_at(job.completed_at), *_describe_usual_time(usual)])
 

@@ -97,7 +97,7 @@ class RedriveFromStep(StepAction):
         context = self.describe(page, request, job) | {
             "title": _("%(action)s: %(job)s") % {"action": label, "job": job},
             "crumb": label,
-            "paragraphs": [self.refusal(job) or advice],
+            "paragraphs": [*self.warnings(job), self.refusal(job) or advice],
             "steps": [(name, *STATES[state]) for name, state in steps],
         }
         return page.render(request, "pgjobs/choose_step.html", **context)

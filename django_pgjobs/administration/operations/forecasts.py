@@ -36,6 +36,7 @@ from ..privacy.erased_tasks import task_outline
 from ..renaming import SUPERSEDED
 from .moves import check_destination, movable, plan_moves
 from .redrives import MAX_DEPENDENTS
+from .restart_forecasts import find_restarts
 from .selection import BATCH, batched
 from .step_forecasts import notes_on_steps
 
@@ -60,6 +61,7 @@ UNMET: Final = gettext_noop(
 DEPENDENT: Final = gettext_noop("It is a dependent that comes back too, and waits again.")
 CANCELLED_AGAIN: Final = gettext_noop("It won't run: an unmet dependency cancels it again.")
 FALLBACK_RAN: Final = gettext_noop("Its fallback has already run. Check that before you retry.")
+RESTARTED: Final = gettext_noop("A later job has restarted the work. A retry may repeat it.")
 STARTS_HOOK: Final = gettext_noop("Cancelling it enqueues its on_failure job.")
 CHORD_LOST: Final = gettext_noop(
     "Its chord has expired or is in another result backend, so a retry can't be relied on to "
@@ -170,6 +172,7 @@ def _notes(returning: set[JobId], selected: set[JobId]) -> Skips:
             if failed_id not in runnable:
                 runnable.remove(pk)
                 yield pk, CANCELLED_AGAIN
+        yield from ((pk, RESTARTED) for pk in find_restarts(selected.intersection(ids)))
         yield from ((pk, DEPENDENT) for pk in ids if pk in runnable and pk not in selected)
         jobs = list(CompletedJob.objects.filter(pk__in=ids).defer("payload", "meta", "log"))
         yield from ((job.pk, INTERRUPTED) for job in jobs if was_interrupted(job))

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from ...administration.operations.restart_forecasts import find_restarts
 from ...models import ActiveJob
 from ...models.internal import JobDependency
 from ...models.jobs import BaseJob, completed_by
+from ...states import JobStatus
+from ...store.execute import JobId
 from ...translation import gettext as _
 
 
@@ -16,6 +19,20 @@ def describe_predecessor(job: BaseJob) -> list[str]:
     )
     predecessor_id = completed_by(job)
     return [text % {"job": predecessor_id}] if predecessor_id else []
+
+
+def warn_of_restart(job: BaseJob) -> list[str]:
+    """Name the successor whose work a retry of this cancelled job would repeat, if any."""
+    if job.status != JobStatus.CANCELLED:
+        return []
+    restart = find_restarts([job.pk]).get(JobId(job.pk))
+    if restart is None:
+        return []
+    text = _(
+        "Job #%(job)d has restarted the work of the cancelled job #%(old)d. A retry may repeat "
+        "that work, and the jobs that follow it."
+    )
+    return [text % {"job": restart.successor_id, "old": restart.cancelled_id}]
 
 
 def explain_wait_for_hook(job: ActiveJob, awaited: ActiveJob) -> str:

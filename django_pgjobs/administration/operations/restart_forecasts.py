@@ -1,0 +1,97 @@
+"""Find the successors whose work a redrive would repeat."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from ...conf import get_connection
+from ...models import ActiveJob, CompletedJob
+from ...models.internal import JobDependency
+from ...schema.job_meta import PREDECESSOR
+from ...states import EndReason, JobStatus
+from ...store.execute import JobId
+from ...store.gates.dependencies import find_unmet
+from .redrives import MAX_DEPENDENTS
+
+#: How far to follow a chain of cancelled dependents, or of cancelled successors.
+_MAX_LINKS: Final = 100
+
+_UNSUCCESSFUL: Final = (JobStatus.DEAD, JobStatus.CANCELLED)
+
+_PREDECESSOR_FIELD: Final = f"meta__{PREDECESSOR}"
+
+
+@dataclass(frozen=True, slots=True)
+class Restart:
+    """A cancelled job, and the unfinished or completed successor that has taken over its work."""
+
+    cancelled_id: int
+    successor_id: int
+
+
+def find_restarts(ids: Collection[int]) -> dict[JobId, Restart]:
+    """Return the restart of each cancelled job, or of the job whose cancellation ended it."""
+    restarts: dict[JobId, Restart] = {}
+    origins = {JobId(job_id): job_id for job_id in ids}
+    for _ in range(_MAX_LINKS):
+        if not origins:
+            break
+        successors = _find_live_successors(set(origins.values()))
+        for job_id, origin_id in origins.items():
+            if origin_id in successors:
+                restarts[job_id] = Restart(origin_id, successors[origin_id])
+        causes = _find_causes(set(origins.values()) - successors.keys())
+        origins = {job_id: causes[old] for job_id, old in origins.items() if old in causes}
+    return restarts
+
+
+def _find_causes(ids: set[int]) -> dict[int, int]:
+    """Map cancelled jobs to the parent that ended them, or else to their predecessor."""
+    cancelled = CompletedJob.objects.filter(pk__in=ids, status=JobStatus.CANCELLED)
+    rows = cancelled.values_list("pk", "end_reason", "cause_id", _PREDECESSOR_FIELD)
+    causes: dict[int, int] = {}
+    blocked_ids = []
+    for job_id, end_reason, cause_id, predecessor in rows:
+        if cause_id and end_reason in {EndReason.PARENT_FAILED, EndReason.CANCELLED}:
+            causes[job_id] = cause_id
+        elif predecessor:
+            causes[job_id] = int(predecessor)
+        if end_reason == EndReason.PARENT_FAILED:
+            blocked_ids.append(job_id)
+    # Where the cause is a batch, this names the member that failed.
+    unmet = find_unmet(get_connection(), blocked_ids, manual=True) if blocked_ids else {}
+    return causes | {job_id: failed_id for job_id, failed_id in unmet.items() if failed_id}
+
+
+def _find_live_successors(ids: set[int]) -> dict[int, int]:
+    """Map jobs to their latest successor that hasn't failed, directly or through failed ones."""
+    live: dict[int, int] = {}
+    origins = {job_id: {job_id} for job_id in ids}
+    for _ in range(_MAX_LINKS):
+        if not origins:
+            break
+        failed: defaultdict[int, set[int]] = defaultdict(set)
+        for successor_id, status, predecessor_id in _list_successors(origins):
+            if status in _UNSUCCESSFUL:
+                failed[successor_id] |= origins[predecessor_id]
+            else:
+                live |= dict.fromkeys(origins[predecessor_id], successor_id)
+        origins = failed
+    return live
+
+
+def _list_successors(ids: Collection[int]) -> Iterable[tuple[int, str, int]]:
+    """Return the id, status and predecessor of each successor of these jobs, oldest first."""
+    edges = JobDependency.objects.filter(parent_id__in=ids, wants="failure")
+    waiting_ids = list(edges.values_list("job_id", flat=True)[:MAX_DEPENDENTS])
+    return sorted(
+        (job_id, status, int(predecessor))
+        for model in (ActiveJob, CompletedJob)
+        for job_id, status, predecessor in model.objects.filter(pk__in=waiting_ids).values_list(
+            "pk", "status", _PREDECESSOR_FIELD
+        )
+        if predecessor and int(predecessor) in ids
+    )
