@@ -197,7 +197,7 @@ def _warn_if_both_may_run(
         if request in with_sharers or (job.shared_key and jobs_per_key[key_gate(job)] > 1):
             logger.warning(
                 "Job %d (%s) has the same unique_by key as an unfinished job, but they wait for "
-                "different jobs, so both may run. To allow only one, pass an idempotency_key.",
+                "different jobs, so both may run.",
                 request.handle.id,
                 job.job_name,
             )

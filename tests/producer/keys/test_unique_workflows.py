@@ -137,6 +137,15 @@ def test_a_job_with_any_parent_that_must_fail_is_a_fallback(report):
     assert len(enqueued(report)) == 3
 
 
+def test_the_warning_about_different_parents_advises_no_explicit_key(pay, caplog):
+    """After a restart, the old job would absorb the new one and then be cancelled."""
+    for _ in range(2):
+        pay.using(after=noop.enqueue()).enqueue(7)
+
+    assert "both may run" in caplog.text
+    assert "idempotency_key" not in caplog.text
+
+
 def test_an_explicit_key_applies_whatever_the_parents(pay):
     first, second = (
         pay.using(after=noop.enqueue(), idempotency_key="k").enqueue(7) for _ in range(2)
