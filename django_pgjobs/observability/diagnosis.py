@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Final
 
+from ..administration.access.actors import display_message
 from ..conf import get_connection
 from ..models import ActiveJob, CompletedJob, JobAttempt, JobBatch
 from ..models.jobs import find_job
@@ -93,7 +94,7 @@ class Diagnosis:
     conditions: list[Condition]
 
 
-def diagnose(job_id: int, *, shows_errors: bool = True) -> Diagnosis:
+def diagnose(job_id: int, *, shows_errors: bool = True, for_display: bool = False) -> Diagnosis:
     """Explain why a job is not running, or how it finished.
 
     This only reads and never waits for a lock, so it is safe to call at any time.
@@ -101,16 +102,21 @@ def diagnose(job_id: int, *, shows_errors: bool = True) -> Diagnosis:
     Args:
         job_id: the job's id.
         shows_errors: include error messages, which may contain private data.
+        for_display: word those messages as the admin does, instead of as they are stored.
     """
     with on_shard_of(job_id):
         job = find_job(job_id, without=_LARGE_COLUMNS)
         if job is None:
             return Diagnosis(job_id, None, [_explain_missing(job_id)], [])
-        return diagnose_row(job, shows_errors=shows_errors)
+        return diagnose_row(job, shows_errors=shows_errors, for_display=for_display)
 
 
 def diagnose_row(
-    job: ActiveJob | CompletedJob, *, shows_errors: bool, tenants: frozenset[int] | None = None
+    job: ActiveJob | CompletedJob,
+    *,
+    shows_errors: bool,
+    tenants: frozenset[int] | None = None,
+    for_display: bool = True,
 ) -> Diagnosis:
     """Diagnose a job that is already loaded. With ``tenants``, hide other tenants' data."""
     if isinstance(job, ActiveJob) and (refusal := find_write_problem(get_connection())):
@@ -119,7 +125,7 @@ def diagnose_row(
     read = partial(take_snapshot, shows_errors=shows_errors, is_limited=tenants is not None)
     snapshot = read(job)
     conditions, next_id = _check(snapshot, job)
-    reasons = [*_explain(snapshot, job, conditions)]
+    reasons = _explain(snapshot, job, conditions, for_display=for_display)
     seen = {job.pk}
     while next_id is not None and next_id not in seen and len(seen) < _JOBS_AT_MOST:
         other = find_job(next_id, without=_LARGE_COLUMNS)
@@ -131,7 +137,7 @@ def diagnose_row(
         seen.add(next_id)
         snapshot = read(other)
         checked, next_id = _check(snapshot, other)
-        reasons += _explain(snapshot, other, checked)
+        reasons += _explain(snapshot, other, checked, for_display=for_display)
     if next_id in seen and job.status not in FINAL:
         text = _("These jobs wait for each other (a deadlock). Cancel one, such as job #%(job)d.")
         reasons.append(text % {"job": next_id})
@@ -169,10 +175,15 @@ def _explain_missing(job_id: int) -> str:
 
 
 def _explain(
-    snapshot: Snapshot, job: ActiveJob | CompletedJob, conditions: list[Condition]
+    snapshot: Snapshot,
+    job: ActiveJob | CompletedJob,
+    conditions: list[Condition],
+    *,
+    for_display: bool,
 ) -> list[str]:
     if isinstance(job, CompletedJob):
-        return [_explain_finished(snapshot, job)]
+        message = display_message(job.error_message) if for_display else job.error_message
+        return [_explain_finished(job, message if snapshot.shows_errors else None)]
     if job.status == JobStatus.RUNNING:
         return list(_explain_running(snapshot, job))
     unmet = [
@@ -268,8 +279,7 @@ def _find_lack_of_maintenance(snapshot: Snapshot, hold: Hold) -> list[str]:
     return [str(_NO_MAINTENANCE)] if hold.is_over and snapshot.vitals.leader_id is None else []
 
 
-def _explain_finished(snapshot: Snapshot, job: CompletedJob) -> str:
-    message = job.error_message if snapshot.shows_errors else None
+def _explain_finished(job: CompletedJob, message: str | None) -> str:
     error = ": ".join(filter(None, (job.error_class, message))) or _("No reason was recorded")
     values = {
         "job": job.pk,

@@ -24,7 +24,7 @@ class Command(ShardCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()
-        diagnoses = [diagnose(job_id) for job_id in options["id"]]
+        diagnoses = [diagnose(job_id, for_display=not options["json"]) for job_id in options["id"]]
         if options["is_list"]:
             lines = (
                 f"{diagnosis.job_id}: {reason}"

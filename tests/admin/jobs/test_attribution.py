@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs import operations
+from django_pgjobs import monitoring, operations
 from django_pgjobs.models import CompletedJob
 from tests.admin.conftest import url
 from tests.app.jobs import noop
+from tests.management.output_lines import run
 from tests.store.calls import claim_jobs
 
 pytestmark = pytest.mark.django_db
@@ -43,3 +44,16 @@ def test_a_reason_is_shown_as_it_was_written(admin_client, admin_user):
     page = admin_client.get(url("completedjob", "change", job.id)).text
 
     assert "Cancelled by admin: Cancelled by the system." in page
+
+
+@pytest.mark.parametrize("reason", ["", "Cancelled by the system."])
+def test_why_displays_the_same_but_its_json_has_the_stored_text(reason):
+    job = noop.enqueue()
+    operations.cancel(job.id, reason=reason)
+    stored = CompletedJob.objects.get().error_message
+
+    text = " ".join(run("pgjobs_why", job.id))
+
+    assert stored.replace("the system", "application code", 1) in text
+    assert stored in " ".join(run("pgjobs_why", job.id, "--json"))
+    assert stored in monitoring.diagnose(job.id).reasons[0]
