@@ -1,8 +1,13 @@
-"""Choose the connection for a send, a result or a chord.
+"""Choose the database connection that sends a Celery task, or stores a result or a chord.
 
 A task can leave Django's connection in any state: closed by the server, busy, in a transaction, or
-with another search_path or role. Its handlers may still need that state, so it isn't repaired.
-Instead, our statements use that connection only to join a transaction that the task will end.
+with another search_path or role. Its Celery callbacks, such as ``on_success()``, may still need
+that state, so it isn't repaired. Instead, our statements use that connection only to join a
+transaction that the task will end.
+
+- A task's *body* is its function, without those callbacks.
+- A write *joins* a transaction if it runs inside it, and so commits or rolls back with it.
+- A *clean* connection is a separate one that runs only our statements (see connections.py).
 """
 
 from __future__ import annotations
@@ -57,13 +62,15 @@ def has_returned() -> bool:
 def joined_connection(alias: str) -> BaseDatabaseWrapper | None:
     """Return the connection whose transaction a send joins, or None if it commits at once."""
     django_connection = connections[alias]
-    # A chord's body is sent in the transaction that counts its last member.
+    # If this thread has borrowed a clean connection, join that. This sends a chord's callback in
+    # the transaction that counts the chord's last member.
     borrowed: BaseDatabaseWrapper | None = getattr(django_connection, _BORROWED, None)
     if borrowed is not None:
         return borrowed
     if (returned := _find_returned_task()) is None:
         return django_connection if _has_transaction(django_connection) else None
-    # A handler such as on_success() may have a transaction of its own.
+    # The body has ended, so nothing will commit the blocks that it left open. Join only a
+    # transaction that was opened since, by a callback such as on_success().
     will_commit = django_connection.in_atomic_block and django_connection.commit_on_exit
     if will_commit and django_connection.atomic_blocks[0] not in returned.blocks:
         return django_connection
@@ -80,11 +87,13 @@ def connection_for_send(alias: str) -> AbstractContextManager[BaseDatabaseWrappe
     if (joined := joined_connection(alias)) is not None:
         return nullcontext(joined)
     django_connection = connections[alias]
+    # There is no transaction to join. Avoid Django's connection inside a task, or if it would have
+    # to connect first although this thread has a clean one to use.
     if _is_in_task() or (
         django_connection.connection is None and (keeps_connections() or is_sender())
     ):
         return connection_outside_transaction(alias)
-    # Row-level security may depend on the caller's session.
+    # Otherwise use the caller's connection, because row-level security may depend on its session.
     return nullcontext(django_connection)
 
 
@@ -128,7 +137,8 @@ def _can_lend(django_connection: BaseDatabaseWrapper) -> bool:
         return True
     if _has_transaction(django_connection) or keeps_connections() or has_returned():
         return False
-    # A test runner has to see the queries, to count or to forbid them.
+    # Use it in tests, where the runner has to see the queries to count or to forbid them.
+    # Elsewhere, use it only if it is already open and no task can have changed its state.
     return is_test_run() or (django_connection.connection is not None and not _is_in_task())
 
 
@@ -145,5 +155,6 @@ def _is_in_task() -> bool:
 
 
 def _find_returned_task() -> _ReturnedTask | None:
+    """Return what ``note_return`` has recorded, if that is about the job that is running now."""
     last = _last_return.get()
     return last if last is not None and last.context is running_job() else None

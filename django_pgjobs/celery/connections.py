@@ -1,4 +1,13 @@
-"""Database connections for sending and starting tasks, besides the caller's own."""
+"""Database connections for sending and starting tasks, besides the caller's own.
+
+There are three sources:
+
+- *Kept* connections belong to one thread, such as that of a worker's child process, and stay open
+  from task to task.
+- *Shared* connections are a small pool for all other threads of a process.
+- *Sender* threads run queries for a caller that can't: a coroutine, or code that has to write
+  outside its own open transaction.
+"""
 
 from __future__ import annotations
 
@@ -89,9 +98,11 @@ def kept_connection(alias: str) -> BaseDatabaseWrapper:
 
 
 def _new_connection(alias: str) -> BaseDatabaseWrapper:
+    """Return a new autocommit connection, outside Django's pool. It connects on first use."""
     connection = connections.create_connection(alias)
     options = {**connection.settings_dict["OPTIONS"], "pool": None}
     if get_shards()[alias].settings.keeps_state:
+        # The session lasts from one statement to the next, so prepared statements can be used.
         options["prepare_threshold"] = 1
         _prepare_only_if_direct(connection)
     connection.settings_dict = {**connection.settings_dict, "OPTIONS": options, "AUTOCOMMIT": True}
@@ -99,7 +110,10 @@ def _new_connection(alias: str) -> BaseDatabaseWrapper:
 
 
 def _prepare_only_if_direct(wrapper: BaseDatabaseWrapper) -> None:
-    """Look for a pooler on each connect, before the receivers of ``connection_created`` run."""
+    """Turn off prepared statements whenever the connection turns out to go through a pooler.
+
+    This is checked on each connect, before the receivers of ``connection_created`` run queries.
+    """
     initialize = wrapper.init_connection_state
 
     def check_and_initialize() -> None:
@@ -122,11 +136,12 @@ def clean_connection(alias: str) -> AbstractContextManager[BaseDatabaseWrapper]:
 
 @contextmanager
 def _borrow_kept(alias: str) -> Iterator[BaseDatabaseWrapper]:
+    """Lend this thread's kept connection, and discard it after any exception."""
     connection = kept_connection(alias)
     try:
         yield connection
     except BaseException:
-        # A soft time limit can interrupt our statements too.
+        # A soft time limit can interrupt our statements too, which leaves the connection unusable.
         _kept.by_alias.pop(alias, None)
         connection.close()
         raise

@@ -2,6 +2,9 @@
 
 A success is written as one row in the job history. After any other outcome the job is inserted as
 an ordinary job: our workers retry it, and it can become dead and be redriven.
+
+This is the receiving end of the *Celery lane*, which sends the jobs of some queues through a
+Celery broker. Such a job arrives as a message, and has no row yet.
 """
 
 from __future__ import annotations
@@ -57,9 +60,11 @@ from .lane import TASK, belongs_to_lane
 def run(task: Any, **fields: Any) -> None:
     """Run the job in a message, or insert it into PostgreSQL for our workers."""
     job = NewJob(**fields)
-    # A job with a key needs a row, so it is never sent to the broker a second time.
+    # Use the task id as the idempotency key, so that a duplicate delivery inserts no second job. A
+    # job with a key also stays in PostgreSQL, so it is never sent to the broker again.
     keyed = replace(job, idempotency_key=task.request.id)
-    # A redelivered job may have crashed its process. Our workers count crashes; Celery's don't.
+    # A redelivered job may have crashed its process. Leave it to our workers, which count crashes.
+    # Celery's don't.
     is_suspect = task.request.delivery_info.get("redelivered")
     try:
         with on_common_shard([job]):
@@ -78,6 +83,7 @@ def run(task: Any, **fields: Any) -> None:
 
 
 def _run(job: NewJob, worker_id: WorkerId) -> None:
+    """Run a job's first attempt in this process, store its outcome, and then report that."""
     connection = get_connection()
     reserved = reserve_ids(connection, count=1)
     claimed = _as_claimed(job, reserved.ids[0], reserved.now)
@@ -118,6 +124,7 @@ def _adopt(
 
 
 def _as_claimed(job: NewJob, job_id: JobId, now: datetime) -> ClaimedJob:
+    """Return the job as a claim would, for the worker's code. It has no row, lease or token."""
     times = dict.fromkeys((ENQUEUED_AT, BEGAN_AT), now.isoformat())
     return ClaimedJob(
         id=job_id,

@@ -1,4 +1,14 @@
-"""Everything that we use of Celery and that it doesn't document. Tested with 5.5 to 5.7."""
+"""Everything that we use of Celery and that it doesn't document. Tested with 5.5 to 5.7.
+
+Celery's terms that appear here:
+
+- The *tracer* is the function that Celery builds for each task. It calls the task's own function
+  (the *body*), stores the result, sends the signals and continues a chain.
+- A *Request* is the worker's object for one received message.
+- The Django *fixup* is Celery's code that sets up Django, and closes connections around tasks.
+- A *bootstep* is a component that Celery's worker starts and stops.
+- A child of the prefork pool *accepts* a task by telling the parent that it has begun.
+"""
 
 from __future__ import annotations
 
@@ -52,6 +62,7 @@ _READ_WITHIN: Final = 0.02
 
 
 def _probe(names: dict[str, str]) -> bool:
+    """Raise if an attribute is missing. Return whether a tracer's result has the known form."""
     for owner, attributes in names.items():
         for attribute in attributes.split():
             resolve_name(f"{owner}.{attribute}")
@@ -160,6 +171,7 @@ def call_after_body(tracer: Any, callback: Callable[[], None]) -> None:
     if not isfunction(function) or "fun" not in (names := function.__code__.co_freevars):
         _warn_of_tracer()
         return
+    # The tracer calls the body through its closure variable "fun". Wrap that value, only once.
     cell = (function.__closure__ or ())[names.index("fun")]
     if getattr(body := cell.cell_contents, "func", None) is not _run_body:
         cell.cell_contents = partial(_run_body, body, callback)
@@ -185,6 +197,7 @@ def run_tracer(tracer: Any, request: Any) -> tuple[tuple[int, Any, Any], BaseExc
     args, kwargs, embed = request._payload
     context = {**request.request_dict, **(embed or {}), "is_eager": False}
     result, failure, runtime, text = tracer(request.id, args, kwargs, context)
+    # Celery's format is (has failed, the failure or the result's text, seconds).
     return ((1, result, runtime), failure.retval) if failure else ((0, text, runtime), None)
 
 
@@ -258,7 +271,8 @@ def fail_chord_body(backend: Any, body: Any, error: BaseException) -> None:
         # Celery 5.5 raises for a chain, which has no id of its own.
         backend.chord_error_from_stack(body if body.id else body.clone(task_id=uuid()), error)
     elif hasattr(backend, "_handle_group_chord_error"):
-        # Celery would also revoke the group's tasks, which then couldn't run after a redrive.
+        # Celery would also revoke the group's tasks, which then couldn't run after a redrive. So
+        # give it a copy of the group whose revoke() does nothing.
         results = body.freeze()
         body = copy(body)
         results.revoke = lambda: None

@@ -107,7 +107,8 @@ def hand_over(get_result: GetResult) -> GetResult:
 
 
 def _may_hand_over(context: JobContext) -> bool:
-    # A retry would restart its attempt count, and a schedule tracks the row of its last job.
+    # Hand over only first attempts that no schedule has enqueued. A retry would restart its
+    # attempt count, and a schedule tracks the row of its last job.
     is_celery_queue = context.queue in get_settings().celery_queues
     return is_celery_queue and context.attempt == 1 and context.slot is None
 
@@ -128,7 +129,7 @@ def _hand_over(context: JobContext) -> dict[str, str] | None:
     ).first()
     if row is None:
         return None
-    # Each delivery of a message gets a new id.
+    # Put the job's uid into the message, because each delivery of it gets a new job id.
     row["meta"] = (row["meta"] or {}) | {UID: context.uid}
     texts = {name: encode(row[name]) for name in ("payload", "meta") if row[name] is not None}
     job = NewJob(**(row | texts))
@@ -167,6 +168,11 @@ def _message_fields(job: NewJob) -> dict[str, Any]:
 
 
 def _publish_or_enqueue(job: NewJob) -> None:
+    """Send a job to the broker, or enqueue it if that fails.
+
+    A failed send may have arrived all the same. The idempotency key is the message's task id,
+    which consumer.py also uses as the key if it inserts the job.
+    """
     uid = str(uuid4())
     key = f"celery-{uid}"
     job = replace(job, meta=encode(parse_meta(job.meta) | {UID: uid}))
@@ -194,6 +200,7 @@ def _publish(job: NewJob, key: str) -> bool:
 
 
 def _send_task(app: Any, job: NewJob, key: str) -> None:
+    """Send a job on a pooled broker connection. Try again once if that connection was stale."""
     seconds = app.conf.broker_transport_options.get("socket_timeout") or _TIMEOUT_SECONDS
     with _connection_pool(app, seconds, os.getpid()).acquire(
         block=True, timeout=seconds

@@ -6,6 +6,8 @@ A task's job has two arguments. Both are text, so that keys keep their order and
 - ``body``: JSON, or base64 if the message is compressed or has another serializer.
 
 The job's meta has the task's id, and the hashes of its stamps.
+
+A *stamp* is a header by which Celery marks tasks, so that they can be revoked together.
 """
 
 from __future__ import annotations

@@ -1,4 +1,11 @@
-"""How the attempts of a Celery task differ from those of a job."""
+"""How the attempts of a Celery task differ from those of a job.
+
+A Celery retry is a new message. Here it normally continues the same job: the attempt ends like a
+snooze, and the new message replaces the job's arguments.
+
+The *hook* is the ``on_failure`` job that tells Celery of an end that it hasn't seen itself (see
+running/settling.py). A task's ``throws`` lists the exceptions that it expects.
+"""
 
 from __future__ import annotations
 

@@ -94,12 +94,16 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
         request: Context | None = None,
         **kwargs: Any,
     ) -> Any:
+        # Store nothing. Celery's signal handler is cancelling tasks in a cold shutdown, from the
+        # event loop (the hub) of gevent or eventlet. The hub can't run a query, and an error would
+        # leave the other tasks running. The end of the job decides the task's state.
         if state == states.RETRY and is_in_hub():
             # Celery's signal handler is cancelling tasks in a cold shutdown. The hub can't run a
             # query, and an error would leave the other tasks running. The end of the job decides
             # the task's state.
             return result
-        # Celery's version reads the state first, and then may overwrite a concurrent success.
+        # Write the state in one statement. Celery's version of this method reads the state first,
+        # and then may overwrite a concurrent success.
         meta = self._get_result_meta(result, state, traceback, request)
         expires = self.app.conf.get("result_failure_expires") if state == states.FAILURE else None
         self._save(
@@ -209,7 +213,8 @@ def _pace(
 
 def close_if_broken(connection: BaseDatabaseWrapper) -> BaseDatabaseWrapper:
     """Close a connection if it is broken, so that it reconnects."""
-    # A result matters more than what the task has set in its session: see retry_write().
+    # Remove the mark that the task has changed its session, with which retry_write() would refuse
+    # to reconnect. Storing the result matters more than what the task has set there.
     vars(connection).pop("pgjobs_changed_session", None)
     if connection.errors_occurred and not connection.in_atomic_block:
         connection.close_if_unusable_or_obsolete()

@@ -5,6 +5,11 @@ transaction that counts the last member also enqueues the body and deletes the c
 returns after that starts a chord without a size, which never completes.
 
 A chord with a failed member is kept until it expires, so that a redrive can still complete it.
+
+In Celery's terms, a *chord* is a group of tasks (the *header*, made of *members*) and a *body*
+that runs with their results. A *chain* runs its *steps* one after another, and an *errback* is a
+task that is called after a failure. A chord's *shape* is the nested list of its members' ids. It
+is stored only if the header contains groups, so that the body gets its results nested alike.
 """
 
 from __future__ import annotations
@@ -99,6 +104,7 @@ class ResultBackend(ResultStorage):
 
     @property
     def _chord_kept(self) -> timedelta | None:
+        """How long to keep a chord's rows, or None for no limit."""
         if (expires := self.app.conf.get("result_chord_expires")) is not None:
             return parse_expiry(self.prepare_expires(expires))
         kept = parse_expiry(self.expires)
@@ -109,6 +115,7 @@ class ResultBackend(ResultStorage):
         if not internals.is_lazy(members) and any(
             isinstance(member, ResultSet) for member in members
         ):
+            # The header contains groups, so store its shape for _join().
             shape = self.encode([_nested_ids(member) for member in members])
             self._save(self.get_key_for_chord(group_id), shape, kept=self._chord_kept)
 
@@ -144,10 +151,12 @@ class ResultBackend(ResultStorage):
             try:
                 self._retry(lambda: self._count_member(part, body))
             except _MemberFailed as failed:
-                # The member isn't counted yet, so after a crash its next run reports this again.
+                # This was the last member, and a member has failed. Report the failure first, and
+                # only then count this member, so that after a crash its next run reports it again.
                 self._fail_chord(part.group_id, body, *failed.args)
                 self._retry(lambda: self._count_member(part, body, is_reported=True))
         except ChordError as error:
+            # The body couldn't be sent, so fail it and delete the chord.
             self._fail_chord(part.group_id, body, error)
             self._retry(lambda: self._delete_chord(part.group_id))
 
@@ -175,6 +184,7 @@ class ResultBackend(ResultStorage):
                     return
                 raise _MemberFailed(error) from error
             shape = read_results(connection, [key]).get(key)
+            # With one database, send the body and delete the chord in the same transaction.
             if len(get_shards()) == 1:
                 self._send_body(body, values, shape)
                 delete_chord(connection, part.group_id)

@@ -1,7 +1,15 @@
 """The start and the end of a task's run, which are the same in our worker and in Celery's.
 
-A task that fails raises its exception here too, so its job is dead. The exception is marked as
-final, which tells the worker that Celery knows. For every other end, see settling.py.
+If a task fails, its exception is raised again here, so that its job is dead. The exception is
+marked as final, which tells the worker not to retry, and that Celery has already reported the
+failure. running/settling.py reports the ends that Celery doesn't see, such as a crash.
+
+``self.retry()`` and ``self.replace()`` send a message and then raise, which would roll back that
+message inside ``atomic()``. So the message is *held back*, and ``finish`` deals with it after the
+task has ended.
+
+To *acknowledge* a task makes the current attempt its job's only one. As in Celery, a task without
+``acks_late`` then doesn't run again after a crash.
 """
 
 from __future__ import annotations
@@ -52,11 +60,15 @@ class TaskRun:
         self.context = context
         self.envelope = envelope
         self.retry: HeldRetry | None = None
+        # The signature that self.replace() has passed, if it is held back.
         self.replacement: Any = None
         self.error: BaseException | None = None
         self.is_encrypted = context._has_encrypted  # noqa: SLF001
+        # Whether the task has raised Reject(requeue=True).
         self.is_requeued = False
+        # Whether the task has sent a message with its own id.
         self.is_sent_again = False
+        # Whether it has raised Ignore as a chord's member, so that the chord can't complete.
         self.strands_chord = False
 
     def start(self, *, is_dry_run: bool = False) -> TaskState:
@@ -112,6 +124,7 @@ class TaskRun:
         if self.replacement is not None:
             self.replacement.delay()
         if (retry := self.retry) is not None:
+            # A retry with the same queue and priority continues this job: continue_job() raises.
             priority = self.envelope["properties"].get("priority") or 0
             is_same_queue = retry.outgoing.queue in {self.envelope["queue"], self.context.queue}
             if isinstance(error, Retry) and is_same_queue and retry.outgoing.priority == priority:
@@ -172,10 +185,11 @@ def hold_retry(outgoing: Outgoing) -> bool:
     run.is_sent_again |= headers["id"] == running["id"]
     # A task that was sent under a second name retries under its own.
     is_same = (headers["id"], headers["task"]) == (running["id"], run.task.name)
-    # self.replace() keeps the id too.
+    # A retry also has a higher retry count. That tells it from self.replace(), which keeps the id.
     if not (is_same and (headers.get("retries") or 0) > (running.get("retries") or 0)):
         return False
-    # The job keeps its name, to which encryption binds the message.
+    # Keep the job's name in the message, because encrypted arguments can only be decrypted under
+    # the name that they were encrypted with.
     headers["task"] = running["task"]
     # Encode it now, so that the task learns of an error.
     job = outgoing.to_job(tenant=run.context.tenant_id, claims=run.context.claims)

@@ -1,4 +1,7 @@
-"""Find and mask secrets in a task's arguments. A body that isn't JSON is judged by its summary."""
+"""Find and mask secrets in a task's arguments. A body that isn't JSON is judged by its summary.
+
+A *summary* is the text that Celery logs for the arguments: ``argsrepr`` or ``kwargsrepr``.
+"""
 
 from __future__ import annotations
 
@@ -42,6 +45,7 @@ def mask_call(call: TaskCall, parameters: Sequence[str]) -> TaskCall:
 
 
 def _mask_summary(summary: str, values: object, masked: object) -> str:
+    """Return a summary without the secrets that ``masked`` hides in ``values``."""
     if not summary or values == masked:
         return summary
     # Any other summary may be the sender's own, which hides more than the mask does.
@@ -49,7 +53,9 @@ def _mask_summary(summary: str, values: object, masked: object) -> str:
 
 
 def _reveals_secret(summary: str, parameters: Sequence[str] = ()) -> bool:
-    # A summary can't be parsed, but its commas limit the number of arguments.
+    """Return whether a summary has a secret, judging by its text and its parameters' names."""
+    # A summary can't be parsed, but its commas limit the number of arguments, and so the
+    # parameters that were passed. Without a quote, it has no string that could be a secret.
     passed = parameters[: summary.count(", ") + 1] if "'" in summary else ()
     like_json = re.sub(r" ?'", '"', summary).replace("(", "[")
     return is_suspect_text(like_json) or find_suspect(dict.fromkeys(passed, "…")) is not None

@@ -1,4 +1,9 @@
-"""A kombu transport in which each message of a Celery task becomes a job."""
+"""A kombu transport in which each message of a Celery task becomes a job.
+
+kombu is Celery's messaging library, and a *transport* is its driver for one kind of broker.
+Messages that aren't jobs, such as commands and events, go to the *bus* (broker/bus.py). Inside
+``celery worker``, ``worker`` is our worker that claims jobs for it (worker/worker.py).
+"""
 
 from __future__ import annotations
 
@@ -49,6 +54,7 @@ class BrokerUnavailable(db.OperationalError, exceptions.OperationalError):  # ty
 
 @contextmanager
 def _as_broker() -> Iterator[None]:
+    """Raise a database outage in the block as the error that Celery expects of a broker."""
     try:
         yield
     except db.Error as error:
@@ -107,11 +113,13 @@ class Channel(BusChannel):
             )
 
     def _send(self, outgoing: Outgoing) -> None:
+        """Enqueue a task. The running task's own retry is held back until that task ends."""
         if not hold_retry(outgoing):
             with _as_broker():
                 outgoing.send()
 
     def _route(self, exchange: str, routing_key: str) -> list[str]:
+        """Return the queues to which an exchange routes a key. Raises EnqueueError for none."""
         self.declare_app_queues()
         queues: list[str] = []
         if self.state.exchanges.get(exchange, {}).get("type") in ROUTING_EXCHANGES:
@@ -219,22 +227,22 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         self.worker: Any = None
         self._woken = threading.Event()
         #: Writing a byte to this socket wakes Celery's event loop.
-        self._bell: socket.socket | None = None
+        self._wake_socket: socket.socket | None = None
         self._registration = ExitStack()
 
     def wake(self) -> None:
         """Make the consumer look for messages. Any thread may call this."""
         if not self._woken.is_set():
             self._woken.set()
-            if self._bell is not None:
+            if self._wake_socket is not None:
                 # The connection may be closed.
                 with suppress(OSError):
-                    self._bell.send(b".")
+                    self._wake_socket.send(b".")
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:
         """Deliver one message per turn of Celery's loop, which then checks for a shutdown."""
         self._registration.close()
-        reader, self._bell = map(self._registration.enter_context, socket.socketpair())
+        reader, self._wake_socket = map(self._registration.enter_context, socket.socketpair())
 
         def on_readable() -> None:
             reader.recv(1024)
@@ -244,7 +252,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
 
         loop.add_reader(reader.fileno(), on_readable)
         self._registration.callback(loop.remove, reader.fileno())
-        self._bell.send(b".")
+        self._wake_socket.send(b".")
 
     def close_connection(self, connection: Any) -> None:
         """Close the channels, and leave the event loop."""
@@ -252,6 +260,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         self._registration.close()
 
     def _deliver_one(self) -> bool:
+        """Pass one bus message, or else one job, to Celery. Return whether there was one."""
         if self.worker:
             self.worker.serve_new_queues()
         if any(channel.deliver_bus() for channel in self.channels):

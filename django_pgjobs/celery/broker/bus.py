@@ -2,6 +2,12 @@
 
 A message is a short-lived row on the first shard. NOTIFY only says that there is one, because its
 payload is small, any role may send and read it, and it doesn't pass a pooler.
+
+The bus carries remote control commands, their replies, monitoring events and Broadcast tasks. An
+*urgent* message is published with a NOTIFY. Events aren't urgent, and their readers poll.
+
+Each process has a reader thread for all its subscriptions, and a writer thread for the messages of
+``send_soon``. Both run only while they have work.
 """
 
 from __future__ import annotations
@@ -52,7 +58,8 @@ _LINGER: Final = 3.0
 #: How many messages may wait in memory. Any more are dropped.
 _BACKLOG: Final = 50_000
 
-#: Numbers the messages that share a transaction. The column is an integer.
+#: Numbers the messages that are sent in one transaction, to keep their order. The numbers wrap
+#: around at the largest value of the integer column.
 _positions: Final = count()
 _LAST_POSITION: Final = 2**31 - 1
 
@@ -109,6 +116,7 @@ class Subscription:
         self.amend: Callable[[Any], Any] = lambda message: message
         self._exchange = exchange
         self._pattern = pattern
+        # The PostgreSQL snapshot of the last read. The next read returns what has committed since.
         self._since: str | None = None
         self._reader = _reader(os.getpid())
 
@@ -155,12 +163,14 @@ class _OnDemandThread:
     def ensure_running(self) -> None:
         """Start the thread if it has ended. Call this after adding work."""
         with self._lock:
-            # Under gevent, is_alive() would yield in the middle of Celery's cold shutdown.
+            # Check whether the thread has ended. Under gevent, is_alive() would switch to another
+            # greenlet in the middle of Celery's cold shutdown.
             if self._thread not in threading.enumerate():
                 self._thread = threading.Thread(target=self._run, name="pgjobs-bus", daemon=True)
                 self._thread.start()
 
     def _run(self) -> None:
+        """Repeat ``_step`` on this thread's own session, until it has been idle for a while."""
         from ...worker.outages import Outage  # noqa: PLC0415
 
         settings = bus_settings()
@@ -203,6 +213,7 @@ class _Reader(_OnDemandThread):
         super().__init__(self.subscriptions, listens=True)
 
     def _step(self, session: Session) -> None:
+        """Wait for a notification or for the next poll, and then read the new messages."""
         connection = session.connection
         is_quiet = False
         if not may_listen(connection):
@@ -212,6 +223,8 @@ class _Reader(_OnDemandThread):
         else:
             connection.execute(f"LISTEN {CHANNEL}")
             self._listening = connection
+        # Skip the urgent subscriptions while no notification arrives, except every _POLL_URGENT
+        # seconds. The other subscriptions are read in every step.
         if not is_quiet or monotonic() >= self._poll_at:
             self._up_to_date.clear()
             self._poll_at = monotonic() + _POLL_URGENT
@@ -240,11 +253,13 @@ class _Writer(_OnDemandThread):
         sleep(_WRITE_EVERY)
 
     def _write_rest(self) -> None:
+        """Write the backlog when the process exits. A forked child leaves its parent's alone."""
         if self._pid == os.getpid() and (self.backlog or self._writing.locked()):
             with suppress(Error), _connect() as connection:
                 self._write(connection)
 
     def _write(self, connection: psycopg.Connection[Any]) -> None:
+        """Write the whole backlog. In an outage, put the messages back for the next try."""
         with self._writing:
             if batch := [self.backlog.popleft() for _ in range(len(self.backlog))]:
                 try:

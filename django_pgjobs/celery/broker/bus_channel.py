@@ -1,4 +1,10 @@
-"""The part of kombu's channel for commands, replies, events and Broadcast tasks."""
+"""The part of kombu's channel for commands, replies, events and Broadcast tasks.
+
+These messages aren't jobs. They travel on the *bus*, a table of short-lived rows that every
+current subscriber reads (see bus.py). kombu is Celery's messaging library. It sends remote control
+commands and their replies through exchanges whose names end in ``.pidbox``, and matches a reply to
+its command by the header ``ticket``.
+"""
 
 from __future__ import annotations
 
@@ -83,6 +89,9 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
         is_event = _is_for_events(exchange)
         packed = bus.pack(message, exchange, routing_key, is_urgent=not is_event)
         send = partial(call_blocking, partial(bus.send, packed))
+        # Choose when to send. The event "task.sent" waits for the commit of its task. Other events
+        # and replies go out with the next batch. A command is handled at once. What remains is a
+        # Broadcast task, which waits for the commit unless it is in ``immediate_tasks``.
         if is_event and routing_key == "task.sent":
             _after_commit(partial(bus.send_soon, packed))
         elif is_event or "ticket" in message["headers"]:
@@ -95,7 +104,11 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
             _after_commit(send)
 
     def _handle_command(self, message: Any, packed: BusMessage) -> None:
-        """Answer a command for our own workers, and broadcast it if Celery's are running."""
+        """Answer a command for our own workers, and broadcast it if Celery's are running.
+
+        ``pgjobs_worker`` doesn't read the bus, so this process builds its replies from the tables.
+        They are put into the same inbox that receives the replies of Celery's workers.
+        """
         message.accept = {message.content_type}
         command = message.decode()
         answer = call_blocking(partial(_carry_out, command))
@@ -118,6 +131,7 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
         _awaited_replies["{routing_key}.{exchange}".format(**reply_to)] = replies
 
     def _build_reply(self, command: Any, body: dict[str, Any]) -> dict[str, Any]:
+        """Return the raw kombu message with which a worker would reply ``body`` to a command."""
         serializer = serialization.registry.type_to_name[command.content_type]
         content_type, encoding, data = serialization.dumps(body, serializer)
         headers = {"ticket": command.payload["ticket"]}
@@ -144,6 +158,7 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
         return super().basic_consume(queue, *args, **kwargs)
 
     def _subscribe(self, queue: str) -> bus.Subscription:
+        """Open a subscription to the exchange that a queue is bound to."""
         (exchange, key, _), *others = self.state.queue_bindings(queue)
         if others:
             raise ImproperlyConfigured(
@@ -189,7 +204,8 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
 
 
 def _carry_out(command: dict[str, Any]) -> control.Answer:
-    # A worker greets the others from its main thread, which has no other use for a connection.
+    # A starting Celery worker sends "hello" from its main thread, which has no other use for a
+    # database connection. So close the connection afterward.
     with closing_new_connections() if command["method"] == "hello" else nullcontext():
         return call_retrying(lambda: control.carry_out(command), ONE_RETRY)
 
@@ -199,6 +215,7 @@ def _is_for_events(exchange: str) -> bool:
 
 
 def _is_plain_revoke(command: dict[str, Any]) -> bool:
+    """Return whether a command revokes tasks without terminating the running ones."""
     is_revoke = command["method"] in {"revoke", "revoke_by_stamped_headers"}
     return is_revoke and not (command.get("arguments") or {}).get("terminate")
 

@@ -1,4 +1,10 @@
-"""Remote control of ``pgjobs_worker``: the caller answers Celery's commands from the tables."""
+"""Remote control of ``pgjobs_worker``: the caller answers Celery's commands from the tables.
+
+A command such as ``celery inspect active`` or ``revoke()`` normally goes to every worker, and each
+replies. ``pgjobs_worker`` doesn't receive commands, so the process that sends one does the work
+itself. ``_ACTIONS`` has the commands that change something, and ``_INSPECTIONS`` those that only
+read. Each function there returns its reply in Celery's format.
+"""
 
 from __future__ import annotations
 
@@ -89,6 +95,8 @@ def carry_out(command: dict[str, Any]) -> Answer:
         answer.replies = [{node.name: reply} for node in nodes]
     elif method in _INSPECTIONS:
         answer.replies = [{node.name: _INSPECTIONS[method](node, **arguments)} for node in nodes]
+        # No pgjobs_worker replies, and Celery's workers don't know the tasks that wait in the
+        # tables. Read those now, to add them to the first reply of a Celery worker.
         if method in {"scheduled", "query_task"} and is_for_celery and not nodes:
             answer.waiting = _INSPECTIONS[method](_Node("", [], is_first=True), **arguments)
     elif method not in _IGNORED and not is_for_celery and (workers or not is_allowed):
@@ -118,7 +126,9 @@ def _read_workers() -> QuerySet[JobWorker]:
 
 
 def _list_nodes(command: dict[str, Any], workers: list[Any]) -> list[_Node]:
-    # Celery's worker replies by itself, by default under the same name.
+    """Return the hosts with a responsive ``pgjobs_worker`` that a command is addressed to."""
+    # Leave out hosts with a celery worker, which replies by itself, by default under the same
+    # name.
     celery_hosts = {
         worker.hostname for worker in workers if revoking.is_celery_worker(worker.worker_id)
     }
@@ -153,7 +163,10 @@ def _revoke_stamped(headers: Any, terminate: bool = False, **ignored: Any) -> di
 
 
 def _describe(job: ActiveJob, node: _Node, safe: bool | None) -> dict[str, Any]:
-    """Return what Celery's ``Request.info`` would."""
+    """Describe a task as Celery's ``Request.info`` would.
+
+    With ``safe``, the arguments are given as the sender's text summary instead of as values.
+    """
     try:
         call = read_call(stored_arguments(job, with_files=False))
     except PgJobsError:
@@ -209,6 +222,7 @@ def _scheduled(node: _Node, safe: bool | None = False, **ignored: Any) -> list[d
 
 
 def _query_task(node: _Node, ids: Any, **ignored: Any) -> dict[str | None, Any]:
+    """Describe the tasks with these ids that a node runs. The first node adds unclaimed ones."""
     worker_ids = {worker.worker_id for worker in node.workers}
     return {
         task_id_of(job.meta): [

@@ -1,4 +1,9 @@
-"""Revoke and purge Celery tasks."""
+"""Revoke and purge Celery tasks.
+
+To *revoke* is Celery's word for cancelling a task. A revocation is stored in a table on each
+shard, where workers look before they start a task. A *stamp* is a header by which Celery marks
+tasks, so that they can be revoked together.
+"""
 
 from __future__ import annotations
 
@@ -67,9 +72,11 @@ def revoke(app: Any, task_ids: list[str], *, terminate: bool) -> None:
         return
     may_roll_back = joins_transaction() and not is_in_test(connections[first_shard()])
     for task_id in sorted(set(task_ids) - running):
-        # A task without a job would otherwise look pending until it is sent, which may be never.
+        # Store the state REVOKED for the tasks that haven't started. A task without a job would
+        # otherwise look pending until it is sent, which may be never.
         if not _is_waiting(app.backend, task_id):
             continue
+        # Store it now, unless a rollback could undo the revoke but not the stored state.
         if terminate or not may_roll_back or _join_transaction(app.backend, task_id):
             app.backend.mark_as_revoked(task_id, reason="revoked")
         else:
@@ -137,14 +144,16 @@ def _stop_jobs(jobs: QuerySet[ActiveJob], *, terminate: bool) -> list[str]:
     Raises:
         OperationError: A running job has to be killed, and this database role may not do that.
     """
-    # With any other role, the worker that claims a job finds the revocation and cancels it.
+    # Cancel the jobs if this database role may. Otherwise, the worker that claims a job finds the
+    # revocation and cancels it.
     if is_operator := may_cancel(get_connection()):
         _cancel(jobs.exclude(status=JobStatus.RUNNING), "The task was revoked.")
     running = list(jobs.filter(status=JobStatus.RUNNING).values_list("id", "meta"))
     if terminate:
         ids_to_kill = [job_id for job_id, _ in running]
         if ids_to_kill and may_broadcast():
-            # Celery's worker gets the command, and sends the signal that the caller has chosen.
+            # Leave out the jobs that a celery worker runs. It gets the command itself, and sends
+            # the signal that the caller has chosen.
             holders = jobs.filter(pk__in=ids_to_kill).values_list("id", "locked_by")
             ids_to_kill = [job_id for job_id, holder in holders if not is_celery_worker(holder)]
         if ids_to_kill and not is_operator:

@@ -118,6 +118,10 @@ class Outgoing:
         return new_job(_sending_definition(headers["task"]), options, arguments, meta)
 
     def _pack(self, claims: int) -> dict[str, Any]:
+        """Return the job's two arguments: the message's body, and the rest as its envelope.
+
+        The envelope also records ``claims``, by which a worker recognizes a redelivered message.
+        """
         envelope = {**self.message, "queue": self.queue, "claims": claims}
         body = envelope.pop("body")
         is_json = envelope["content-type"] == "application/json"
@@ -132,15 +136,23 @@ class Outgoing:
         job = self.to_job()
         alias = shard_for(tenant=job.tenant_id, queue=job.queue)
         if self.options.is_immediate(job.job_name) and _is_in_transaction():
+            # Send from another thread, whose connection is outside the caller's transaction.
             call_in_thread(partial(self._send_once, alias, job, _tenant_setting(alias, job)))
             return
+        # Check that the caller's transaction isn't on another shard than the job. Ignore a
+        # transaction that a returned task has left open, because the send doesn't join it.
         if get_settings().shards and (not has_returned() or joins_transaction()):
             check_transactions([alias])
         self._send_once(alias, job)
         waiting.note_sent(alias, str(self.headers["id"]))
 
     def _send_once(self, alias: str, job: NewJob, tenant: str = "") -> None:
-        """Retry an enqueue during an outage, unless it turns out to have been committed."""
+        """Retry an enqueue during an outage, unless it turns out to have been committed.
+
+        If the connection fails during the insert, the row may have been committed all the same. So
+        the next try first looks for it. ``tenant`` is the row-level security setting to use, if
+        any.
+        """
         started = monotonic()
         unconfirmed_error: Error | None = None
 
@@ -186,7 +198,8 @@ class Outgoing:
                 within=timedelta(seconds=monotonic() - started) + _CLOCK_SKEW,
             )
         except ProgrammingError:
-            # The producer role may not read the history, so the caller has to decide.
+            # The producer role may not read the history, so the outcome stays unknown. Raise the
+            # connection's error, and let the caller decide whether to send again.
             raise unconfirmed_error from unconfirmed_error.__cause__
 
 
@@ -199,10 +212,12 @@ def time_in(headers: dict[str, Any], name: str) -> datetime | None:
 
 
 def _warn_of_secrets(arguments: dict[str, Any]) -> None:
+    """Warn if a task's arguments look like a secret and would be stored unencrypted."""
     conf = get_settings()
     if conf.secrets == "allow" or conf.encrypt or (call := read_call(arguments)) is None:
         return
-    # Reading the tasks would finalize the app, and our registry would import every task module.
+    # Look up the task for its parameter names, but only if Celery has already finalized the app.
+    # Reading app.tasks would finalize it, and our registry would import every task module.
     task = current_app.tasks.get(call.name) if current_app.finalized else None
     if (name := find_in_call(call, _positional_parameters(task))) is not None:
         warn_of_secret(call.name, name)
@@ -252,13 +267,14 @@ def _insert(connection: BaseDatabaseWrapper, job: NewJob, tenant: str) -> None:
     querying = partial(_querying, connection, tenant)
     shard = on_shard(connection.alias) if get_settings().shards else nullcontext()
     with shard, fast_enqueue(job, scope=querying):
-        # Celery has its own id for the task, and nothing else to write.
+        # Entering the block has inserted the job. Its id isn't needed, because Celery has its own
+        # id for the task, and there is nothing else to write.
         pass
 
 
 @contextmanager
 def _querying(connection: BaseDatabaseWrapper, tenant: str) -> Iterator[None]:
-    """Run the block's queries on a connection, and with the tenant setting of another, if any."""
+    """Run the block's queries on ``connection``, with ``tenant`` for row-level security if set."""
     block = transaction.atomic(using=connection.alias) if tenant else nullcontext()
     with standing_in(connection), block:
         if tenant:

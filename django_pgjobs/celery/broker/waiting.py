@@ -1,6 +1,14 @@
 """Raise or warn where a caller would wait forever, for a task whose transaction is still open.
 
-A caller also sees its own revokes, which some result backends learn of only after the commit.
+A task that is sent in a transaction can't start before the commit. So this module remembers the
+ids of the tasks that the open transaction has sent, and patches Celery's result classes: waiting
+for one of those tasks raises an error, and polling its state logs a warning.
+
+It also remembers the tasks that the transaction has revoked, and shows them to the caller as
+revoked. Some result backends learn of a revoke only after the commit.
+
+Inside ``atomic()``, the ids are kept in Django's list of ``on_commit()`` callbacks. If autocommit
+is turned off instead, they are kept in an ``UncommittedKeys``.
 """
 
 from __future__ import annotations
@@ -61,7 +69,8 @@ def note_sent(alias: str, task_id: str) -> None:
     if not connection.in_atomic_block:
         _awaiting_commit.add(connection, [task_id])
     elif is_in_test(connection):
-        # Not with on_commit(), whose callbacks a test may count.
+        # Keep the id on the test's outermost block, because a test may count on_commit()
+        # callbacks.
         vars(connection.atomic_blocks[0]).setdefault("pgjobs_tasks", set()).add(task_id)
     else:
         connection.on_commit(_Uncommitted(task_id))
@@ -77,6 +86,7 @@ def note_revoked(task_id: str) -> None:
 
 
 def _has_revoked(ids: Collection[str]) -> bool:
+    """Return whether the caller's open transaction has revoked any of these tasks."""
     return any(
         any(type(callback) is _Revoked and callback in ids for callback in _callbacks(connection))
         or _revoked.has_any(connection, ids)
@@ -90,10 +100,12 @@ def _callbacks(connection: BaseDatabaseWrapper) -> Iterator[Any]:
 
 
 def _list_joined() -> Iterator[BaseDatabaseWrapper]:
+    """Yield the connection of each shard on which a send would be part of a transaction."""
     return filter(None, map(joined_connection, get_shards()))
 
 
 def _list_sent(connection: BaseDatabaseWrapper) -> Iterator[str]:
+    """Yield the ids of the tasks that were sent in a connection's open ``atomic()`` block."""
     if connection.in_atomic_block:
         yield from (
             callback for callback in _callbacks(connection) if type(callback) is _Uncommitted
@@ -103,6 +115,7 @@ def _list_sent(connection: BaseDatabaseWrapper) -> Iterator[str]:
 
 
 def _awaits_commit(result: Any) -> bool:
+    """Return whether a Celery result depends on a task that the open transaction has sent."""
     for connection in _list_joined():
         ids = set(_list_ids(result))
         if not ids.isdisjoint(_list_sent(connection)) or _awaiting_commit.has_any(connection, ids):
@@ -122,6 +135,8 @@ def _list_ids(result: Any) -> Iterator[str]:
 
 
 def _guard_wait(wait: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap a method that waits for a result, so that it raises instead of waiting forever."""
+
     @wraps(wait)
     def guarded(self: Any, *args: Any, **kwargs: Any) -> Any:
         if isinstance(self, AsyncResult) and _has_revoked([self.id]):
@@ -137,6 +152,7 @@ def _guard_wait(wait: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _get_revoked(timeout: Any = None, propagate: bool = True, *_: Any, **__: Any) -> Any:
+    """Do what ``AsyncResult.get`` does for a revoked task: raise or return the error."""
     error = TaskRevokedError("revoked")
     if propagate:
         raise error
@@ -187,6 +203,8 @@ def _note_poll(result: Any) -> None:
 
 
 def _watch_state(state: property) -> property:
+    """Wrap ``AsyncResult.state`` to show uncommitted revokes, and to warn of futile polling."""
+
     def watched(self: Any) -> Any:
         task_state = state.__get__(self)
         if task_state not in states.READY_STATES and _has_revoked([self.id]):

@@ -1,4 +1,9 @@
-"""Import periodic tasks from django-celery-beat, an optional app whose rows are untyped here."""
+"""Import periodic tasks from django-celery-beat, an optional app whose rows are untyped here.
+
+*Beat* is Celery's scheduler. A ``row`` is one of its PeriodicTask rows. A recurring task becomes a
+schedule, and a one-off or *clocked* task, which runs at one given time, becomes a delayed job.
+``sign`` is -1 to reverse priorities, and otherwise 1.
+"""
 
 from __future__ import annotations
 
@@ -158,6 +163,7 @@ def _check_delivery(row: Any) -> None:
 def _enqueue(
     row: Any, definition: JobDefinition, arguments: Mapping[str, Any], options: dict[str, Any]
 ) -> str:
+    """Enqueue a one-off task as a job for the time when beat would send it, and describe that."""
     start = naive_as_utc(row.start_time)
     if _is_clocked(row):
         at = max(filter(None, (naive_as_utc(row.clocked.clocked_time), start)))
@@ -180,9 +186,10 @@ def _enqueue(
 def _schedule(
     row: Any, definition: JobDefinition, arguments: Mapping[str, Any], options: dict[str, Any]
 ) -> str:
+    """Create a schedule for a recurring task, unless the code declares it. Describe the result."""
     start = naive_as_utc(row.start_time)
     expires = naive_as_utc(row.expires)
-    # An interval's start is part of its expression.
+    # Only a crontab needs start_at. An interval's start is part of its expression.
     starts_later = start is not None and start > datetime.now(UTC) and row.interval_id is None
     tenant = tenant_of_arguments(definition, arguments)
     expression, zone = _timing(row)
@@ -197,7 +204,8 @@ def _schedule(
         # A task that is due at the instant of its expiry doesn't run.
         end_at=expires and expires - _SECOND,
     )
-    # Beat copies the entries of beat_schedule to its table, and never removes them.
+    # Look for a schedule in the code that already does this work. Beat copies the entries of
+    # beat_schedule to its table and never removes them, so the row may be left over from one.
     similar = work.find_similar(list_declared(definition.name))
     if declared := next(filter(work.is_covered_by, similar), None):
         return _leave_to_code(row, declared)
@@ -231,6 +239,7 @@ def _leave_to_code(row: Any, declared: Schedule) -> str:
 
 
 def _create(row: Any, work: Work, arguments: Mapping[str, Any], options: dict[str, Any]) -> str:
+    """Store the schedule, and describe it. It is paused if the task was disabled."""
     definition = work.definition
     expression = work.expression
     zone = work.timezone
@@ -278,6 +287,7 @@ def _next_run(row: Any) -> datetime:
     start = naive_as_utc(row.start_time)
     last: datetime = naive_as_utc(row.last_run_at or row.date_changed or datetime.now(UTC))
     if row.interval_id is None:
+        # A crontab is next due after its last run, or from its start time if it hasn't run since.
         is_first = start is not None and (row.last_run_at is None or last < start)
         after = start - timedelta(microseconds=1) if is_first else last
         return read_timetable(*_timing(row)).next(after).at
@@ -360,6 +370,8 @@ def to_cron_expression(crontab: Crontab) -> str:
     day = _format_field(days, _DAYS_OF_MONTH)
     weekday = _format_field(weekdays, _DAYS_OF_WEEK)
     if "*" not in {day, weekday}:
+        # Find the weeks of the month (days 1-7, 8-14 and so on) that the days fall in. The days
+        # must fill those weeks completely.
         weeks = {(number - 1) // _WEEK + 1 for number in days}
         if days != {number for number in _DAYS_OF_MONTH if (number - 1) // _WEEK + 1 in weeks}:
             raise InvalidSchedule(

@@ -1,4 +1,8 @@
-"""One job definition for each Celery task, under each of its names."""
+"""One job definition for each Celery task, under each of its names.
+
+The job's handler runs the task's message through Celery's own code. Its ``on_failure`` job is the
+*settle hook*, which tells Celery of an end that it hasn't seen, such as a crash (settling.py).
+"""
 
 from __future__ import annotations
 
@@ -56,11 +60,16 @@ class _SpacingLimit(Limit):
 
 
 class _SettleHook(TaskDefinition):
+    """The definition of the settle hook, which all tasks share."""
+
     __slots__ = ()
 
     @property
     def parameters(self) -> tuple[str, ...]:
-        """The hook takes no arguments from the task's job. Only a purge passes ``outline``."""
+        """The hook takes no arguments from the task's job.
+
+        Only a purge passes ``outline``: the task's id and its links to a chain or chord.
+        """
         return ()
 
 
@@ -97,9 +106,12 @@ def build_definition(
     def run(context: JobContext, *, envelope: str, body: str) -> None:
         run_task(task, context, envelope, body)
 
+    # Tell the code that doesn't import Celery about the task, through attributes of the handler.
     vars(run)[PARAMETERS] = cache(partial(_positional_parameters, task))
     vars(run)[RESULT_BACKEND] = lambda: task.app.backend_cls or task.app.conf.result_backend
     vars(run)[TIME_LIMIT] = task.time_limit or task.soft_time_limit
+    # Celery retries a task's own errors itself. The job retries only what a broker would deliver
+    # again: with acks_late, a crash, and a timeout unless the task acknowledges those.
     retry_on: list[type[Exception]] = []
     if task.acks_late:
         retry_on = [ProcessDied] if _acks_on_timeout(task) else [ProcessDied, JobTimeout]
@@ -131,6 +143,8 @@ def _named_after(task: Any, run: Callable[..., None]) -> Callable[..., None]:
 
 
 def _settle_definition(app: Any) -> TaskDefinition:
+    """Return the definition of the settle hook for an app."""
+
     # Without the task's arguments, so that the history has no second copy of the message.
     def settle(context: JobContext, outline: str | None = None) -> None:
         if outline is None:

@@ -1,4 +1,9 @@
-"""Run a job's message in our own worker, through Celery's Request and tracer."""
+"""Run a job's message in our own worker, through Celery's Request and tracer.
+
+A *Request* is Celery's object for one received message. The *tracer* is the function that Celery
+builds for each task: it calls the task, stores the result and sends the signals. The *envelope* is
+all of a message except its body.
+"""
 
 from __future__ import annotations
 
@@ -53,9 +58,10 @@ class Process:
     time_limits: TimeLimits = field(default=lambda soft, hard: nullcontext())
 
     def tracer_of(self, task: Any) -> Any:
-        """Return the tracer of a task."""
+        """Return the tracer of a task, which a worker builds only once."""
         if self.tracers is None:
-            # The next step of a chain belongs in the test's transaction.
+            # This is run_jobs(). Leave out note_return(), so that the next step of a chain is sent
+            # in the test's transaction.
             return internals.build_tracer(task, HOSTNAME)
         if task not in self.tracers:
             tracer = internals.build_tracer(task, HOSTNAME)
@@ -77,12 +83,14 @@ def open_message(
     ``queue`` is the job's, which is not the message's after an operator has moved the job.
     """
     raw = json.loads(envelope)
-    # After ``celery migrate``, it names the old broker's encoding, which the body no longer has.
+    # The stored body is already decoded. After ``celery migrate``, this property would still name
+    # the old broker's encoding.
     raw["properties"].pop("body_encoding", None)
     route = raw["properties"]["delivery_info"]
     if queue != raw["queue"] and internals.accepts_queue(app, queue):
-        # Celery sends retries there.
+        # The job was moved. Name its new queue in the message, so that Celery sends retries there.
         route.update(exchange="", routing_key=queue)
+    # The message is redelivered if its job has been claimed more than once since it was stored.
     route["redelivered"] = context.claims > raw["claims"] + 1
     return raw, body if raw["is_text"] else base64.b64decode(body)
 
@@ -170,6 +178,7 @@ def run_task(task: Any, context: JobContext, envelope: str, body: str) -> None:
     request = delivery.request
     state = delivery.start()
     if state.is_redriven:
+        # An operator has retried the job, which overrides the task's expiry and its revocation.
         request.expires = None
         internals.forget_revocation(request.id)
     if _celery_logger.isEnabledFor(logging.INFO):
@@ -181,6 +190,7 @@ def run_task(task: Any, context: JobContext, envelope: str, body: str) -> None:
         if not request.revoked():
             signals.task_received.send(sender=process.consumer, request=request)
         with delivery.protecting_retry():
+            # This calls delivery.apply_async(), or raises if the task is revoked or has expired.
             request.execute_using_pool(delivery)
     except TaskRevokedError:
         raise_reported(context, revocation(has_expired=not state.is_revoked))

@@ -75,7 +75,9 @@ class CeleryExtension:
         in_processes = choose_pool(self._app) == PROCESSES
         concurrency = 1 if conf.worker_pool == "solo" else _positive_int(conf.worker_concurrency)
         if concurrency and not in_processes and options.is_concurrency_default:
-            # A number that was meant for greenlets may be far too many threads.
+            # Use Celery's concurrency for our threads. Unless it was meant for threads, don't
+            # exceed our default: a number that was meant for greenlets may be far too many
+            # threads.
             max_threads = concurrency if "thread" in str(conf.worker_pool) else options.concurrency
             if concurrency <= max_threads:
                 options = replace(options, chosen_pools=[*options.chosen_pools, THREADS])
@@ -139,6 +141,7 @@ class CeleryExtension:
         signals.worker_process_shutdown.send(HOSTNAME, pid=os.getpid(), exitcode=0)
 
     def _start(self) -> None:
+        """Make this process act as a Celery worker, and send the signals of its initialization."""
         app = self._app
         internals.become_worker(app, HOSTNAME)
         undo_with(internals.stop_being_worker, app)

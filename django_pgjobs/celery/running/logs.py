@@ -47,6 +47,10 @@ def set_up_logging(app: Any) -> None:
 
 
 def _set_up_loggers(conf: Any, captures: list[LogCapture]) -> None:
+    """Add stderr handlers where the project has none, and send the ``after_setup`` signals.
+
+    ``captures`` are our handlers that store a job's log. The caller has taken them off the root.
+    """
     root = logging.getLogger()
     tasks = logging.getLogger("celery.task")
     configured = _project_handlers(tasks)
@@ -61,7 +65,9 @@ def _set_up_loggers(conf: Any, captures: list[LogCapture]) -> None:
         None, logger=tasks, format=conf.worker_task_log_format, **_OPTIONS
     )
     if not before.issuperset(tasks.handlers):
-        # This logger doesn't propagate in Celery, so projects add the same output to both.
+        # A receiver has added a handler to the task logger. That logger doesn't propagate in
+        # Celery, so projects add the same output to it and to the root. Stop propagating to avoid
+        # duplicate lines, and attach the handlers that its records must still reach.
         inherited = set(_project_handlers(tasks))
         tasks.propagate = False
         still_configured = [handler for handler in configured if handler in inherited]

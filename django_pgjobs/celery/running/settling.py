@@ -2,6 +2,12 @@
 
 This is the ``on_failure`` hook of every task. The database enqueues it when a task's job becomes
 dead or cancelled, after a crash, a hard time limit, a lost lease or an operator's action.
+
+To *settle* a task is to store its final state in Celery's result backend, and to tell its chain,
+chord and errbacks. Normally the *tracer*, Celery's wrapper around a task, does that.
+
+A task's *outline* is its id, its name and its links to a chain or chord, without its arguments. It
+is what remains for settling once the job has been erased or purged.
 """
 
 from __future__ import annotations
@@ -41,6 +47,7 @@ def settle_task(app: Any, context: JobContext) -> None:
     job = _find_ended(context)
     if job is None:
         return
+    # After an erasure of personal data, work from the outline, which has no arguments.
     is_erased = OUTLINE in (job.meta or ())
     is_private = is_erased or was_cancelled_by_erasure(
         connections[context.database], JobId(job.pk)
@@ -71,6 +78,7 @@ def settle_purged(app: Any, encoded: str) -> None:
 
 
 def _revoke(backend: Any, outline: Any, reason: str) -> None:
+    """Store a task as revoked, from its outline alone."""
     request = Context({**outline, "args": (), "kwargs": {}})
     # Unlike mark_as_revoked(), this also ends the rest of a chain, which a chord may wait for.
     error = TaskRevokedError(reason)
@@ -78,6 +86,7 @@ def _revoke(backend: Any, outline: Any, reason: str) -> None:
 
 
 def _report(app: Any, backend: Any, context: JobContext, job: CompletedJob, task_id: str) -> None:
+    """Report a dead or cancelled job to Celery, through a Request built from its message."""
     arguments: dict[str, Any] = {}
     try:
         arguments = stored_arguments(job)
@@ -108,6 +117,7 @@ def _find_ended(context: JobContext) -> CompletedJob | None:
 
 
 def _report_death(delivery: Delivery, job: CompletedJob) -> None:
+    """Report a dead job as Celery's worker would: as a hard timeout, or else as a lost worker."""
     request = delivery.request
     if job.error_class == class_path(JobTimeout()):
         limit = request.time_limits[0] or request.task.time_limit

@@ -1,4 +1,9 @@
-"""The step of Celery's consumer that starts and stops our worker, maintenance and alerts."""
+"""The step of Celery's consumer that starts and stops our worker, maintenance and alerts.
+
+A *bootstep* is a component that Celery's worker starts and stops, and ``parent`` is its consumer.
+Our worker runs in threads of Celery's main process, where it claims jobs and renews their leases.
+A ``handover`` is a claimed job whose message Celery has received.
+"""
 
 from __future__ import annotations
 
@@ -55,12 +60,15 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         # Added here, and not to the transport's connection_errors, for which kombu would retry a
         # send in a broken transaction.
         parent.connection_errors += (BrokerUnavailable,)
-        # A child doesn't wait for its hooks: Celery kills one that takes four seconds to start.
+        # Start the on_process_start hooks in each child, without waiting for them: Celery kills a
+        # child that takes four seconds to start.
         signals.worker_process_init.connect(start_hooks)
         # A forked child inherits the receiver.
         connection_created.connect(keep_alive)
         if get_settings().encrypt:
-            # Broadcast tasks and custom strategies reach a child without a job.
+            # Scrub arguments from error reports in every process from the start. Broadcast tasks
+            # and custom strategies reach a child without a job, which would otherwise turn that
+            # on.
             protect_process()
             signals.worker_process_init.connect(lambda **_: protect_process(), weak=False)
 
@@ -70,6 +78,7 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         pool = self._worker.pool
         transport.worker = self._worker
         pool.wake = transport.wake
+        # After a connection error, Celery has dropped the messages that it hadn't started.
         pool.requeue(
             lambda handover: handover.request is not None and handover.request.time_start is None
         )
@@ -96,6 +105,10 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
             self._running.close()
 
     def _start_threads(self, app: Any, reached: list[PgJobsSettings], running: ExitStack) -> None:
+        """Run the startup checks, and start alerts, maintenance and our worker.
+
+        ``reached`` are the shards that have answered. Closing ``running`` stops all the threads.
+        """
         worker = self._worker
         # Celery forks whenever it replaces a child.
         isolate_forks()
@@ -123,6 +136,7 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         running.callback(worker.stop)
 
     def _run(self) -> None:
+        """Run our worker. If it stops without being asked to, shut down Celery's worker too."""
         reason = ExitReason.FAILED
         try:
             reason = self._worker.run()

@@ -1,4 +1,10 @@
-"""What runs around a task in Celery's pool: in a child process, a thread or a greenlet."""
+"""What runs around a task in Celery's pool: in a child process, a thread or a greenlet.
+
+The main process sends an ``Assignment`` into the pool, and gets a ``Report`` back. In between runs
+the *tracer*, Celery's function that calls the task, stores its result and sends its signals. It
+returns ``(has_failed, failure or result, seconds)``. The ``envelope`` is all of the task's message
+except its body.
+"""
 
 from __future__ import annotations
 
@@ -73,6 +79,7 @@ class Assignment(NamedTuple):
         Celery acknowledges a task only after it has started, so a crash could run it twice.
         """
         attempt = Attempt(self.job, build_context(self.job, self.worker_id, Event()), PROCESSES)
+        # If an on_process_start hook hasn't succeeded, requeue the job without running it.
         if not prepare_process():
             ending = requeued(attempt, delay=_UNPREPARED_DELAY)
             return Report(None, replace(ending, has_started=False))
@@ -91,6 +98,8 @@ class Assignment(NamedTuple):
                 run.error = internals.error_in(result[1]) if result[0] else None
             if isinstance(run.error, Reject):
                 run.is_requeued = run.error.requeue and run.task.acks_late
+            # This raises unless the job has succeeded. classify() turns the exception into an
+            # outcome.
             run.finish()
         except Exception as error:
             attempt.definition = _definition_of(run.task)

@@ -1,4 +1,13 @@
-"""A claimed job while Celery's worker has its message. It ends with the task, not at the ack."""
+"""A claimed job while Celery's worker has its message. It ends with the task, not at the ack.
+
+Celery's pool reports the end of a task through callbacks. A ``Handover`` wraps them, so that each
+also records the job's outcome.
+
+- An error is *reported* if Celery has stored it as the task's final state. The job is then dead.
+- Otherwise the job is retried, or *settled*: running/settling.py tells Celery of its end later.
+- A task with a *custom strategy*, as in celery-batches, takes its messages in its own way, so the
+  pool's callbacks may never be called.
+"""
 
 from __future__ import annotations
 
@@ -83,6 +92,7 @@ class Handover:
                 pool.terminate_job(pid, signal.SIGKILL)
 
     def _on_return(self, callback: Callable[[Any], None], report: Any) -> None:
+        """End the job with the ``Report`` from Celery's pool, and pass the result on to Celery."""
         if not isinstance(report, Report):
             # The thread or greenlet has ended with an exception such as SystemExit.
             self._on_interruption(ProcessDied("The task exited its thread.", exit_code=1))
@@ -100,6 +110,7 @@ class Handover:
                 callback(report.result)
 
     def _on_error(self, callback: Callable[[Any], None], info: Any) -> None:
+        """End the job after Celery's pool has reported an error, such as a child that has died."""
         error = internals.error_in(info)
         task = self.task
         death = ProcessDied(str(error), exit_code=1)
@@ -122,6 +133,7 @@ class Handover:
                 self.fail(error, is_reported=is_reported)
 
     def _on_timeout(self, callback: Callable[..., None], soft: bool, timeout: float) -> None:
+        """Pass a time limit on to Celery. Only a hard limit ends the job."""
         is_reported = False
         try:
             callback(soft, timeout)
@@ -131,6 +143,7 @@ class Handover:
                 self._time_out(is_reported=is_reported)
 
     def _time_out(self, *, is_reported: bool) -> None:
+        """End the attempt at its hard time limit. The error isn't final if the task runs again."""
         error = JobTimeout("The task has exceeded its hard time limit.")
         is_requeued = JobTimeout in (self.definition.retry_on or ())
         self.fail(error, is_reported=is_reported and not is_requeued)
@@ -151,7 +164,10 @@ class Handover:
 
 
 def _got_stop_signal(death: ProcessDied) -> bool:
-    """Return whether SIGTERM has ended a child, and reaches the worker too."""
+    """Return whether a child died of a SIGTERM that also stops the worker, as in a deploy.
+
+    The signal may reach the worker a little later than the child, so this waits for it briefly.
+    """
     # Billiard's error has the exit code only in its message.
     if "SIGTERM" not in str(death):
         return False

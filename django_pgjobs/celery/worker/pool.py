@@ -1,6 +1,16 @@
 """The pool whose slots are those of Celery's pool. See ``worker.pools.pool.Pool``.
 
 A job becomes a message only when a slot is free. Until then it waits here, and can be requeued.
+
+A claimed job goes through these steps:
+
+- ``submit`` adds it to the waiting attempts.
+- ``deliver`` passes its message to Celery's consumer, under a *delivery tag* that names the job
+  and its fencing token. From then on a ``Handover`` tracks it.
+- Celery calls its pool's ``apply_async``, which is replaced here to run our code around the task.
+- ``_end`` passes the outcome to our worker, and frees the slot.
+
+A task with a *custom strategy*, as in celery-batches, may *collect* messages to run them later.
 """
 
 from __future__ import annotations
@@ -77,7 +87,8 @@ class CeleryPool:
         #: When an attempt was last submitted or delivered.
         self._moved_at = 0.0
         self._rate_lines = defaultdict[str, RateLine](RateLine)
-        # One connection for the whole process, which may have a thousand greenlets.
+        # Records the starts of tasks. One thread does it, so that the whole process needs only one
+        # connection, although it may have a thousand greenlets.
         self._starter = ThreadPoolExecutor(1, "pgjobs-starter", keep_connections)
         self._apply = consumer.pool.apply_async
         consumer.pool.apply_async = self._apply_async
@@ -122,6 +133,8 @@ class CeleryPool:
     def interrupt(self, attempt: Attempt) -> None:
         """Kill a task that is cancelled, or that another worker may be running by now."""
         handover = self._delivered.get(_delivery_tag(attempt))
+        # Spare a task without acks_late whose lease is lost, because no other worker runs it
+        # again.
         if handover and not (attempt.is_lost and attempt.acknowledges_early):
             handover.kill(
                 self._consumer.pool, self._dependencies.settings.timeout_grace.total_seconds()
@@ -164,6 +177,7 @@ class CeleryPool:
             return True
         definition = attempt.definition = self._dependencies.registry.get(attempt.job.job_name)
         task = self._consumer.app.tasks[definition.name]
+        # The arguments are encrypted, so keep them out of this process's error reports.
         if MARK in attempt.job.payload:
             protect_process()
         try:
@@ -195,12 +209,15 @@ class CeleryPool:
         now = datetime.now(UTC)
         envelope, body = open_message(task.app, context, context.queue, **context.arguments)
         headers = envelope["headers"]
-        # Celery unpacks these only after it has taken a slot, where an error stops its worker.
+        # Unpack the limits here, so that a malformed header fails only this job. Celery unpacks
+        # them after it has taken a slot, where an error stops its worker.
         hard_limit, soft_limit = headers.get("timelimit") or (None, None)
         headers["timelimit"] = [hard_limit, soft_limit]
         if (time_in(headers, "eta") or now) > now:
             # The job is due, but Celery would hold it back.
             headers["eta"] = None
+        # Celery would drop a task that is revoked or has expired. If an operator has redriven the
+        # job, make Celery forget both.
         is_dropped = (
             internals.is_revoked(headers["id"]) or (time_in(headers, "expires") or now) < now
         )
@@ -253,6 +270,7 @@ class CeleryPool:
         self._free_slot(handover.attempt)
 
     def _end(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
+        """Stop tracking an attempt, pass its outcome to our worker, and let the next one in."""
         with self._lock:
             handover = self._delivered.pop(tag := _delivery_tag(attempt), None)
             self._collected.discard(tag)
@@ -263,6 +281,7 @@ class CeleryPool:
         self.wake()
 
     def _start(self, run: TaskRun, *, is_dry_run: bool = False) -> TaskState:
+        """Call ``run.start`` in the thread that has the connection for it, and wait."""
         return self._starter.submit(run.start, is_dry_run=is_dry_run).result()
 
     # Called by Celery.
@@ -276,6 +295,7 @@ class CeleryPool:
             handover.fail(revocation(has_expired=expired), is_reported=True)
 
     def _apply_async(self, target: Any, args: Any = (), kwargs: Any = None, **options: Any) -> Any:
+        """Replace ``apply_async`` of Celery's pool, to run each job in an ``Assignment``."""
         if not (tag := internals.delivery_tag_in(args)).startswith(_TAG_PREFIX):
             return self._apply(target, args, kwargs, **options)
         handover = self._delivered.get(tag)
@@ -283,6 +303,7 @@ class CeleryPool:
         if handover is None or not handover.attempt.advance(Phase.RUNNING):
             # The job was requeued. Only an empty task gives Celery back the slot it has taken.
             return self._apply(noop, callback=noop)
+        # Leave out the payload, because Celery's own arguments already carry the message.
         job = replace(handover.attempt.job, payload="")
         assignment = Assignment(
             job,

@@ -1,8 +1,12 @@
 """Let tasks wait for their ``rate_limit`` in their queue, without losing their order.
 
 Celery would keep them in memory, where each would take a slot and seem to be running. So the
-worker postpones a task until its turn, and remembers only its position. Any worker may claim it
-then, so a position is dropped once a task that was due later has arrived first.
+worker *postpones* a task: it requeues the job with a delay that ends at the task's turn. It
+remembers only the task's *position* in a *line*, which is a list in this process's memory, and has
+nothing to do with gates.
+
+Any worker may claim a postponed task, so it may never come back to this one. Its position is
+therefore dropped once a task that was due later has come back first.
 """
 
 from __future__ import annotations
@@ -31,6 +35,8 @@ _PENDING_WITHIN: Final = 5.0
 
 @dataclass(slots=True, order=True)
 class _Position:
+    """A task's entry in the line. ``due_at`` is when it should be claimed again."""
+
     number: int
     job_id: JobId = field(compare=False)
     database: str = field(compare=False)
@@ -38,6 +44,7 @@ class _Position:
 
 
 def _find_finished(database: str, ids: Sequence[JobId]) -> set[JobId]:
+    """Return those of the jobs that have finished or been deleted."""
     try:
         with clean_connection(database) as connection:
             return set(ids).difference(list_unfinished_jobs(connection, ids))
@@ -74,6 +81,8 @@ class RateLine:
         may_overtake = self._may_overtake(job, now)
         position = self._by_job.get(job.id) or self._join(job, database, now)
         ahead = self._find_ahead(position, now)
+        # Let the task through if the limit allows a start soon, and it needn't wait for another
+        # task.
         if wait <= MAX_PREFETCH_WAIT and (ahead is None or may_overtake or self._is_shared(now)):
             self._remove(position)
             return 0.0
@@ -88,16 +97,21 @@ class RateLine:
         return now - min(self._gained_at, self._lost_at) < _LONGEST_DELAY
 
     def _may_overtake(self, job: ClaimedJob, now: float) -> bool:
+        """Return whether a task may start before those that are ahead of it in the line."""
         if position := self._by_job.get(job.id):
             # Only an operator makes a task come back early.
             return now < position.due_at - MAX_PREFETCH_WAIT
-        # The task has waited at another worker, which may be running one of this line's tasks.
+        # A task that was claimed before, and is older than our newest, has already waited at
+        # another worker. That worker may be running one of this line's tasks in exchange.
         return job.claims > 1 and job.id < self._newest_id
 
     def _join(self, job: ClaimedJob, database: str, now: float) -> _Position:
+        """Add a task that has no position to the end of the line, and return its position."""
         self._drop_finished()
         if job.claims > 1:
             self._gained_at = now
+        # Count it as due a little before it became pending. Tasks ahead of it that have only just
+        # become due may not be pending yet, and must not lose their positions to it.
         due_at = now - job.waited_ms / 1000 - _PENDING_WITHIN
         position = _Position(next(self._numbers), job.id, database, due_at)
         self._positions.append(position)

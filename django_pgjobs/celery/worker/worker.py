@@ -1,4 +1,9 @@
-"""Our worker inside Celery's: it serves the queues that Celery consumes, with Celery's pool."""
+"""Our worker inside Celery's: it serves the queues that Celery consumes, with Celery's pool.
+
+It has two pools. Celery's pool takes the place of our process pool, and runs all tasks. One thread
+runs the *settle* jobs, which tell Celery of tasks that ended without its knowledge (see
+running/settling.py). There is one *database worker* for each shard that it serves.
+"""
 
 from __future__ import annotations
 
@@ -118,6 +123,7 @@ class CeleryWorker(Worker):
             self._serve_queues()
 
     def _serve_queues(self) -> None:
+        """Make every shard's claims use the queues that Celery consumes now."""
         self._has_new_queues = False
         queues = sorted(self.pool.receivers) if self._is_sorted else self.pool.receivers
         for database_worker in self._database_workers:
@@ -136,6 +142,7 @@ class CeleryWorker(Worker):
         return PoolGroup({THREADS: threads, PROCESSES: self.pool}, watch, self.pool.force_stop)
 
     def _free_slot(self, attempt: Attempt) -> None:
+        """Free the slot of an attempt that is still in flight, so that another can be claimed."""
         for settings, database_worker in zip(self.served, self._database_workers, strict=True):
             if settings.database == attempt.context.database:
                 database_worker.in_flight.free_slots([attempt])
