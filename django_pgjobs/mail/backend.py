@@ -1,4 +1,8 @@
-"""The email backend, which decides what to enqueue and what to send at once."""
+"""The email backend, which decides what to enqueue and what to send at once.
+
+The *real backend* is the one that delivers, such as Django's SMTP backend. *Bulk mail*, such as a
+newsletter, has its own job name, so that it doesn't hold up other mail.
+"""
 
 from __future__ import annotations
 
@@ -94,7 +98,9 @@ class EmailBackend(BaseEmailBackend):
         return count
 
     def _enqueue(self, messages: list[EmailMessage], backend: Any) -> int:
+        """Enqueue a job for each message. Return their number, or 0 after a silenced error."""
         try:
+            # Give ordinary mail a higher priority if it would otherwise wait behind bulk mail.
             outranks_bulk = may_need_priority() and self._query(_may_follow_bulk_mail)
             jobs = [
                 self._prepare(message, backend, len(messages), outranks_bulk=outranks_bulk)
@@ -130,7 +136,8 @@ class EmailBackend(BaseEmailBackend):
         try:
             return call()
         except SynchronousOnlyOperation:
-            # Django's own backends work in an event loop, where there is no transaction.
+            # The caller is in an event loop, where Django forbids queries but its own email
+            # backends work. There is no transaction to join there, so query from another thread.
             with ThreadPoolExecutor(1) as executor:
                 future = executor.submit(copy_context().run, call)
                 executor.submit(connections.close_all)
@@ -139,6 +146,7 @@ class EmailBackend(BaseEmailBackend):
     def _prepare(
         self, message: EmailMessage, backend: Any, count: int, *, outranks_bulk: bool
     ) -> PreparedJob:
+        """Render a message and return its job. ``count`` is how many are sent with one call."""
         is_bulk, options = choose_options(
             message, is_one_of_many=count > _BULK_THRESHOLD, outranks_bulk=outranks_bulk
         )
@@ -167,14 +175,17 @@ class EmailBackend(BaseEmailBackend):
 
 
 def _databases_to_protect() -> list[str]:
+    """Return the databases on which to wrap a query in ``atomic()``, to contain its error."""
     conf = get_settings()
     # On shards, never open a transaction: the enqueue would refuse mail for any other shard.
     return list_transactions() if conf.shards else [conf.database]
 
 
 def _may_follow_bulk_mail() -> bool:
+    """Return whether bulk mail may be ahead of a new message."""
     conf = get_settings()
-    # A message's shard isn't known yet, and asking all of them would fail while any is down.
+    # With shards, assume so. A message's shard isn't known yet, and asking all of them would fail
+    # while any is down.
     return bool(conf.shards) or has_bulk_mail(conf.database)
 
 
@@ -183,7 +194,8 @@ def _render(message: Any, backend: Any) -> Any:
     if not isinstance(backend, smtp.EmailBackend):
         with suppress(TypeError, KeyError, AttributeError):
             return message.message()
-        # An API backend also accepts lazy text, numeric headers and a body of None.
+        # Django couldn't render it, but an API backend also accepts lazy text, numeric headers and
+        # a body of None. So render a copy in which those are plain strings.
         plain = copy(message)
         stored = StoredMessage(serialize(message, b""))
         plain.extra_headers = {name: str(value) for name, value in message.extra_headers.items()}

@@ -1,4 +1,11 @@
-"""The job that hands a queued email to the project's real backend."""
+"""The job that hands a queued email to the project's real backend.
+
+The job saves in its *cursor* (``context.save_cursor``) which recipients have the message, so that
+a retry sends them no duplicate. A ``Session`` tracks one attempt's use of the connection. A send
+is *unanswered* if the provider got the message but didn't confirm it.
+
+The backend is Django's SMTP backend, or one that calls a provider's API, as in Anymail.
+"""
 
 from __future__ import annotations
 
@@ -126,8 +133,10 @@ def send_email(
         except Exception as error:
             # Throttling, a full mailbox, a refused sender or a domain that hangs is no outage.
             if isinstance(error, MessageRejected) or is_refusal(error) or session.is_server_up:
+                # Blame this one message, so that the circuit breaker doesn't count the error.
                 blame(error, Fault.EVENT)
             raise
+    # Delete the content from the job's arguments, unless the job has been claimed again.
     row = ActiveJob.objects.using(context.database).filter(id=context.id, claims=context.claims)
     row.update(payload=Func("payload", template="%(expressions)s - 'content'"))
     if not is_sent:
@@ -141,6 +150,7 @@ send_bulk_email: Final = _email_job(
 
 
 def _share_connection(context: JobContext, session: Session, recipients: int) -> None:
+    """Reuse an idle SMTP connection, without exceeding a concurrency limit across workers."""
     # Both kinds of mail use the same connections, so the limits of both count.
     limit_names = [limit.name for limit in read_limits("limits", "bulk_limits")]
     is_shared = shares_concurrency(context, limit_names)
@@ -151,7 +161,10 @@ def _share_connection(context: JobContext, session: Session, recipients: int) ->
 
 
 def _deliver(context: JobContext, content: str, session: Session) -> bool:
-    """Return True if the message was accepted, or False if the backend skipped it."""
+    """Send the message, and save who has it. Raise if it has to be retried, or is rejected.
+
+    Return True if the message was accepted, or False if the backend skipped it.
+    """
     message = StoredMessage(content)
     backend = session.backend
     error: Exception | None = None
@@ -167,7 +180,8 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
         except Exception as caught:
             error = caught
     finally:
-        # Even a timeout or a shutdown must not lose what the provider has accepted.
+        # Save which recipients have the message. Even a timeout or a shutdown must not lose what
+        # the provider has accepted.
         session.end()
         accepted, refused = _read_statuses(message, backend)
         is_sent = not refused and bool(session.is_accepted or accepted or count != 0)
@@ -176,7 +190,8 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
     if refused:
         text = f"The provider refused these recipients: {refused}"
         _reject(text, scope_of_statuses(refused.values()), error)
-    # A server may close a connection while it is idle, or take no more messages on it.
+    # If a reused connection has failed, try again on a new one. A server may close a connection
+    # while it is idle, or take no more messages on it.
     is_stale = isinstance(error, smtplib.SMTPServerDisconnected | smtplib.SMTPSenderRefused)
     if error and is_sent:
         logger.error("An email was sent, but then its backend raised an error.", exc_info=error)
@@ -185,7 +200,8 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
         return _deliver(context, content, session)
     elif error:
         _fail(context, error, may_be_sent=session.is_unanswered or _is_unanswered(message, error))
-    # Anymail returns 0 after AnymailCancelSend, and a blacklist leaves no recipient.
+    # Sending nothing is an error unless it was on purpose: Anymail returns 0 after
+    # AnymailCancelSend, and a blacklist leaves no recipient.
     elif (
         not is_sent and message.recipients() and "anymail." not in backend.send_messages.__module__
     ):
@@ -194,6 +210,7 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
 
 
 def _open(session: Session, message: StoredMessage) -> None:
+    """Connect the backend, and make it skip the recipients that already have the message."""
     session.backend.open()
     if isinstance(client := getattr(session.backend, "connection", None), smtplib.SMTP):
         session.watch(client)
@@ -253,13 +270,16 @@ def _reject(text: str, scope: Scope, cause: Exception | None) -> NoReturn:
 
 
 def _count_unanswered(context: JobContext) -> int:
+    """Return how many earlier attempts of this job ended with ``Unanswered``."""
     attempts = JobAttempt.objects.using(context.database).filter(job_id=context.id)
+    # Limit the query to the history partitions that can have this job's attempts.
     if since := read_lifetimes(connections[context.database], [JobId(context.id)])["since"]:
         attempts = attempts.filter(finished_at__gte=since)
     return attempts.filter(error_class__endswith=".Unanswered").count()
 
 
 def _is_permanent(error: Exception) -> bool:
+    """Return whether the error rejects the message itself, so that a retry can't help."""
     # Gmail reports its daily sending limit as 550 5.4.5.
     if isinstance(error, smtplib.SMTPSenderRefused | smtplib.SMTPDataError):
         return error.smtp_code in _PERMANENT_SMTP and "5.4.5 " not in str(error.smtp_error)

@@ -3,6 +3,12 @@
 SMTP backends send the result of ``message()``, which a subclass may override, and API backends
 read the attributes. So both are stored. An attribute refers to the MIME data where that has its
 content, so that an attachment takes up room only once.
+
+An attribute that isn't plain data, such as a request, is *dropped*: only its name is stored. If
+the backend then reads it, ``StoredMessage`` decides whether the email can still go out. A message
+is *custom* if its class overrides ``message()``, for example to sign or encrypt it.
+
+The stored text is base64 of the compressed data: one line of JSON, and then the MIME data.
 """
 
 from __future__ import annotations
@@ -135,6 +141,7 @@ class StoredMessage(EmailMultiAlternatives):
     def __getattr__(self, name: str) -> Any:
         if name not in vars(self).get("_dropped", ()):
             raise AttributeError(f"The queued email has no attribute {name!r}.")
+        # Once Anymail has the provider's answer, a missing attribute can't change the email.
         is_answered = getattr(vars(self).get("anymail_status"), "status", None)
         if not is_answered and name not in self._missed:
             # An AttributeError would let the backend use a default, and send a different message.
@@ -195,6 +202,8 @@ class StoredMessage(EmailMultiAlternatives):
         stored = _parse(self._mime, is_legacy=django.VERSION < (6, 0), **options)
         if not self._has_changed(*_RENDERED):
             return stored
+        # The backend has changed an attribute. Render again, and find out whether only headers
+        # have changed, or the content has been rewritten too.
         changed = super().message(**options)
         is_rewritten = self._has_changed(*{*_RENDERED} - {*_HEADERS, "bcc", "extra_headers"})
         # A subclass may have rendered another subject to hide the real one. A backend that edits
@@ -205,13 +214,16 @@ class StoredMessage(EmailMultiAlternatives):
             and rendered_subject != str(self._original["subject"]).split()
         )
         is_rewritten |= reveals_subject
-        # Rendering again would lose what a subclass's message() did, such as encryption.
+        # If only headers have changed, copy them into the stored rendering. The new rendering
+        # would lose what a subclass's message() did, such as encryption.
         if self._is_custom is not False and not is_rewritten:
             for name in self.changed_headers():
                 del stored[name]
                 if name in changed:
                     stored[name] = changed[name]
             return stored
+        # Use the new rendering. For a custom message, that is safe only if its subclass added
+        # nothing but headers, which are then carried over.
         if self._is_custom:
             if reveals_subject or not self._has_plain_content(**options):
                 raise InvalidPayload("The backend changed content that a subclass had rendered.")
@@ -303,6 +315,7 @@ def _encode(value: Any, mime: bytes) -> Any:
 
 
 def _encode_object(value: Any, mime: bytes) -> Any:
+    """Encode lazy text, a header, an attached message or a type in ``_PARSERS``, or raise."""
     match value:
         case Promise() | Header() | Address():
             return str(value)
@@ -323,7 +336,8 @@ def _encode_bytes(data: bytes, mime: bytes) -> list[Any]:
         return ["slice", start, start + len(data)]
     if (start := mime.find(encoded := encodebytes(data))) >= 0:
         return ["bytes", ["slice", start, start + len(encoded)]]
-    # The headers of a MIME part may be rendered differently each time.
+    # The data may be a MIME part, whose headers can be rendered differently each time. Store its
+    # headers, and refer to the MIME data for its body.
     head, blank, body = data.partition(b"\n\n")
     if body and body in mime:
         return ["joined", ["bytes", b64encode(head + blank).decode()], _encode_bytes(body, mime)]
@@ -331,6 +345,7 @@ def _encode_bytes(data: bytes, mime: bytes) -> list[Any]:
 
 
 def _decode(value: Any, mime: bytes) -> Any:
+    """Reverse ``_encode``."""
     if not isinstance(value, list):
         return value
     kind, *items = (_decode(element, mime) for element in value)

@@ -1,4 +1,8 @@
-"""What a worker does for mail when it claims a newsletter. See ``worker/stages/``."""
+"""What a worker does for mail when it claims a newsletter. See ``worker/stages/``.
+
+A *stage* is a feature's step in a worker's handling of each claim. Bulk mail, such as a
+newsletter, has its own job name.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +24,7 @@ class MailStages(IntegrationStages):
         has_limits = (get_settings().email_options or {}).get("limits")
         if not (claim.has_one_thread and has_limits):
             return
+        # Take one bulk job for each tenant.
         newsletters = {
             job.tenant_id: job.id for job in claim.jobs if job.job_name == BULK_EMAIL_JOB
         }
