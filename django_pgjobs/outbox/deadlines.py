@@ -1,6 +1,9 @@
 """Wall-clock deadlines for sending events, so that a chunk ends before its job's timeout.
 
 The timeout of a client library limits each read or each try, but not their sum, nor a DNS lookup.
+
+One handler call sends a chunk of events, each of which is a job. A *target* is the system that
+receives them. An event's *outcome* here is None if the target has accepted it, or else the error.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""HTTP requests to untrusted URLs: with a wall-clock deadline, and only to public IP addresses."""
+"""HTTP requests to untrusted URLs: with a wall-clock deadline, and only to public IP addresses.
+
+Each request runs in its own thread. At the deadline, the caller shuts down the request's socket,
+which ends any blocked read. The subclasses of urllib3's connections and pools exist to give that
+socket to the ``Request``, and the ``_Public`` ones also check the address that it is connected to.
+"""
 
 from __future__ import annotations
 
@@ -91,6 +96,7 @@ class Request:
             self._socket = connected
 
     def _run(self, url: str, body: bytes, headers: Mapping[str, str]) -> None:
+        """Send the request and store its outcome. This runs in the request's own thread."""
         _request.set(self)
         try:
             self._outcome = response = self._pools.request(
@@ -135,6 +141,8 @@ def _reject_private(connected: socket.socket) -> socket.socket:
 
 
 class _Connection(HTTPConnection):
+    """A connection that gives its socket to the current ``Request`` before it sends."""
+
     def request(self, *args: Any, **kwargs: Any) -> None:
         if self.sock is None:
             self.connect()
@@ -143,6 +151,7 @@ class _Connection(HTTPConnection):
         super().request(*args, **kwargs)
 
     def _vet(self, connected: Any) -> Any:
+        """Return the socket if a request may be sent on it. A subclass may raise instead."""
         return connected
 
 

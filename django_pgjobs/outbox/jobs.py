@@ -1,4 +1,9 @@
-"""The jobs that deliver events to their targets, in chunks."""
+"""The jobs that deliver events to their targets, in chunks.
+
+A *target* is a system that receives events, from ``PGJOBS["OUTBOX"]``. To *blame* an error records
+its cause as a ``Fault``, which decides whether it counts against the target's circuit breaker. The
+first blame of an error stays.
+"""
 
 from __future__ import annotations
 
@@ -35,9 +40,13 @@ HAS_UID: Final = "has_uid"
 
 
 class _HostBreaker(Breaker):
+    """A circuit breaker with a separate state for each target and host."""
+
     def _is_customer(self, name: str) -> bool:
+        """Return whether a breaker's name stands for a customer's host, not the site's own."""
         # The name may be another breaker's, or the breaker's target may have been removed.
         with suppress(ValueError, ImproperlyConfigured):
+            # The name is "outbox/" followed by the target and the host, as JSON values.
             target, host = json.loads(name.replace("outbox/", "[", 1) + "]")
             return get_target(target)._is_customer(host)  # noqa: SLF001
         return False
@@ -144,6 +153,7 @@ def _event_of(target: Target | AsyncTarget, queued: ChunkedJob) -> Event:
 
 
 def _record(jobs: Sequence[ChunkedJob], errors: Sequence[BaseException | None]) -> None:
+    """End each event's job with its result: None for success, or an error."""
     for member, error in zip(jobs, errors, strict=True):
         if error is None:
             member.complete()

@@ -1,4 +1,8 @@
-"""The outbox target for Apache Kafka, using aiokafka."""
+"""The outbox target for Apache Kafka, using aiokafka.
+
+A *producer* here is Kafka's client. To *blame* an error on an event or a topic records that the
+cluster itself works, so that the error doesn't count against the target's circuit breaker.
+"""
 
 from __future__ import annotations
 

@@ -107,7 +107,9 @@ def new_event(
 
 
 def _with_digest(event: PreparedJob, digest: str) -> PreparedJob:
-    # Not through using(meta=...): only jobs with equal values there share a chunk.
+    """Add the hash of the event's URL, which names that URL's circuit breaker, to the meta."""
+    # Set it directly. With using(meta=...), events for different URLs couldn't share a chunk,
+    # because only jobs with equal values there do.
     meta = parse_meta(event.row.meta) | {URL_DIGEST: digest}
     return replace(event, row=replace(event.row, meta=encode(meta)))
 

@@ -78,9 +78,11 @@ class _Target(ABC):
         return None if self.address and host == self.host_of(self.address) else host
 
     def _is_customer(self, host: str | None) -> bool:
+        """Return whether a host belongs to a customer, so that its failures send no alerts."""
         return False
 
     def _url_digest(self, address: str) -> str | None:
+        """Return the hash that names an address's own circuit breaker, or None if it has none."""
         return None
 
 
@@ -166,6 +168,7 @@ def get_target(name: str) -> Target | AsyncTarget:
 
 
 def _make(name: str, configured: Mapping[str, Any]) -> Target | AsyncTarget:
+    """Create a target from its settings. Options that all targets share become attributes."""
     where = f"PGJOBS['OUTBOX'][{name!r}]"
     if not isinstance(configured, Mapping) or not isinstance(configured.get("BACKEND"), str):
         raise ImproperlyConfigured(f"{where} must be a dict whose BACKEND is a dotted path.")
