@@ -28,6 +28,7 @@ _DATES: Final = tuple(
     re.compile(rf"(?:(?P<weekday>{'|'.join(_WEEKDAYS)})[a-z]*\.?,? )?{pattern}(?!\d)", re.I)
     for pattern in (
         r"(?P<year>\d{4})[-/.](?P<month>\d\d?)[-/.](?P<day>\d\d?)",
+        # 20270228. No letter may follow, except the T before a time.
         r"(?P<year>\d{4})(?P<month>\d\d)(?P<day>\d\d)(?! ?[a-su-z])",
         r"(?P<day>\d\d?)\. ?(?P<month>\d\d?)\. ?(?P<year>\d{4})",
         r"(?P<day>\d\d?)(?:st|nd|rd|th|\.)?[ -](?P<month>[a-z]{3,9})\.?,?[ -](?P<year>\d{4})",
@@ -44,6 +45,8 @@ _BEFORE_TIME: Final = re.compile(r"^(?:,? at |,? |[T_])", re.I)
 _OFFSET: Final = re.compile(
     r"(?:utc|gmt)? ?([+-])([01]?\d|2[0-3])(?::?([0-5]\d)(?::([0-5]\d))?)?", re.I
 )
+#: The groups are a prefix for the future, a prefix for the past, the duration, a suffix for the
+#: past, and a suffix for the future.
 _RELATIVE: Final = re.compile(r"(?:(in |\+|now ?\+ ?)|(-|now ?- ?))?(.+?)(?:( ago)|( from now))?")
 
 _NO_DATE: Final = gettext_noop("%(value)s is not a date such as 2027-02-28.")
@@ -77,7 +80,7 @@ def parse_datetime(
         text = value.isoformat() if isinstance(value, date) else clean_text(value)
         day, rest = _split_date(text, now.astimezone(zone).date(), value)
         if day is None:
-            return now.astimezone(UTC) + _read_distance(text.lower(), direction, value)
+            return now.astimezone(UTC) + _read_relative_time(text.lower(), direction, value)
         if not rest:
             # Where a clock change skips or repeats midnight, fold 0 is still the day's start.
             return datetime.combine(day, time(), zone).astimezone(UTC).astimezone(zone)
@@ -90,7 +93,7 @@ def parse_datetime(
 def parse_absolute_time(value: str, zone: tzinfo) -> date | datetime:
     """Read a date or a time as ``parse_datetime`` does, unless it depends on today's date.
 
-    A time without a zone stays naive. ``zone`` only explains an abbreviation such as CET.
+    A time without a zone stays naive. ``zone`` is only used to resolve an abbreviation like CET.
     """
     day, rest = _split_date(clean_text(value), None, value)
     if day is None:
@@ -225,6 +228,8 @@ def _localize(wall: datetime, zone: tzinfo, suffix: str, value: object) -> datet
     # In "+01:00[Europe/Berlin]" and "+0100 CET", the offset says it all.
     if offset := _read_offset(re.sub(r"(?<=\d)(?: ?[\[(].+[\])]| [A-Z]{3,5})$", "", suffix)):
         return wall.replace(tzinfo=offset)
+    # Try both readings of the local time. Their offsets differ only when the clocks change, and
+    # then an abbreviation such as CEST can choose between them.
     first, second = (wall.replace(tzinfo=zone, fold=fold) for fold in (0, 1))
     named = [candidate for candidate in (first, second) if candidate.tzname() == suffix.upper()]
     if suffix and not named:
@@ -248,7 +253,7 @@ def _localize(wall: datetime, zone: tzinfo, suffix: str, value: object) -> datet
     return named[0] if named else first
 
 
-def _read_distance(text: str, direction: str | None, value: object) -> timedelta:
+def _read_relative_time(text: str, direction: str | None, value: object) -> timedelta:
     """Return how far after now a relative time is."""
     if text == "now":
         return timedelta(0)
@@ -261,6 +266,7 @@ def _read_distance(text: str, direction: str | None, value: object) -> timedelta
     # A number alone could be seconds, a year or a Unix time.
     if match is None or not re.match(r"(?:an? |pt?\d|[\d.,_]+ ?[a-z]|\d+:\d)", match[3]):
         raise ParseError(_NO_DATETIME, value)
+    # Groups 1 and 5 are words like "in" and "from now". Groups 2 and 4 are "-" and "ago".
     is_future = bool(match[1] or match[5])
     is_past = bool(match[2] or match[4])
     distance = parse_duration(match[3])

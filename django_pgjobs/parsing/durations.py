@@ -33,7 +33,8 @@ _UNITS: Final = {
     for name in names.split()
 }
 
-#: From 2020 to 2065. As a delay, this would be 50 years or more.
+#: The range of numbers that look like a Unix time, from 2020 to 2065. As a delay, such a number
+#: would be 50 years or more.
 UNIX_TIMES: Final = (1_600_000_000, 3_000_000_000)
 
 _PART: Final = re.compile(rf"({NUMBER}|an?(?= )) ?([^\W\d_]+)(?:\.(?!\d))?,? ?(?:and |und )?")
@@ -101,6 +102,10 @@ def convert_durations(options: object, *names: str) -> list[str]:
 
 
 def _read_seconds(text: str, value: object) -> Decimal:
+    """Return the seconds in lowercase text. ``value`` is the original input, for errors.
+
+    The text is a clock form such as ``1:30:00``, a number, ISO 8601, or numbers with units.
+    """
     if clock := _CLOCK.fullmatch(text):
         days, minus, *parts = clock.groups("0")
         # As in str(timedelta), the sign of the days does not apply to the rest.
@@ -114,7 +119,8 @@ def _read_seconds(text: str, value: object) -> Decimal:
     seconds = Decimal(0)
     position = 0
     while (part := _PART.match(text, position)) and part[2] in _UNITS:
-        # Nobody means a fraction by 1.000 ms.
+        # Reject "1,000" as ambiguous. For units below a second, reject "1.000" too, because nobody
+        # means a fraction by 1.000 ms.
         marks = ".," if _UNITS[part[2]] < 1 else ","
         number = 1 if part[1].isalpha() else parse_decimal(part[1], marks=marks)
         seconds += number * _UNITS[part[2]]
@@ -132,6 +138,7 @@ def _add_up(numbers: list[str], units: str) -> Decimal:
 
 
 def _find_cause(text: str) -> str:
+    """Return the error message that best explains why text is not a duration."""
     if re.search(r"(?<![\d:])\d+:\d\d?(?![\d:])", text):
         return gettext_noop(
             "%(value)s is ambiguous: it can be hours and minutes, or minutes and seconds. "

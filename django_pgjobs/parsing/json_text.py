@@ -50,6 +50,10 @@ def parse_json(text: str, *, parse_float: Callable[[str], Any] | None = None) ->
 
 
 def _repair(token: re.Match[str]) -> str:
+    """Return the JSON for a token: a string in double quotes, a literal, or a space.
+
+    The space replaces a trailing comma or a no-break space.
+    """
     if token.lastgroup is None:
         return _WORDS.get(token[0], " ")
     if token.lastgroup == "json":

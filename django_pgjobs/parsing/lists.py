@@ -15,7 +15,8 @@ _ID_LIMIT: Final = 2**63
 
 _LABEL: Final = re.compile(r"\b(?:jobs?[ _-]?)?(?:ids?|pk|jobs?)\s*[:=]?\s*(?=#?\s*\d)|#\s*", re.I)
 
-#: ``1,317``. In ``101,102`` the numbers are equally long, as neighboring ids are.
+#: One id with thousands separators, such as ``1,317``. ``101,102`` doesn't match: its numbers are
+#: equally long, so they are more likely two neighboring ids.
 _THOUSANDS: Final = re.compile(r"[1-9]\d?(?:,\d{3})+")
 
 

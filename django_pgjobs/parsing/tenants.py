@@ -1,4 +1,9 @@
-"""Tenant ids, from the UUIDs, model instances and strings by which projects identify tenants."""
+"""Tenant ids, from the UUIDs, model instances and strings by which projects identify tenants.
+
+A tenant's *key* is the value by which the project knows it. Its *id* is the number that jobs
+store. An integer key is its own id. A UUID or a string is hashed, which can't be reversed, so the
+key is also stored as text (the *stored key*) for code that asks for a job's tenant.
+"""
 
 from __future__ import annotations
 
@@ -88,7 +93,11 @@ def tenant_of_text(text: str) -> HashedTenant:
 
 
 def _is_only_text(text: str) -> bool:
-    """Return False for text such as "7", whose tenant under ``tenant_by`` depends on a type."""
+    """Return whether a string can be hashed without doubt about which tenant it means.
+
+    Text such as "7" can't: under ``tenant_by``, its tenant depends on whether the parameter is a
+    number or a string. The same goes for a UUID that isn't in its standard form.
+    """
     if re.fullmatch(UUID_TEXT, text):
         return True
     for kind in (int, UUID):
