@@ -122,7 +122,8 @@ def _as_request(job: object) -> JobRequest[...]:
     if is_task(job):
         return _TaskRequest(job)
     if hasattr(job, "apply_async") and hasattr(job, "run"):
-        # A Celery task. A signature has no run(), and is refused because it has arguments.
+        # A Celery task. A Celery signature has no run(), so it reaches the TypeError below: its
+        # arguments couldn't be matched.
         job = getattr(job, "name", job)
     if isinstance(job, str):
         return JobRequest(registry.get(job), EnqueueOptions())
@@ -143,7 +144,7 @@ def _bind(
             "out, or call run_jobs() and check what the task did."
         )
     is_django_task = isinstance(definition, DjangoTaskDefinition)
-    if is_django_task and _names_wrapper(request, args, kwargs):
+    if is_django_task and _uses_stored_form(request, args, kwargs):
         return dict(zip(WRAPPER, args, strict=False)) | kwargs
     try:
         definition.call_signature.bind_partial(*args, **kwargs)
@@ -156,15 +157,16 @@ def _bind(
     return dict(zip(definition.signature.parameters, args, strict=False)) | kwargs
 
 
-def _names_wrapper(
+def _uses_stored_form(
     request: JobRequest[...], args: tuple[Any, ...], kwargs: dict[str, Any]
 ) -> bool:
-    """Return whether a task's arguments are given as stored: ``args`` and ``kwargs``."""
+    """Return whether a Django task's arguments are given as stored: ``args`` and ``kwargs``."""
     if not args:
         return is_wrapped(kwargs)
     if isinstance(request, _TaskRequest) or len(args) > len(WRAPPER) or kwargs.keys() - {KWARGS}:
         return False
-    # After a task's path, the two may also be given by position. A matcher may stand for either.
+    # If the task is named by its dotted path, ``args`` and ``kwargs`` may be positional. Either
+    # may be a matcher such as mock.ANY, so rule out only the types that can't be ``args``.
     return not isinstance(args[0], str | int | float | dict | None)
 
 
@@ -181,6 +183,7 @@ def _list_stored_arguments(request: JobRequest[...]) -> list[dict[str, Any]]:
 
 
 def _is_enqueued(request: JobRequest[...], expected: Mapping[str, Any]) -> bool:
+    """Return whether an unfinished job has the request's options and the expected arguments."""
     converted = None
     if request.definition.schema is not None:
         # What an enqueue with exactly these arguments would store.
@@ -201,6 +204,7 @@ def _unfinished(request: JobRequest[...]) -> list[ActiveJob]:
     columns = {
         **{column.name: getattr(options, column.option) for column in COLUMNS if column.option},
         "scheduled_at": _instant(options.at, options.delay, F("created_at")),
+        # ``expires`` is either a datetime or a timedelta.
         "expires_at": _instant(expires, expires, F("scheduled_at")),
         "meta__tags__contains": list(options.tags) or None,
         "meta__data__contains": options.meta
@@ -226,6 +230,7 @@ def _read_all_shards(jobs: QuerySet[ActiveJob]) -> list[ActiveJob]:
 
 
 def _instant(at: object, delay: object, start: F) -> Any:
+    """Return the time to filter by: ``at``, the column ``start`` plus ``delay``, or None."""
     if isinstance(at, datetime):
         return aware(at)
     return start + delay if isinstance(delay, timedelta) else None

@@ -2,6 +2,10 @@
 
 No clock is changed. Any process that reads the rows afterward finds them due, while new rows still
 get the current time.
+
+A test may also *freeze* Python's clock with time-machine or freezegun, which our statements then
+follow. If it moves that clock and calls ``advance`` for the same duration, the time would pass
+twice. The ``stopwatch`` detects this *double counted* time, and the rows are moved forward again.
 """
 
 from __future__ import annotations
@@ -106,6 +110,7 @@ def count_time_once() -> None:
 
 
 def _make_younger(duration: timedelta) -> None:
+    """Move timestamps forward again, by time that was counted twice."""
     for model in _AGING_MODELS:
         # These don't follow a frozen clock.
         if model not in {Breaker, OutcomeCount}:
@@ -113,6 +118,7 @@ def _make_younger(duration: timedelta) -> None:
 
 
 def _advance(passed: timedelta, double_counted: timedelta, schedule_ids: list[int]) -> None:
+    """Age the current shard's rows by ``passed``, and fire these schedules for that time."""
     for model in _AGING_MODELS:
         make_older(model.objects.all(), passed)
     if double_counted:
@@ -127,7 +133,11 @@ def _advance(passed: timedelta, double_counted: timedelta, schedule_ids: list[in
 
 
 def _drop_elapsed_uses() -> None:
-    """Open each rate limit after its declared period, without the margin for network latency."""
+    """Delete the recorded starts that are older than their rate limit's period.
+
+    In production they count a little longer, as a margin for network latency. A test that advances
+    by exactly one period expects the limit to have room again.
+    """
     if not LimitUse.objects.exists():
         return
     now = read_clock(CallersSession(get_settings().database).connection).now
@@ -201,9 +211,10 @@ def fire_schedules(
 
 @contextmanager
 def _backoffs_ahead(rows: QuerySet[CronSchedule], ahead: timedelta) -> Iterator[None]:
-    """Shift the jobs that wait out a default backoff by ``ahead`` for the duration of the block.
+    """In the block, move the times of these schedules' jobs in a default backoff by ``ahead``.
 
-    A scheduled time may cut such a backoff short, so both must be on the same clock.
+    The scheduler runs with a simulated time that is ``ahead`` of the real one. A scheduled time
+    may cut a default backoff short, so the two must be compared on the same clock.
     """
     may_hold_key = Q(job_name__in=rows.values("job_name"), idempotency_key__isnull=False)
     runs = ActiveJob.objects.filter(Q(pk__in=rows.values("last_job_id")) | may_hold_key)

@@ -63,6 +63,8 @@ class _Borrower(BaseDatabaseWrapper):
     def __init__(self, lender: BaseDatabaseWrapper) -> None:
         super().__init__(lender.settings_dict, lender.alias)
         self._lender = lender
+        # If the test has a transaction open, ours are emulated with savepoints. Otherwise they are
+        # real.
         self._is_nested = lender.in_atomic_block or not lender.get_autocommit()
         self._has_savepoint = False
         self.queries_log = _QueryLog(lender.queries_log)

@@ -46,6 +46,10 @@ def on_frozen_clock(sql: str, params: Mapping[str, Any]) -> tuple[str, Mapping[s
 
 
 def _with_clock_parameter(sql: str) -> str:
+    """Replace each reading of the server's clock with the parameter ``frozen_now``.
+
+    A call of ``pgjobs_next_of_group`` is first replaced with its body, which reads the clock too.
+    """
     inlined = _NEXT_OF_GROUP.sub(
         lambda call: f"LATERAL ({_read_next_of_group().replace('group_gate', call[1])})", sql
     )
@@ -54,6 +58,7 @@ def _with_clock_parameter(sql: str) -> str:
 
 @cache
 def _read_next_of_group() -> str:
+    """Return the latest body of the SQL function ``pgjobs_next_of_group`` in the migrations."""
     pattern = r"FUNCTION pgjobs_next_of_group\(group_gate text\).*?\$\$(.*?)\$\$"
     body: str = re.findall(pattern, "".join(read_migrations()), re.DOTALL)[-1]
     return body

@@ -1,4 +1,9 @@
-"""Replay a handler after each of its steps, and notice if the replay takes another path."""
+"""Replay a handler after each of its steps, and notice if the replay takes another path.
+
+This implements ``run_jobs(replay_steps=True)``. A *journal* is the object that runs and records
+the steps of one attempt. ``ReplayingJournal`` suspends the job when the handler goes on from a
+newly recorded step, and notes in a ``Stop`` where it was going. The replay must go there too.
+"""
 
 from __future__ import annotations
 
@@ -48,6 +53,7 @@ class ReplayingJournal(Journal):
         self.stop: Stop | None = None
         self.detour: str | None = None
         self._expected = expected
+        # The name of the step that this attempt has recorded last, if any.
         self._recorded: str | None = None
 
     def _note(self, step: Step) -> Step:
@@ -56,6 +62,7 @@ class ReplayingJournal(Journal):
         return super()._note(step)
 
     def _check_may_begin(self, step: Step) -> None:
+        """Before a new step or wait, suspend if it is a detour, or if a step was just recorded."""
         super()._check_may_begin(step)
         expected = self._expected
         self._expected = None
@@ -66,12 +73,14 @@ class ReplayingJournal(Journal):
             self._stop(self._recorded, step.name)
 
     def _settle(self, error: BaseException | None, suspension: BaseException | None) -> None:
+        """When the handler returns after recording a step, suspend it for one more replay."""
         super()._settle(error, suspension)
         is_cancelled = self._cancel_requested or has_seen_stop(self.context)
         if error is None and self._recorded is not None and not is_cancelled:
             self._stop(self._recorded, None)
 
     def _stop(self, after: str, before: str | None) -> NoReturn:
+        """Remember where the handler was, and suspend the job without a delay."""
         is_parallel = self._branches is not None and self._branches.is_concurrent
         self.stop = self.stop or Stop(after, before, is_parallel)
         self._has_paused_step = True

@@ -116,6 +116,7 @@ def _run(job_id: JobId, target_status: JobStatus) -> None:
 
 
 def _claim(job_id: JobId, worker_id: WorkerId) -> ClaimedJob:
+    """Claim exactly this job, by moving it to a queue and tenant of its own for the claim."""
     settings = get_settings()
     rows = ActiveJob.objects.filter(pk=job_id)
     (original,) = rows.values(*_ISOLATED)

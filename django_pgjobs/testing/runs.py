@@ -1,4 +1,9 @@
-"""Run enqueued jobs in a test, without a worker process."""
+"""Run enqueued jobs in a test, without a worker process.
+
+``run_jobs`` drives one ``InlineWorker`` for each shard: it claims an attempt, runs it in the
+calling thread, and records its outcome. A *journal* is the object that runs and records the steps
+of one attempt. ``last_step`` is the step after which to simulate a crash, if any.
+"""
 
 from __future__ import annotations
 
@@ -215,7 +220,11 @@ def _run_to_end(worker: InlineWorker, attempt: Attempt, last_step: str | None) -
 def _run_to_next_step(
     worker: InlineWorker, attempt: Attempt, last_step: str | None, stops: dict[int, Stop]
 ) -> list[JobRun]:
-    """Run an attempt for ``replay_steps``. ``stops`` has the jobs that await their replay."""
+    """Run an attempt for ``replay_steps``, and fail the test if a replay takes another path.
+
+    ``stops`` says, by job id, where each job that awaits its replay was suspended. An attempt that
+    is suspended for another replay returns no runs.
+    """
     __tracebackhide__ = True
     context = attempt.context
     expected = stops.pop(attempt.job.id, None)
@@ -237,6 +246,7 @@ def _run_to_next_step(
 def _run(
     worker: InlineWorker, attempt: Attempt, new_journal: Callable[[JobContext], Journal]
 ) -> list[JobRun]:
+    """Run an attempt and record its outcomes. Simulate a crash if it has reached ``last_step``."""
     attempt.context._new_journal = new_journal
     with _collect_errors() as errors:
         ended = worker.execute(attempt)
@@ -251,6 +261,7 @@ def _run(
 def _build_ended_run(
     attempt: Attempt, outcome: AttemptOutcome, errors: Mapping[int, BaseException]
 ) -> JobRun:
+    """Return the ``JobRun`` of an attempt whose handler has ended."""
     if attempt.is_lost:
         error = LeaseLost(
             f"Job {attempt.job.id} lost its lease: something ended its attempt while it ran.",
@@ -264,6 +275,7 @@ def _build_ended_run(
 
 
 def _crash(worker: InlineWorker, attempt: Attempt, point: str) -> list[JobRun]:
+    """Simulate a crash at ``point``: after the claim, or after the handler has run."""
     failures: dict[Attempt, BaseException | None] = {}
     if point == "handler":
         with _collect_errors() as errors:

@@ -39,7 +39,7 @@ class CallersSession(Session):
         with connections[alias].cursor():
             lent = connections[alias].connection
             keeps_state = get_shards()[alias].settings.keeps_state and is_direct(lent)
-            self._lent: Any = _LentConnection(lent, keeps_state=keeps_state)
+            self._lent: Any = _DjangoConnectionProxy(lent, keeps_state=keeps_state)
 
     @property
     def connection(self) -> psycopg.Connection[Any]:
@@ -76,7 +76,7 @@ class CallersSession(Session):
         raise error
 
 
-class _LentConnection:
+class _DjangoConnectionProxy:
     """Bypasses Django's cursors, so that a test that counts queries counts only the handlers'."""
 
     def __init__(self, connection: psycopg.Connection[Any], *, keeps_state: bool) -> None:
@@ -120,7 +120,8 @@ class _PreparingCursor(psycopg.ClientCursor[Any]):
         # Check every time. If the project has enabled psycopg's prepared statements, any rollback,
         # including a handler's, deallocates all of the session's statements.
         ((type_id, prepared),) = super().execute(_FIND_PREPARED, [name]).fetchall()
-        # PostgreSQL plans again for new tables, but fails if a migration test recreates a type.
+        # PostgreSQL plans again for new tables, but fails if a migration test recreates a type. So
+        # the statement includes the type's OID, and is prepared again when that changes.
         start = f"PREPARE {name} /* {type_id} */ AS "
         if not (prepared or "").startswith(start):
             if prepared:

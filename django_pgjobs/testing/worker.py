@@ -2,6 +2,13 @@
 
 It is the production worker with two changes: the claimer and finisher use the caller's connection,
 and so the test's transaction, and handlers run in the caller's thread.
+
+A *database worker* is the part of a worker that serves one database. Its *claimer* claims jobs,
+and its *finisher* records their outcomes. In production each has a thread. Here, ``take_step``
+runs one round of its loop.
+
+To *relay* is to do the heartbeat's work from inside a handler: store its progress, and check
+whether it has been cancelled.
 """
 
 from __future__ import annotations
@@ -204,6 +211,7 @@ class InlineWorker(Worker):
 
     @uninterruptible
     def _relay(self, attempt: Attempt, calls: Iterator[int]) -> None:
+        """Store progress and check for a cancellation, as far as the connection allows now."""
         call = next(calls)
         is_due = call < _RELAYS_IN_A_ROW or call % _RELAY_EVERY == 0
         # The handler's transaction may have failed, or its query may be running in a thread.
@@ -293,13 +301,17 @@ class InlineWorker(Worker):
             or self._session.count_blocked() < blocked
         ):
             return True
+        # Resume the jobs that have a new message, or that wait for a job or batch that has
+        # finished.
         resumers = (Resumer(listen=False), WaitSweeper(listen=False))
         reports = [resumer.run_once(connection, batch_size=_ALL) for resumer in resumers]
         if any(report.notes for report in reports):
             return True
+        # Unblock the jobs whose name is no longer paused.
         ended = PauseKeeper(listen=False).run_once(connection, batch_size=_ALL)
         if ended.touched or ended.notes:
             return True
+        # Last, let jobs through the circuit breakers that block any.
         if not list_holders(connection):
             return False
         report = BreakerKeeper(listen=False).run_once(connection, batch_size=_ALL)
@@ -326,6 +338,7 @@ class InlineWorker(Worker):
         return new_async_execution(self._capacity.loads[ASYNC], dependencies)
 
     def _execute(self, attempt: Attempt) -> None:
+        """Run an attempt in this thread, or in an event loop if its handler is async."""
         apply_script_prefix()
         if attempt.pool == ASYNC:
             self._async_redis_pools.activate()
