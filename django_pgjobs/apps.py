@@ -134,6 +134,8 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
     from .migrations._sql import created_names, make_tables  # noqa: PLC0415
 
     for alias in get_shards():
+        # Until _after_migrate(), add advice to the error if a project's migration uses our tables
+        # too early.
         if advise_on_error not in (wrappers := connections[alias].execute_wrappers):
             wrappers.insert(0, advise_on_error)
     if not router.allow_migrate(using, "django_pgjobs"):
@@ -217,6 +219,7 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
 
 
 def _number_new_shard(alias: str, verbosity: int) -> None:
+    """Store a shard's number in its database if it has none. The number is part of its job ids."""
     # This needs the app registry.
     from .store.shards.ids import FIRST_ID, number_shard, read_shard_number  # noqa: PLC0415
 
@@ -233,6 +236,7 @@ def _number_new_shard(alias: str, verbosity: int) -> None:
 
 
 def _warn_of_changed_meanings(alias: str, *, is_flush: bool) -> None:
+    """Print a warning for each stored key or override whose meaning the new code changes."""
     # This needs the app registry.
     from .observability.database.deploy_warnings import list_deploy_warnings  # noqa: PLC0415
 
@@ -244,6 +248,7 @@ def _warn_of_changed_meanings(alias: str, *, is_flush: bool) -> None:
 
 
 def _mark_environment(alias: str, verbosity: int) -> None:
+    """Record the environment that a database belongs to, such as production, if it has none."""
     # These need the app registry.
     from .administration.environment import mark_if_unmarked  # noqa: PLC0415
     from .producer.guards.mistakes import is_test_run  # noqa: PLC0415

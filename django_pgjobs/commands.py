@@ -92,6 +92,8 @@ def _split(command: object) -> list[str]:
 # Cached, because a module that is imported twice must declare the same function.
 @cache
 def _make_handler(words: tuple[str, ...]) -> Callable[[JobContext], None]:
+    """Return the handler that runs a command line, and turns its exit code into an outcome."""
+
     def run_command(context: JobContext) -> None:
         capture = _capture_process if context._owns_process else _capture_thread
         with _OutputBuffer(context) as buffer, capture(buffer) as output:
@@ -105,7 +107,7 @@ def _make_handler(words: tuple[str, ...]) -> Callable[[JobContext], None]:
                 if (code := error.code) not in (None, 0):
                     how = f"code {code:d}." if isinstance(code, int) else f"code 1: {code}"
                     failure = CommandError(f"{words[0]} exited with {how}")
-                    # Errors are grouped by their frames.
+                    # Keep the traceback of the exit, because errors are grouped by their frames.
                     raise failure.with_traceback(error.__traceback__) from error
                 # The worker has to see a successful exit too, to check whether it rolled back a
                 # transaction. And a bare SystemExit may be the worker's way of stopping the job.

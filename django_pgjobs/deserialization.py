@@ -41,6 +41,7 @@ def advance_ids(*, instance: Any, raw: bool, using: str, **kwargs: Any) -> None:
 
 
 def _advance_origin(alias: str, job_id: int) -> None:
+    """Advance the id sequence of the shard that generated a loaded job's id, or warn."""
     try:
         advance_sequence(connections[alias], "jobs_id", past=job_id)
     except DatabaseError:

@@ -96,6 +96,8 @@ def guard_loggers() -> None:
 
 
 def _make_record(guarded: logging.Logger, *args: Any, **options: Any) -> logging.LogRecord:
+    """Create a log record. If the project's record factory fails, return a plain record."""
+
     def make_plain_record() -> logging.LogRecord:
         name, level, path, line, message, values, exc_info, *_ = args
         return logging.LogRecord(name, level, path, line, message, values, exc_info)

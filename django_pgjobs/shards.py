@@ -120,6 +120,7 @@ def ask_for_many(ids: list[int], read: Callable[[list[int]], dict[int, T]]) -> d
 
 
 def _search(ids: list[int], read: Callable[[list[int]], dict[int, T]]) -> dict[int, T]:
+    """Call ``read`` on one shard after another, the likeliest first, until all ids are found."""
     answers: dict[int, T] = {}
     errors: dict[str, Exception] = {}
     origins = [_likeliest_first(job_id)[0] for job_id in ids]

@@ -3,6 +3,9 @@
 Django merges all catalogs, so our German for "Share" would replace the site's. Our catalogs
 therefore have their short strings under a context. A site may still translate them without it:
 the first catalog that has a string decides, in Django's order.
+
+A *catalog* is the gettext file of one app and language. A *context* is gettext's label that keeps
+equal strings apart, as in ``pgettext()``.
 """
 
 from __future__ import annotations
