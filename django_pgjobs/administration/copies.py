@@ -2,6 +2,9 @@
 
 Jobs are cancelled and schedules paused, not deleted, so an operator who has picked the wrong
 database can redrive and resume them.
+
+A database's *mark* is the name of the environment that it belongs to, such as "production". To
+*adopt* a copy is to end the work in it, and give it this environment's mark.
 """
 
 from __future__ import annotations
@@ -88,7 +91,11 @@ def adopt_copy(actor: SystemActor, aliases: Sequence[str]) -> Adoption:
 
 
 def _find_running_worker(alias: str) -> str | None:
-    """Wait for a new heartbeat, since a fresh copy also has the original's recent ones."""
+    """Return the id of a worker that is running on this database, if there is one.
+
+    A fresh copy also has the recent heartbeats of the original's workers. So a worker counts as
+    running only if it sends a new heartbeat while we wait.
+    """
     deadline = monotonic() + get_settings().unresponsive_after.total_seconds()
     first = _read_heartbeats(alias)
     latest = first

@@ -48,11 +48,14 @@ def describe_dependents(action: str, wanted: JobFilter, visible: QuerySet[Any]) 
         rows = visible.filter(pk__in=selected).values_list("pk", "status", "claims")
         unaffected = FINAL | {JobStatus.RUNNING} if action == "purge" else FINAL
         claims_by_id = {pk: claims for pk, status, claims in rows if status not in unaffected}
-        # Only a handler enqueues a next run.
+        # Cancelling a job also cancels its next run: a job with the same unique key that its
+        # handler has enqueued. Only a job that has been claimed can have one.
         have_run = [pk for pk, claims in claims_by_id.items() if claims and action == "cancel"]
         next_run_ids = find_next_runs(get_connection(), have_run).keys() - claims_by_id.keys()
+        # Pairs of a job's id and whether it would be cancelled too.
         affected = list_affected(get_connection(), [*claims_by_id, *next_run_ids], limit=_COUNTED)
         affected += [(pk, True) for pk in next_run_ids]
+        # A running job is only asked to stop, so it may still complete.
         may_complete = action == "cancel" and any(row[1] == JobStatus.RUNNING for row in rows)
         if may_complete and not all(is_cancelled for _pk, is_cancelled in affected):
             caveats.append(str(_IF_COMPLETED))
@@ -60,6 +63,7 @@ def describe_dependents(action: str, wanted: JobFilter, visible: QuerySet[Any]) 
 
 
 def _describe(affected: list[tuple[int, bool]], visible: QuerySet[Any]) -> Iterator[str]:
+    """Yield a sentence about the jobs that will be cancelled, and one about those that go on."""
     cancelled = {pk for pk, is_cancelled in affected if is_cancelled}
     for ids, text in (
         (cancelled, _("Dependent jobs that will be cancelled too (%(count)s): %(jobs)s")),

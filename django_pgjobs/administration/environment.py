@@ -1,4 +1,8 @@
-"""Mark the current shard with the name of an environment, and change that mark."""
+"""Mark the current shard with the name of an environment, and change that mark.
+
+The *mark* is a row with a name such as "production". Workers and maintenance refuse a database
+whose mark isn't their ``PGJOBS["ENVIRONMENT"]``, so that a copy's jobs don't run on staging.
+"""
 
 from __future__ import annotations
 

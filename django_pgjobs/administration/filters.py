@@ -57,12 +57,17 @@ class ChosenJobs:
 
 
 class _Filter:
-    """Reports an explicit None, which ``__post_init__`` can't tell from an omitted value."""
+    """A base class that reports ``tenant=None`` or ``batch=None``, which is probably a mistake.
+
+    The pk of a deleted object is None, and would select all jobs. The check is in ``__new__``,
+    because ``__post_init__`` can't tell an explicit None from an omitted value.
+    """
 
     __slots__ = ()
 
     def __new__(cls, *_args: Any, **values: Any) -> Self:
-        # A call with every field is a copy, as by replace(), a pickle or a job's typed argument.
+        # Don't report a call that passes every field. It makes a copy of a filter, as replace()
+        # does, or unpickling, or decoding a job's argument.
         is_copy = all(filter_field.name in values for filter_field in fields(UnfinishedFilter))
         for name in ("tenant", "batch"):
             if not is_copy and values.get(name, ...) is None:
@@ -167,8 +172,8 @@ class UnsuccessfulFilter(_Filter):
     def __reduce_ex__(self, protocol: SupportsIndex) -> str | tuple[Any, ...]:
         is_narrowed = self.error_classes or self.fault
         if is_narrowed and type(self) is UnsuccessfulFilter:
-            # If pickled by position, a release without these fields would drop them and select
-            # more jobs.
+            # Pickle it as a call with keywords, which fails in a release without these fields. If
+            # it were pickled by position, that release would drop them and select more jobs.
             return partial(UnsuccessfulFilter, **constructor_inputs(self)), ()
         return object.__reduce_ex__(self, protocol)
 
@@ -279,6 +284,7 @@ def _allowed_tenants(tenant: int | None, allowed: frozenset[int] | None) -> list
 
 
 def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | None]) -> None:
+    """Validate the fields that both filters have, and normalize the tenant and the times."""
     if type(wanted.all) is not bool:
         raise OperationError(f"all must be True or False, not {wanted.all!r}.")
     _check_text("job", wanted.job)

@@ -1,4 +1,12 @@
-"""Work out the row that a waiting job needs under another job name, or why it can't have one."""
+"""Work out the row that a waiting job needs under another job name, or why it can't have one.
+
+``source`` is the definition of the job's old name, or None if that is no longer registered, and
+``target`` is the definition of the new name. With ``is_trial``, the plan is for a dry run, and
+writes no files.
+
+A unique key is *shared* if several unfinished jobs may have it, as with ``debounce``. A gate
+enforces such a key instead of the unique index, and a rename can't transfer it.
+"""
 
 from __future__ import annotations
 
@@ -67,11 +75,13 @@ def plan_renames(
     refused = {}
     for job in jobs:
         try:
+            # A job is blocked at a key's gate once a newer job has superseded it.
             if (job.held_by or "").startswith(KEY):
                 raise _Refused(SUPERSEDED)
             rows.append(_renamed(job, target, shares_key=job.pk in sharing, is_trial=is_trial))
         except _Refused as refusal:
             refused[JobId(job.pk)] = str(refusal)
+    # Refuse the jobs whose new unique key is held by a stored job, or by an earlier one of these.
     is_superseded_by_id = find_taken_keys(
         get_connection(), rows, name=target.name, aliases=all_aliases()
     )
@@ -88,6 +98,7 @@ def plan_renames(
 def _renamed(
     job: ActiveJob, target: JobDefinition, *, shares_key: bool, is_trial: bool
 ) -> RenamedJob:
+    """Return a job's row as ``target`` would have enqueued it, or raise ``_Refused``."""
     has_parents = (job.held_by or "").startswith((JOB, BATCH))
     # A debounced job has no row in job_places after a redrive.
     shares_key |= (job.meta or {}).get(KEY_GATE, "").startswith(DEBOUNCE)
@@ -101,22 +112,25 @@ def _renamed(
     key = job.idempotency_key
     try:
         if source and key == source.unique_key_of(encode_value(arguments, "arguments")):
-            # It came from the old job's unique_by, not from the caller.
+            # The key came from the old job's unique_by, not from the caller. Drop it, so that the
+            # new job derives its own.
             key = None
         options = EnqueueOptions(tenant=job.tenant_id, idempotency_key=key)
+        # If both jobs have the same schema, it must not convert the arguments a second time.
         is_converted = source is not None and source.schema is target.schema
         bound = target.bind_again(arguments, arguments if is_converted else {})
         plain = encode_value(bound, "arguments")
         if target.group_of(plain) not in {None, job.group_key}:
             raise _Refused(OTHER_GROUP)
         if is_trial and referenced_files(job.payload):
-            # Building the row would write its large arguments to the storage.
+            # Return only the key. Building the row would write its large arguments to the storage.
             return RenamedJob(
                 JobId(job.pk), job.tenant_id, "", None, key or target.unique_key_of(plain)
             )
         row = new_job(target, options, bound)
     except (EnqueueError, ImproperlyConfigured):
         raise _Refused(MISFIT) from None
+    # Keep the job's meta, but update its record of the order of the arguments' dict keys.
     meta = with_order(job.meta, order_in(row.meta))
     stored = None if meta is None else encode(meta)
     return RenamedJob(JobId(job.pk), job.tenant_id, row.payload, stored, row.idempotency_key)
@@ -140,6 +154,7 @@ def _read_arguments(
         # The project's upcast function may raise anything.
         raise _Refused(MISFIT) from None
     if secret_names - arguments.keys():
-        # An upcast may have moved a secret to an argument with another name.
+        # An encrypted argument is gone. The upcast may have moved its value to an argument with
+        # another name, so treat them all as encrypted.
         return arguments, secret_names | arguments.keys()
     return arguments, secret_names

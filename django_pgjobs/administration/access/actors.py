@@ -24,7 +24,8 @@ class User(Protocol):
 #: Who performs an operation. None stands for the project's own code, which may do everything.
 Actor: TypeAlias = User | SystemActor | None
 
-#: The last words of the permissions that apply per tenant. All others affect every tenant.
+#: The permissions that apply per tenant, by the last word of their name, such as "job" in
+#: "cancel_job". All others affect every tenant.
 _PER_TENANT: Final = frozenset(
     {
         "job",

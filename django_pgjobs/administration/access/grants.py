@@ -1,6 +1,8 @@
 """The grants and policies that ``pgjobs_roles`` sets up, and those that a database lacks.
 
 A database may lack some after an upgrade.
+
+``process`` is a kind of process that has its own database role, such as "worker" or "admin".
 """
 
 from __future__ import annotations
@@ -88,6 +90,10 @@ def explain_missing_policies(connection: Executor) -> list[tuple[str, str]]:
 
 
 def _required_privileges(process: str) -> list[Privilege]:
+    """Parse a process's GRANT statements into one entry per relation, privilege and column.
+
+    The column is empty for a privilege on a whole table or sequence.
+    """
     grants = re.findall(r"GRANT (.+) ON (?:SEQUENCE )?(.+) TO ", "\n".join(read_grants(process)))
     return [
         Privilege(relation, name, column)

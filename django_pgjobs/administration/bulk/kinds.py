@@ -1,4 +1,8 @@
-"""The kinds of action on many jobs, and how the admin, commands and bulk actions perform them."""
+"""The kinds of action on many jobs, and how the admin, commands and bulk actions perform them.
+
+To *foresee* an action is to predict, without changing anything, which jobs it would skip and why.
+*Notes* are warnings about the jobs that it would change.
+"""
 
 from __future__ import annotations
 

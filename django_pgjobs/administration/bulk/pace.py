@@ -1,4 +1,8 @@
-"""The pace of a bulk action: a pure function that decides the size of the next batch."""
+"""The pace of a bulk action: a pure function that decides the size of the next batch.
+
+Here a *batch* is the jobs that one step of the action processes. A redrive may begin with a
+*trial*: a first batch whose jobs must complete before any others are redriven.
+"""
 
 from __future__ import annotations
 

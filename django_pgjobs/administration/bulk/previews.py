@@ -105,7 +105,8 @@ def preview_shard(
         action == "cancel" and not names_with_hooks()
     )
     if depends_on_status and not (options or isinstance(wanted, ChosenJobs)):
-        # Only the status matters, and the count has it. That saves a walk through the table.
+        # Whether a job is skipped depends only on its status, and the count already says how many
+        # are running. So don't read the jobs again.
         if summary.exceptions and action != "cancel":
             return replace(summary, skipped=Counter({RUNNING: summary.exceptions}))
         return summary
@@ -113,6 +114,7 @@ def preview_shard(
     checked = 0
 
     def batches() -> Iterator[list[JobId]]:
+        """Yield the matching ids in batches, until all are checked or the time is up."""
         nonlocal checked
         for found in search(get_connection(), wanted, tenants=tenant_scope(actor)):
             # An empty batch is yielded too, so that the deadline is checked.

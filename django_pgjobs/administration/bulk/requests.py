@@ -1,4 +1,9 @@
-"""Request a bulk action, or stop one."""
+"""Request a bulk action, or stop one.
+
+A request is a ``BulkAct`` row, which has the same id as its audit log entry. Its ``wanted`` column
+holds the filter that selects the jobs. A row covers one shard and one filter, so a request may
+consist of several rows, its *parts*, which share a ``request_id``.
+"""
 
 from __future__ import annotations
 
@@ -87,6 +92,8 @@ def ask(
     tenants = _matchable_tenants(actor, wanted)
     stored_filter = to_json(wanted)
     stored_options = dict(options or {})
+    # If version 0.10 can't read the filter, put a list of the matching jobs in the column that it
+    # reads, and keep the real filter in the options.
     if act == "redrive" and (chosen := _list_for_older_releases(wanted, tenants)):
         stored_options["filter"] = stored_filter
         stored_filter = to_json(chosen)
@@ -157,6 +164,7 @@ def stop(actor: Actor, act_id: int, *, reason: str = "") -> bool:
 
 @on_all_shards
 def _stop_parts(actor: Actor, is_part: Q, reason: str) -> bool:
+    """Stop the unfinished bulk actions whose audit log entries match ``is_part``."""
     unfinished = BulkAct.objects.filter(ended_at=None)
     is_stopped = False
     for entry in AuditEntry.objects.filter(is_part, pk__in=list_bulk_actions(get_connection())):
@@ -214,6 +222,7 @@ def from_json(stored: Mapping[str, Any]) -> JobFilter:
 
 
 def _filter_values(wanted: Any, *, timespec: str = "auto") -> dict[str, Any]:
+    """Return the fields of a filter that are set, with times in ISO 8601 format."""
     values = {name: value for name, value in asdict(wanted).items() if value is not None}
     # ``all`` is not a condition, and the maintenance process of an older release would reject it.
     values.pop("all", None)

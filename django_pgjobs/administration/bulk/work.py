@@ -1,4 +1,12 @@
-"""Process bulk actions: run the next batch and save the progress in one transaction."""
+"""Process bulk actions: run the next batch and save the progress in one transaction.
+
+An action's ``BulkAct`` row holds its progress:
+
+- ``after_id`` is the last job id that it has examined, and ``until_id`` the last that it will.
+- ``watched`` lists the jobs that it has redriven most recently. If too many of them fail again,
+  the action stops.
+- ``stepped_at`` is the time from which its rate allows the next batch.
+"""
 
 from __future__ import annotations
 
@@ -80,7 +88,8 @@ def _find_next_jobs(act: BulkAct) -> FoundJobs:
     wanted = requested_filter(act)
     tenants = None if act.tenants is None else frozenset(act.tenants)
     if isinstance(wanted, UnsuccessfulFilter):
-        # A job that died after the request may be one that this action has already redriven.
+        # Leave out the jobs that died after the request. This action may already have redriven
+        # them.
         asked_at = act.asked_at.astimezone(UTC)
         wanted = replace(wanted, until=min(asked_at, wanted.until or asked_at))
     return wanted.find(

@@ -2,6 +2,10 @@
 
 ``migrate``, ``pgjobs_schedules --sync`` and development servers do this. Other processes only
 compare, because they may be running without the project's code, or with an older release.
+
+A schedule's *key* is its name and its tenant id. A row's ``owner`` is the codebase that declares
+it, and is empty if it was created at run time. A row that is no longer declared is *removed*: it
+gets a ``removed_at``, but isn't deleted.
 """
 
 from __future__ import annotations
@@ -110,7 +114,8 @@ def list_unsynced(registry: Registry, *, with_taken: bool = False) -> list[str]:
 class _Synchronization:
     """One comparison of the declared schedules with a shard's rows, which may also update them.
 
-    Create it outside the transaction: the registry may import a module that would break that.
+    Create it outside the transaction. Reading the registry may import the project's modules, and
+    their code could break an open transaction.
     """
 
     def __init__(self, registry: Registry, alias: str, *, writes: bool) -> None:
@@ -132,6 +137,7 @@ class _Synchronization:
             for key, declared in self._declared.items()
             if self._belongs_here(declared)
         }
+        # Create or update a row for each declared schedule.
         for key, schedule in sorted(on_this_shard.items()):
             columns = _columns(schedule) | self._inherited_columns(schedule, rows)
             tenant = schedule.options.tenant
@@ -144,6 +150,7 @@ class _Synchronization:
             else:
                 self._update(rows[key], columns)
             self._keep_tenant_key(schedule)
+        # Remove our rows that are no longer declared, or now belong on another shard.
         for key, row in rows.items():
             if key not in on_this_shard and row.owner == self._owner and row.removed_at is None:
                 if key not in self._declared and self._may_be_declared(row):
@@ -153,6 +160,7 @@ class _Synchronization:
         return self._changes
 
     def _read_rows(self) -> dict[tuple[str, int], CronSchedule]:
+        """Return this codebase's rows, and any others that have a declared name, by key."""
         names = [name for name, _ in self._declared]
         concerned = self._rows.filter(Q(owner=self._owner) | Q(name__in=names))
         if self._writes:
@@ -188,7 +196,8 @@ class _Synchronization:
             return {}
         former = self._find_former(schedule, rows, schedule.options.tenant)
         tenant_row = rows.get(schedule.key, rows[former] if former else None)
-        # After a rollback, the tenant's row exists, but has been removed.
+        # Copy nothing if the tenant's row is already in use. After a deploy was rolled back, that
+        # row exists but is marked as removed, and so counts as new.
         if tenant_row and tenant_row.removed_at is None:
             return {}
         for key in ((schedule.name, 0), self._find_former(schedule, rows, 0)):
@@ -200,7 +209,9 @@ class _Synchronization:
     def _may_be_declared(self, row: CronSchedule) -> bool:
         """Return whether a module that could not be imported may declare a schedule.
 
-        Another queue's ``tasks`` module may never be importable, and must not prevent removals.
+        That is so if the module seems to declare jobs, or if neither the schedule's job nor the
+        job's module is loaded. Other failures don't count: another queue's ``tasks`` module may
+        never be importable here, and must not prevent removals.
         """
         failures = self._registry.failed_imports
         is_visible = (
@@ -209,9 +220,11 @@ class _Synchronization:
         return any(failure.may_declare or not is_visible for failure in failures)
 
     def _belongs_here(self, schedule: Schedule) -> bool:
+        """Return whether a schedule's row should be on this shard."""
         tenant = schedule.options.tenant
         queue = schedule.options.queue
-        # The tenant move will bring the row along. A new row would lose the pause and last run.
+        # While its tenant is being moved to another shard, a schedule belongs wherever its row is.
+        # The move will bring the row along, and a new row would lose the pause and last run.
         if tenant in self._held_tenants and (rows_by_shard := find_schedule(*schedule.key)):
             return self._alias in rows_by_shard
         return shard_of_schedule(tenant, queue, schedule.job_name) == self._alias
@@ -221,7 +234,7 @@ class _Synchronization:
         written = encrypted_columns(migrated_columns(columns), tenant)
         row = CronSchedule(name=name, tenant_id=tenant, owner=self._owner, **written)
         if self._writes:
-            # Two deploys may run at once.
+            # Ignore a conflict, because two deploys may run at once.
             self._rows.bulk_create([row], ignore_conflicts=True)
         self._changes.created.append(name)
 
@@ -242,6 +255,7 @@ class _Synchronization:
             self._changes.changed.append(row.name)
 
     def _keep_tenant_key(self, schedule: Schedule) -> None:
+        """Store the string or UUID that the schedule's tenant id stands for, for its jobs."""
         if self._writes:
             keep_schedule_key(self._alias, *schedule.key, schedule.job_name)
 

@@ -1,4 +1,9 @@
-"""Find the schedule in code that already does the work of a stored or an imported one."""
+"""Find the schedule in code that already does the work of a stored or an imported one.
+
+A *timetable* computes the times of a cron expression or an interval in a time zone. Different
+expressions can give the same times, so two timetables are compared by their next time after each
+of many sample instants, the *probes*.
+"""
 
 from __future__ import annotations
 
@@ -65,12 +70,14 @@ class Work:
         return self._is_within(times) and _has_same_times(timetable, times.timetable)
 
     def _is_within(self, times: ScheduleTimes) -> bool:
+        """Return whether the start and end of ``times`` cover all of this work's future."""
         now = datetime.now(UTC)
         if times.start_at and times.start_at > max(now, self.start_at or now):
             return False
         return times.end_at is None or (self.end_at is not None and self.end_at <= times.end_at)
 
     def _has_arguments(self, other: Mapping[str, Any]) -> bool:
+        """Return whether ``other`` equals this work's arguments, once defaults are filled in."""
         parameters = self.definition.call_signature.parameters.values()
         defaults = {
             parameter.name: parameter.default
@@ -88,16 +95,19 @@ def list_declared(job_name: str) -> list[Schedule]:
 
 @lru_cache(maxsize=256)
 def _has_same_times(stored: Timetable, declared: Timetable) -> bool:
+    """Return whether two timetables give the same times, or just the same interval."""
     now = datetime.now(UTC)
     probes = [now + number * _PROBE_STEP for number in range(_PROBES)]
     interval = read_interval(stored.expression)
     if interval and _is_only_a_period(declared):
-        # Beat counts an interval from the last run, so its start is arbitrary.
+        # Compare only how often they run. The stored interval may have come from Celery beat,
+        # which counts it from the last run, so its start is arbitrary.
         return all(_has_period(declared, interval.every, probe) for probe in probes)
     return all(stored.next(probe).at == declared.next(probe).at for probe in probes)
 
 
 def _has_period(timetable: Timetable, every: timedelta, after: datetime) -> bool:
+    """Return whether a timetable runs within ``every`` of ``after``, and again ``every`` later."""
     first = timetable.next(after).at
     return first - after <= every and timetable.next(first).at - first == every
 

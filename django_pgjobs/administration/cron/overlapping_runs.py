@@ -35,6 +35,7 @@ def describe_overlap(action: str, wanted: JobFilter, visible: QuerySet[Any]) -> 
             if may_continue(batch) and (examined >= _EXAMINED or len(selected) >= _SELECTED):
                 break
         jobs = visible.filter(pk__in=selected, meta__has_key=SCHEDULE)
+        # EXCLUSIVE marks the runs of a schedule that already wait for each other.
         rows = jobs.exclude(meta__has_key=EXCLUSIVE).values_list("job_name", "tenant_id", "meta")
         runs = Counter((name, tenant, meta[SCHEDULE]) for name, tenant, meta in rows)
     for (job_name, _tenant, schedule), count in runs.most_common():

@@ -1,4 +1,8 @@
-"""Schedule rows: which shard they belong on, and encryption of their arguments."""
+"""Schedule rows: which shard they belong on, and encryption of their arguments.
+
+``columns`` is a dict of a schedule's column values, with the payload in plain text. ``written`` is
+the form that is stored, with the payload encrypted.
+"""
 
 from __future__ import annotations
 
@@ -76,7 +80,8 @@ def changed_columns(row: CronSchedule, columns: Mapping[str, Any]) -> set[str]:
     start_at, end_at = row.dates
     zone = row.timezone
     stored |= {"start_at": in_utc(start_at, zone), "end_at": in_utc(end_at, zone)}
-    # Another spelling of the same times must not restart the schedule and lose its missed runs.
+    # Normalize the stored expression. Otherwise another spelling of the same times would count as
+    # a change, which restarts the schedule and loses its missed runs.
     with suppress(InvalidSchedule):
         stored["cron_expression"] = read_expression(row.cron_expression)[0]
     changed = {name for name, value in columns.items() if stored[name] != value}
@@ -89,7 +94,7 @@ def columns_to_update(written: Mapping[str, Any], changed: set[str]) -> dict[str
     Unchanged times are left out: the table's trigger would treat another spelling of them as a
     change, and restart the schedule.
     """
-    # An older schema has only the first of these columns.
+    # Leaving them out also suits an older schema, which has only cron_expression of these.
     unchanged = {"cron_expression", "start_at", "end_at", "one_at_a_time"} - changed
     return {name: written[name] for name in written if name not in unchanged} | {
         "next_run_at": None

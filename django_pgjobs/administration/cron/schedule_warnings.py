@@ -21,7 +21,8 @@ from ...parsing.suggestions import nearest
 from ...translation import gettext as _
 from .duplicates import Work, list_declared
 
-#: Only fields that can be read from every release's table, because migrate checks first.
+#: The columns to read. Every release's table must have them, because migrate runs these checks
+#: before it updates the table.
 _COLUMNS: Final = (
     *("name", "tenant_id", "job_name", "payload", "payload_version"),
     *("queue_name", "cron_expression", "timezone", "start_at", "end_at", "next_run_at"),
@@ -76,6 +77,7 @@ def _group_by(
 
 
 def _with_subject(rows: list[CronSchedule], warnings: list[str]) -> list[tuple[str, str]]:
+    """Pair each warning with a label for the schedules, as in "Schedule 'a' and 2 more"."""
     more = f" and {len(rows) - 1} more" if len(rows) > 1 else ""
     return [(f"Schedule {rows[0].name!r}{more}", warning) for warning in warnings]
 

@@ -1,4 +1,8 @@
-"""Cancel a batch as a whole: its unfinished members, and those that are added later."""
+"""Cancel a batch as a whole: its unfinished members, and those that are added later.
+
+A batch has a row that is marked when it is cancelled. In this module, ``BATCH`` is unrelated: it
+is the number of jobs that one statement changes.
+"""
 
 from __future__ import annotations
 
@@ -64,14 +68,19 @@ def begin_cancellation(actor: Actor, batch_id: int, *, reason: str) -> list[JobI
         _refuse_atomic_member(batch_id)
         if not mark_batch_cancelled(get_connection(), batch_id, tenants=tenants):
             return []
-        # If its last member ends now, this lock keeps the worker from unblocking the callbacks.
+        # Have the maintenance process check the batch's gate. If the last member ends right now,
+        # our lock on the batch's row keeps its worker from unblocking the batch's callbacks.
         record_changes(get_connection(), [f"{BATCH_GATE}{batch_id}"])
         record(actor, "cancel batch", str(batch_id), tenants=tenants, reason=reason)
     return _next_members(actor, batch_id, after_id=0)
 
 
 def _refuse_atomic_member(batch_id: int) -> None:
-    """A cancelled atomic job is rolled back, and with it any cancellation that it has made."""
+    """Raise OperationError if the caller is the handler of an atomic job in this batch.
+
+    Cancelling the batch would cancel that job. That rolls back its transaction, and with it the
+    cancellation itself.
+    """
     caller = running_job()
     if caller is None or caller.batch != batch_id:
         return

@@ -70,8 +70,9 @@ def _change_breaker(actor: Actor, name: str, state: str, reason: str) -> None:
     require(actor, MANAGE_BREAKER)
     reason = as_reason(reason)
     text = attribution("Opened" if state == "open" else "Closed", actor, reason)
-    # The breaker may have no row yet if no worker has declared it. Only workers remove jobs from
-    # other breakers, because this process may be running older code.
+    # Store the declared breakers, because this one has no row yet if no worker has declared it.
+    # Pass no ``known`` jobs, so that none is removed from its breaker: only workers do that,
+    # because this process may be running older code.
     declare_breakers(get_connection(), registry.breakers(), known=())
     change = BreakerChange(
         name=name,

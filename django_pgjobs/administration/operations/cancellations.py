@@ -1,4 +1,15 @@
-"""Cancel jobs: waiting jobs are cancelled immediately, and running jobs are asked to stop."""
+"""Cancel jobs: waiting jobs are cancelled immediately, and running jobs are asked to stop.
+
+Some related jobs are cancelled along with a job:
+
+- Its *next run* is a job with the same unique key that its own handler has enqueued.
+- The *children* of a workflow are the jobs that it has enqueued. They are cancelled only on
+  request. A *sweep* is a later search by the maintenance process for children that were enqueued
+  after the cancellation.
+
+In the private functions, ``reason`` is what the operator gave, for the audit log, and ``text`` is
+the message to store on the job, such as "Cancelled by anna: duplicate order".
+"""
 
 from __future__ import annotations
 
@@ -95,6 +106,7 @@ def cancel_because(actor: Actor, ids: Iterable[int], cause: Cause, *, reason: st
 
 
 def _report(job_ids: Iterable[JobId], jobs_by_id: dict[JobId, CancelledJob]) -> Cancellation:
+    """Send ``jobs_cancelled`` for the jobs that have just ended, and build the result."""
     cancelled = [job_id for job_id in jobs_by_id if jobs_by_id[job_id].status != JobStatus.RUNNING]
     if ended := [job_id for job_id in cancelled if not jobs_by_id[job_id].had_ended]:
         send_cancelled(ended)
@@ -108,6 +120,7 @@ def _report(job_ids: Iterable[JobId], jobs_by_id: dict[JobId, CancelledJob]) -> 
 
 
 def _find_timeouts(missed: list[JobId]) -> dict[JobId, float]:
+    """Return the seconds to wait for each job that was missed because it was locked."""
     contended = find_contended(get_connection(), missed)
     return {
         job_id: _REDRIVE_TIMEOUT if is_redriving else LOCK_TIMEOUT
@@ -131,11 +144,15 @@ def _cancel(
         declare_task_hooks(get_connection(), ids)
         next_runs = find_next_runs(get_connection(), ids)
         jobs = cancel_jobs(get_connection(), ids, reason=text, causes=causes)
+        # The other jobs may be superseded, or already cancelled because a parent failed. For the
+        # latter, make the cancellation a manual one, which a redrive of the parent won't undo.
         if other_ids := sorted(set(ids) - {job.id for job in jobs}):
             superseded, _ = cancel_superseded(get_connection(), other_ids)
             jobs += superseded + keep_cancelled(get_connection(), other_ids, reason=text)
         record_jobs(actor, "cancel jobs", jobs, reason)
         cancel_next_runs(actor, next_runs, jobs, text, reason)
+    # A handler may cancel its own job and then enqueue another in its place. Remember the
+    # cancellation, so that the enqueue can tell.
     if (caller := running_job()) is not None:
         rerun_state(caller).cancelled_ids.update(
             job.id for job in jobs if job.status == JobStatus.RUNNING
@@ -210,7 +227,8 @@ def cancel_with_children(actor: Actor, ids: Iterable[int], *, reason: str = "") 
 
         def cancel_children() -> Cancellation:
             connection = get_connection()
-            # The request comes first, so that no child can start unseen after the search.
+            # Store the request to cancel all children before searching for them. Otherwise a child
+            # that is enqueued after the search could start.
             request_cancellation(connection, workflows, token=token, tenants=tenants)
             schedule_sweeps(connection, delay=_LAST_SWEEP)
             child_ids = sorted(set(list_children(connection, workflows)) - set(named_ids))

@@ -65,6 +65,8 @@ def clone(
         raise OperationError(f"The arguments of job {job_id} were erased. Pass new ones.")
     try:
         new_arguments = upcast_arguments(job) if arguments is None else arguments
+        # ``stored`` lets the enqueue recognize unedited arguments. The job's schema has already
+        # converted those, and must not convert them again.
         stored = new_arguments if arguments is None else _converted_arguments(job)
         tenant = _tenant_of_copy(job, arguments)
         if not is_own(actor, tenant):
@@ -91,6 +93,7 @@ def clone(
 
 
 def _tenant_of_copy(job: ActiveJob | CompletedJob, arguments: Mapping[str, Any] | None) -> int:
+    """Return the original's tenant, or the one that an edited ``tenant_by`` argument names."""
     tenant = with_stored_key(job.tenant_id, (job.meta or {}).get(TENANT_KEY))
     definition = registry.get(job.job_name)
     if arguments is None or definition.tenant_by is None:
@@ -106,7 +109,8 @@ def _converted_arguments(job: ActiveJob | CompletedJob) -> dict[str, Any]:
 
 
 def _readable_arguments(job: ActiveJob | CompletedJob) -> dict[str, Any]:
-    # A clone with new arguments is how an unreadable job is replaced.
+    # Ignore any error, because operators replace an unreadable job by cloning it with new
+    # arguments.
     with suppress(Exception):
         return upcast_arguments(job)
     return {}

@@ -85,6 +85,10 @@ def _resolve_tenant(
     tenant_option: int | EllipsisType | None,
     arguments: Mapping[str, Any],
 ) -> int:
+    """Return the given tenant, or else the one in the job's ``tenant_by`` argument.
+
+    Without either, None means the current tenant, and ``...`` (not given) means no tenant.
+    """
     if tenant_option is not None and tenant_option is not ...:
         tenant: int = keyed_tenant(tenant_option)
         return tenant

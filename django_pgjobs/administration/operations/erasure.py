@@ -3,6 +3,10 @@
 Jobs are found by tag, by argument value or by any text in them. The search decrypts encrypted
 arguments and reads argument files. Whether and when a job ran, and its outcome, are kept. Erasure
 doesn't reach the write-ahead log, lagging replicas or backups.
+
+A job's *hook* is its ``on_failure`` job. It gets a copy of the job's arguments, so it is erased
+with the job. A *tenant's key* is the string, such as an email address, that a tenant id stands
+for.
 """
 
 from __future__ import annotations
@@ -170,6 +174,7 @@ def erase(
 
 @on_all_shards
 def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files: bool) -> Erasure:
+    """Erase the persons' data on the current shard."""
     require(actor, ERASE_JOB)
     check_reason(reason)
     require_all_rows()
@@ -183,14 +188,17 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     ids, schedules = search.find_all()
     ids, erasure.running = _cancel_with_hooks(actor, ids)
     for part in batched(ids, BATCH):
-        # A job may have been redriven meanwhile.
+        # Report a job that has been redriven since it was cancelled: it can't be erased now.
         erasure.running += _unfinished(part)
+        # An erased Celery task keeps an outline: the ids of the tasks that wait for it.
         with transaction.atomic(using=connection.alias), keeping_outlines(part, search.texts):
             search.tasks.erase_results(find_task_ids(part))
             _erase_finished(actor, part, reason, erasure)
         note_progress("Jobs erased", erasure.jobs, len(ids))
+    # Other jobs lose only their tenant's key, if that is one of the texts.
     search.tenant_keys.erase_from_jobs()
     erasure.tenant_keys = search.tenant_keys.count_jobs(without=ids)
+    # Erase what is outside of jobs: schedules, audit log entries, limit overrides and results.
     with transaction.atomic(using=connection.alias):
         _delete_schedules(schedules, erasure)
         # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
@@ -209,6 +217,7 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
         if erasure.schedules or texts or results:
             details = {"schedules": erasure.schedules, "entries": erasure.entries}
             record(actor, "erase traces", tenants=tenants, reason=reason, details=details)
+    # Delete the argument files, including those that an earlier erasure has left behind.
     for part in batched(sorted({*ids, *search.with_kept_files}), BATCH):
         erasure.kept_files += _delete_files(part, all_files=all_files)
     erasure.unreadable = sorted(search.unreadable)
@@ -261,16 +270,19 @@ def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId],
     erasable: set[JobId] = set()
     running: set[JobId] = set()
     parents: dict[JobId, JobId] = {}
+    # Each round cancels some jobs, and the next round their hooks, which may have hooks too.
     while new_ids := set(ids) - erasable:
         erasable |= new_ids
         for part in batched(sorted(new_ids), BATCH):
             if unfinished := _unfinished(part):
                 cancel_because(actor, unfinished, Cause(EndReason.ERASED), reason=REASON)
                 running.update(_unfinished(unfinished))
-        # In this order, a job that finishes in between is reported, so its hook is never missed.
+        # Look for hooks only after noting which jobs are still running. A job that finishes in
+        # between is then reported as running, so its hook is never missed.
         ids = hooks = find_erasable_hooks(new_ids, scrub=True)
         parents |= hooks
-    # A hook has no tags, so the next erasure can find a running one only through its parent.
+    # Leave the running jobs for the next erasure, and the parents of running hooks too. A hook has
+    # no tags, so the next erasure can find it only through its parent.
     postponed = running
     while postponed:
         erasable -= postponed
@@ -283,6 +295,7 @@ def _unfinished(ids: list[JobId]) -> list[Any]:
 
 
 def _erase_finished(actor: Actor, ids: list[JobId], reason: str, erasure: Erasure) -> None:
+    """Erase those of the jobs that have finished, and add the counts to ``erasure``."""
     connection = get_connection()
     tenants = dict(CompletedJob.objects.filter(pk__in=ids).values_list("pk", "tenant_id"))
     if finished := [job_id for job_id in ids if job_id in tenants]:
@@ -293,9 +306,9 @@ def _erase_finished(actor: Actor, ids: list[JobId], reason: str, erasure: Erasur
 
 
 def _hold_successors(ids: list[JobId]) -> None:
-    """Keep the successors of these jobs from copying their results before the erasure commits."""
-    # The lock delays every fallback job, and the caller's transaction may be long. So take it only
-    # if one of these jobs has an unfinished fallback.
+    """Keep waiting jobs from copying the results of these jobs before the erasure commits."""
+    # ``hold_cancellations`` takes a lock that delays every fallback job, and the caller's
+    # transaction may be long. So take it only if one of these jobs has an unfinished fallback.
     fallbacks = JobDependency.objects.filter(parent_id__in=ids, wants="failure", status=None)
     if ActiveJob.objects.filter(pk__in=fallbacks.values("job_id")).exists():
         hold_cancellations(get_connection())
@@ -303,6 +316,7 @@ def _hold_successors(ids: list[JobId]) -> None:
 
 def _delete_files(ids: list[JobId], *, all_files: bool) -> list[str]:
     """Delete erased jobs' files at the commit. Return those that may be another installation's."""
+    # An erased job lists its files under KEPT_FILES in its meta until they have been deleted.
     jobs = CompletedJob.objects.filter(pk__in=ids, payload={ERASED: True})
     metas: Any = dict(jobs.filter(meta__has_key=KEPT_FILES).values_list("pk", "meta"))
     names = {name for meta in metas.values() for name in meta[KEPT_FILES]}
@@ -322,6 +336,7 @@ def _delete_files(ids: list[JobId], *, all_files: bool) -> list[str]:
 
 
 def _delete_schedules(ids: list[int], erasure: Erasure) -> None:
+    """Delete schedules. Those that are declared in code are only listed in ``erasure``."""
     rows = CronSchedule.objects.filter(pk__in=ids)
     declared = {row.pk: row.name for row in rows if row.owner and row.removed_at is None}
     erasure.declared = list(declared.values())

@@ -1,4 +1,11 @@
-"""Force stop a running job: cancel it now, without waiting for its handler or its worker."""
+"""Force stop a running job: cancel it now, without waiting for its handler or its worker.
+
+A running job's row may be locked, often by its handler's own transaction. So a force stop tries
+several times, and ends the handler's database sessions if the lock remains.
+
+In the private functions, ``reason`` is what the operator gave, for the audit log, and ``text`` is
+the message to store on the job.
+"""
 
 from __future__ import annotations
 
@@ -78,6 +85,7 @@ def force_stop(actor: Actor, job_id: int, *, run_again: bool = False, reason: st
             if not run_again and _stop(actor, JobId(job_id), text, reason):
                 transaction.on_commit(end_its_sessions, using=get_connection().alias)
                 return True
+            # The try failed. Give up if the job has finished or was superseded meanwhile.
             if not ActiveJob.objects.filter(pk=job_id).exclude(held_by=SUPERSEDED).exists():
                 return False
             if tries == _TRIES_BEFORE_ENDING_SESSIONS:
@@ -141,13 +149,17 @@ def _restart(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
 
 
 def _end_attempt(job: Any, text: str, *, runs_hook: bool = True) -> None:
+    """Record the running attempt as cancelled, on behalf of the worker that has claimed it.
+
+    ``runs_hook`` says whether to enqueue the job's ``on_failure`` job.
+    """
     inspection = read_inspection(job)
     settings = get_settings()
     ending = UnsuccessfulEnding(
         id=job.pk,
         fence_token=job.fence_token,
         outcome=Outcome.CANCELLED,
-        # See find_force_stopped in store/finish.sql.
+        # This error class identifies a force stop. See find_force_stopped in store/finish.sql.
         error_class=f"{LeaseLost.__module__}.{LeaseLost.__qualname__}",
         error_message=text,
         traceback=inspection.stack if inspection else None,

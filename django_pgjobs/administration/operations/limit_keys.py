@@ -1,4 +1,12 @@
-"""Override a limit for one tenant or key."""
+"""Override a limit for one tenant or key.
+
+A limit that is declared with ``by`` or ``per_tenant`` is counted separately for each *key*: the
+tenant, the values of the ``by`` arguments, or both, joined with commas. Jobs wait at a gate whose
+name ends in ``name/key``. An override is stored under such a gate name, and one for a tenant also
+applies to the longer keys that start with that tenant.
+
+In this module, ``...`` stands for an argument that wasn't given.
+"""
 
 from __future__ import annotations
 
@@ -106,6 +114,7 @@ def override_key(
         overrides.update_or_create(gate=gate, defaults=numbers)
         overrides.filter(gate=gate, concurrency=None, per_period=None).delete()
         if resume:
+            # Delete the rows that record a LimitExhausted, for this key and the longer ones.
             report = EXHAUSTED + subject
             is_report = Q(gate=report) | Q(gate__startswith=f"{report},")
             LimitUse.objects.using(connection.alias).filter(is_report).delete()
@@ -117,9 +126,9 @@ def override_key(
 
 
 def _wake(gate: str) -> None:
-    """Unblock the jobs at a gate, and at the first gates whose keys extend its key.
+    """Unblock the jobs at a gate, and at the gates whose keys start with its key.
 
-    Maintenance finds any others.
+    This handles at most ``GATES_AT_MOST`` of those. The maintenance process finds any others.
     """
     prefix = f"{gate},"
     following = list_blocked_gates(get_connection(), after=prefix, limit=GATES_AT_MOST)

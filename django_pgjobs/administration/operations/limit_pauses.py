@@ -1,4 +1,9 @@
-"""Find the limits that an operator has set to 0 on one shard, and the jobs that they hold."""
+"""Find the limits that an operator has set to 0 on one shard, and the jobs that they hold.
+
+Such a limit is *paused*. A tenant move checks for these, because its jobs would start on a shard
+that lacks the pause. A *subject* is what is paused: a whole limit (``name``), or one of its keys
+(``name/key``). A blocked job has the name of its gate in ``held_by``.
+"""
 
 from __future__ import annotations
 
@@ -44,6 +49,7 @@ def _read_pauses(alias: str) -> set[str]:
 
 
 def _holds_any(subject: str, jobs: QuerySet[ActiveJob]) -> bool:
+    """Return whether a paused limit or key blocks any of the jobs, or would once it is claimed."""
     name, _, key = subject.partition("/")
     gate = LIMIT + subject
     is_blocked = Q(held_by=gate) if key else Q(held_by=gate) | Q(held_by__startswith=f"{gate}/")
@@ -64,8 +70,10 @@ def _holds_any(subject: str, jobs: QuerySet[ActiveJob]) -> bool:
 def _has_gate(
     jobs: QuerySet[ActiveJob], definition: JobDefinition, limit: Limit, gate: str
 ) -> bool:
+    """Return whether the arguments of any of the jobs may put it at this gate of the limit."""
     if definition.upcast and jobs.filter(payload_version__lt=definition.payload_version).exists():
-        # Their keys are known only after the upcast, so any of them may be the paused one.
+        # Some jobs have arguments of an older version. Their keys are known only after the upcast
+        # converts them, so any of them may be the paused one.
         return True
     needed = definition.stored_names(limit.arguments)
     rows = jobs.values_list("tenant_id", Cast("payload", TextField()))

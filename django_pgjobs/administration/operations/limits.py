@@ -53,6 +53,7 @@ def override_limit(
         limits.filter(pk=name).update(**values)
         details = {column: str(number) for column, number in values.items()}
         if resume:
+            # Delete the rows that record a LimitExhausted, for the limit and all of its keys.
             is_report = Q(gate=EXHAUSTED + name) | Q(gate__startswith=f"{EXHAUSTED}{name}/")
             LimitUse.objects.using(limits.db).filter(is_report).delete()
             details["resume"] = "True"

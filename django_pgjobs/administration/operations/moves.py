@@ -1,4 +1,8 @@
-"""Move waiting jobs to another queue or job name: the fix for a typo or a renamed function."""
+"""Move waiting jobs to another queue or job name: the fix for a typo or a renamed function.
+
+In this module, ``target`` is the definition of the new job name, or None if only the queue
+changes.
+"""
 
 from __future__ import annotations
 
@@ -177,7 +181,8 @@ def _move(
             )
         _wake(moved.values(), queue)
         _end_postponements(moved.values())
-        # Unblocking skips a row while it is locked.
+        # Check the jobs' gates again after the commit. Unblocking skips locked rows, so it may
+        # have missed these jobs while we had them locked.
         unblock_after_commit(gate for job in jobs if (gate := _find_gate(job)))
     locked = [JobId(job.pk) for job in jobs]
     return [FoundForMove(pk, pk in moved, refused.get(pk, "")) for pk in locked]
@@ -199,13 +204,15 @@ def _rename(rows: Sequence[RenamedJob], target: JobDefinition) -> dict[JobId, st
     """Rename locked jobs, and return the reason for each that was refused."""
     refused = {}
     if not _try_to_rename(rows, target):
-        # Another transaction is enqueueing one of the keys. Find out which.
+        # Another transaction is enqueueing a job with one of the new unique keys. Rename the jobs
+        # one by one, to refuse only those that conflict.
         refused = {row.id: DUPLICATE for row in rows if not _try_to_rename([row], target)}
     encrypt_steps([row.id for row in rows if row.id not in refused])
     return refused
 
 
 def _try_to_rename(rows: Sequence[RenamedJob], target: JobDefinition) -> bool:
+    """Rename all of the jobs, or none and return False if another transaction holds a key."""
     try:
         with keys_unlocked():
             rename_jobs(
@@ -227,6 +234,7 @@ def _wake(moved: Iterable[ActiveJob], queue: str | None) -> None:
 
 def _end_postponements(moved: Iterable[ActiveJob]) -> None:
     """End the delay of the jobs that a worker couldn't run under their old name or queue."""
+    # Select the jobs whose latest attempt lacked their code, key, files or migration.
     claims = {job.pk: job.claims for job in moved if job.status == JobStatus.RETRYABLE}
     tries = JobAttempt.objects.filter(job_id__in=claims, fingerprint__startswith=NEEDS_NEWER_CODE)
     ids = [JobId(pk) for pk, claim in tries.values_list("job_id", "claim") if claims[pk] == claim]
@@ -236,4 +244,5 @@ def _end_postponements(moved: Iterable[ActiveJob]) -> None:
 
 
 def _find_gate(job: ActiveJob) -> str | None:
+    """Return the gate at which a job is blocked, or else that of its group, if it has one."""
     return job.held_by or (job.group_key and f"{GROUP}{job.tenant_id}/{job.group_key}")

@@ -51,7 +51,8 @@ def unmute(actor: Actor, fingerprint: str, *, reason: str = "") -> None:
     check_reason(reason)
     alias = get_settings().database
     with transaction.atomic(using=alias):
-        # A mute of the whole family would keep it muted.
+        # Also remove the mutes of the broader fingerprints that older releases gave this error.
+        # Any of them would keep it muted.
         for muted in fingerprint_families(fingerprint):
             if unmute_error(connections[alias], muted):
                 record(actor, "unmute error", muted, reason=reason)

@@ -1,4 +1,11 @@
-"""Redrive (manually retry) dead and cancelled jobs, along with the jobs that depend on them."""
+"""Redrive (manually retry) dead and cancelled jobs, along with the jobs that depend on them.
+
+A job *comes back* when a redrive moves it from the history to the unfinished jobs. A dependent
+that was cancelled because its parent failed comes back with that parent, and waits for it again.
+
+A job can't come back while another job holds its idempotency key, or while one of its fallbacks is
+under way.
+"""
 
 from __future__ import annotations
 
@@ -121,22 +128,28 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
     check_reason(reason)
     job_ids = wanted_ids(ids)
     with transaction.atomic(using=get_connection().alias):
+        # Until the commit, keep other sessions from cancelling these jobs' dependents.
         hold_cancellations(get_connection())
         chosen = within_reach(actor, job_ids)
-        # These would only be cancelled again, unless they come back with a parent.
+        # Skip the jobs that have a failed parent, because they would only be cancelled again. They
+        # can still come back below, as dependents of a redriven job.
         unmet = find_unmet(get_connection(), chosen)
         results = _redrive_unlocked([job_id for job_id in chosen if job_id not in unmet])
         redriven = [job for job in results if job.is_redriven]
-        # First block the jobs that have not run. They may never run, so must not hold a shared
-        # key that one of the dependents needs.
+        # Before the dependents come back, block the redriven jobs that have parents and have not
+        # run. Those may never run, so they must not hold a unique key that a dependent needs.
         gates = hold_jobs(get_connection(), [job.id for job in redriven if not job.has_run])
         dependents, conflicting, missed = _redrive_dependents([job.id for job in redriven])
         restored_ids = [job.id for job in redriven + dependents]
+        # Put the jobs at the end of their groups.
         delete_positions(get_connection(), restored_ids)
         assign_positions(get_connection(), sorted(restored_ids))
+        # Block the jobs that the failure had unblocked, and the restored jobs that have parents.
+        # Their gates are checked after the commit, which unblocks those that may run.
         gates += hold_dependents(get_connection(), restored_ids)
         gates += hold_jobs(get_connection(), restored_ids)
-        # A member that merely comes back with its parent stays subject to its batch.
+        # Undo the cancellation of the batches of the jobs that the caller selected. If a member
+        # merely comes back with its parent, its batch stays cancelled.
         resume_batches(redriven + [job for job in dependents if job.id in unmet])
         unblock_after_commit(gates)
         wake_queues(get_connection(), Counter(job.queue_name for job in redriven))

@@ -1,4 +1,9 @@
-"""Operations on schedules: pause, resume, run now, create, update and delete."""
+"""Operations on schedules: pause, resume, run now, create, update and delete.
+
+A schedule that is declared in code has the name of its codebase in ``owner``. For one that was
+created at run time, ``owner`` is empty. A *firing* is the job that a schedule is about to enqueue,
+and a *slot* is a scheduled time.
+"""
 
 from __future__ import annotations
 
@@ -143,6 +148,7 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
             declared=registry.schedules,
         )
         if definition is None:
+            # This process lacks the job's code, so use the options that are stored for it.
             stored = find_declaration(connection, schedule.job_name)
             firing = apply_declaration(
                 firing, stored, encode(schedule.payload), schedule.tenant_id
@@ -217,10 +223,12 @@ def put_schedule(
     _require_tenant_argument_access(actor, definition, arguments or {})
     if "tenant" not in options and definition.tenant_by is None:
         check_current_tenant(schedule.name)
+    # The tenants differ if the job's tenant_by has taken one from the arguments.
     if schedule.options.tenant != given_options.tenant:
         refuse_second_schedule(schedule.name, schedule.job_name)
     columns = _schedule_columns(schedule, given_options)
     key = {"name": schedule.name, "tenant_id": schedule.options.tenant}
+    # ``columns`` keeps the plaintext, to compare with an existing row.
     written = encrypted_columns(columns, schedule.options.tenant)
     route = (schedule.options.tenant, columns["queue_name"], columns["job_name"])
     with (
@@ -237,6 +245,7 @@ def put_schedule(
             raise OperationError(
                 f"Schedule {name!r} is declared in the code of {row.owner!r}. Change it there."
             )
+        # Store the string or UUID that the tenant id stands for, which the jobs inherit.
         keep_schedule_key(get_settings().database, *schedule.key, schedule.job_name)
         changed = changed_columns(row, columns)
         if is_new or "cron_expression" in changed:
@@ -261,12 +270,13 @@ def _find_job(
 
 
 def _schedule_columns(schedule: Schedule, given_options: ScheduleOptions) -> dict[str, Any]:
+    """Return the column values to store for a schedule, with its payload in plain text."""
     columns = migrated_columns(schedule.columns(default_timezone=django_settings.TIME_ZONE))
     if get_settings().sql_declared_options:
         # Store only the options that were passed. Copies of the job's own would go stale, and a
         # scheduler without the job's code reads those from its stored declaration.
         columns |= {"priority": given_options.priority, "max_attempts": given_options.max_attempts}
-        # The queue can decide on which shard the row is.
+        # With shards, keep the queue's name, because it can decide which shard has the row.
         if not get_settings().shards:
             columns["queue_name"] = given_options.queue or ""
     return columns
@@ -295,7 +305,8 @@ def delete_schedule(
         raise OperationError(" ".join(problems))
     _require_tenant_access(actor, tenant_id, DELETE_SCHEDULE)
     if get_settings().shards:
-        # The move could carry the row to a shard that has already been searched.
+        # Refuse while the tenant is being moved. The move could carry the row to a shard that has
+        # already been searched.
         held_by_shard = read_all_shards(lambda: list_held_tenants(get_connection()))
         if any(tenant_id in tenants for tenants in held_by_shard.values()):
             raise OperationError(f"Tenant {tenant_id} is moving between shards. Try again later.")
@@ -307,6 +318,7 @@ def delete_schedule(
 
 
 def _refuse_if_tenant_has_name(actor: Actor, name: str) -> None:
+    """Raise OperationError if some tenant has a schedule with this name."""
     tenants = tenant_scope(actor)
 
     def is_in_use() -> bool:
@@ -347,6 +359,7 @@ def _require_tenant_access(actor: Actor, tenant_id: int, permission: str) -> Non
 def _require_tenant_argument_access(
     actor: Actor, definition: JobDefinition, arguments: Mapping[str, Any]
 ) -> None:
+    """Check that the actor can access the tenant in the job's ``tenant_by`` argument."""
     if definition.tenant_by is None:
         return
     try:

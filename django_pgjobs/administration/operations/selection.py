@@ -28,6 +28,7 @@ from ..all_shards import is_id, on_all_shards
 from ..filters import JobFilter, search
 
 Id = TypeVar("Id", bound=int)
+#: What a statement returns for each job that it has found.
 Answer = TypeVar("Answer", CancelledJob, RescheduledJob, AffectedJob, FoundForMove)
 
 #: The number of jobs per statement.
@@ -36,8 +37,9 @@ BATCH: Final = 1_000
 #: The maximum number of tries to change jobs whose rows another session has locked.
 _TRIES: Final = 5
 
-#: Seconds that an operation waits for a locked job, and between its tries.
+#: Seconds that an operation waits for a locked job.
 LOCK_TIMEOUT: Final = 1.0
+#: Seconds between its tries.
 _PAUSE: Final = 0.05
 
 Part = TypeVar("Part")
@@ -145,6 +147,7 @@ def outlast_locks(
     results = retry_locked(ids, change)
     started = time.monotonic()
     while missed := [job_id for job_id in ids if job_id not in results]:
+        # Retry only the missed jobs that are locked, and not those that don't qualify.
         timeouts = find_timeouts(missed)
         results |= retry_locked(list(timeouts), change)
         waited = time.monotonic() - started

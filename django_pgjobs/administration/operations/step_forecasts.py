@@ -44,9 +44,11 @@ def notes_on_steps(jobs: Sequence[BaseJob]) -> Iterator[tuple[JobId, str]]:
     """Yield what an operator should know before a plain redrive, with each job's id."""
     claims = {job.pk: job.claims for job in jobs}
     steps = JobStep.objects.filter(job_id__in=claims).order_by("job_id").distinct()
+    # A job that has finished steps, and whose on_failure job was enqueued.
     workflows = steps.filter(result__isnull=False).values_list("job_id", flat=True)
     hooks = find_hook_jobs(get_connection(), map(JobId, workflows))
     yield from ((pk, HOOK_ENQUEUED) for pk in sorted(set(hooks.values())))
+    # A step whose recorded failure ended the job's latest attempt.
     for pk, claim in steps.filter(fatal_claim__isnull=False).values_list("job_id", "fatal_claim"):
         if claim == claims[pk]:
             yield JobId(pk), REPEATS_FAILURE

@@ -23,7 +23,7 @@ def set_cap(actor: Actor, tenant_id: int, most: int | None, reason: str) -> None
     """Let a tenant run ``most`` jobs at once on this shard. None removes its cap.
 
     Raises:
-        OperationError: the actor can't access the tenant, or it is on hold for a move.
+        OperationError: the actor can't access the tenant, or it is being moved to another shard.
     """
     require(actor, CHANGE_TENANT)
     check_reason(reason)

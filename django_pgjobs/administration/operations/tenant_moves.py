@@ -8,6 +8,13 @@
 The target's commit decides the outcome. Its audit log entry has the name of the prepared
 transaction, so recovery after a crash knows whether to commit that or roll it back. Until then the
 rows on the source stay locked, so no job can run on both shards.
+
+Terms:
+
+- During a move, the tenant is on *hold*: its cap is 0 on both shards, so none of its jobs start.
+- A *pinned* queue belongs to one shard, regardless of tenant. Its jobs don't move.
+- A job is *linked* to its batch, its parents and its dependents, which must all be on one shard.
+  It is *anchored*, and stays, if those links lead to a job that can't move.
 """
 
 from __future__ import annotations
@@ -176,6 +183,10 @@ class TenantMove:
 
     @property
     def _prefix(self) -> str:
+        """The start of the name of each prepared transaction that moves this tenant.
+
+        The target's alias and a random token follow, separated by a space.
+        """
         return f"{moves.MOVE} {self.tenant} to "
 
     def _refuse_if_stops_are_lifted(self) -> None:
@@ -222,6 +233,7 @@ class TenantMove:
             ) from error
 
     def _pause(self, started: float, cause: str) -> None:
+        """Sleep before the next try, or raise OperationError if ``patience`` has run out."""
         if monotonic() - started >= self.patience.total_seconds():
             raise OperationError(
                 f"{cause}, so tenant {self.tenant} was not moved. Its jobs are still on hold: "
@@ -230,7 +242,7 @@ class TenantMove:
         sleep(_PAUSE)
 
     def _recover_both_shards(self) -> None:
-        """Recover: commit or roll back the tenant's prepared transactions, as the target did."""
+        """Finish the prepared transactions that an interrupted move of this tenant left."""
         for alias in self._both_shards:
             if not connections[alias].get_autocommit():
                 raise OperationError("A tenant move can't run inside a transaction.")
@@ -241,11 +253,16 @@ class TenantMove:
                 _settle(name, alias, name.removeprefix(self._prefix).rpartition(" ")[0])
 
     def _try_transfer(self) -> Moved | None:
+        """Move the rows with two-phase commit. Return None if the caller should try again.
+
+        On success, the source's transaction is only prepared. ``release`` then commits it.
+        """
         source = connections[self.source]
         target = connections[self.target]
         name = f"{self._prefix}{self.target} {secrets.token_hex(8)}"
         try:
             with on_shard(self.target), transaction.atomic(using=self.target):
+                # Only one move at a time may write to a shard.
                 moves.lock_arrivals(target)
                 with transaction.atomic(using=self.source):
                     limit_lock_wait(source, timeout=_LOCK_TIMEOUT)
@@ -265,6 +282,10 @@ class TenantMove:
         return moved
 
     def _transfer(self, source: BaseDatabaseWrapper, target: BaseDatabaseWrapper) -> Moved:
+        """Delete the tenant's rows on the source and insert them on the target.
+
+        The caller has opened a transaction on each.
+        """
         moves.disable_jit(source)
         moves.disable_jit(target)
         # Lock the schedules first, so that none fires a job that would be left behind.
@@ -274,15 +295,16 @@ class TenantMove:
             for row in rows.select_for_update().order_by("pk")
             if shard_of_schedule(self.tenant, row.queue_name, row.job_name) == self.target
         ]
-        # Removed schedules from the tenant's earlier time on the target would take the place of
-        # these, and never fire.
+        # If the tenant was on the target before, that may still have schedules with these names
+        # that are marked as removed. Delete them, or they would take the place of the moved
+        # schedules, and never fire.
         names = list(rows.filter(pk__in=schedule_ids).values_list("name", flat=True))
         rows.using(self.target).filter(name__in=names, removed_at__isnull=False).delete()
         ids, stayed = self._choose_jobs(source)
         moved = Moved(schedules=len(schedule_ids), stayed=stayed)
         for part in batched(ids, BATCH):
             jobs = moves.take_jobs(source, part)
-            # One of the jobs was claimed or redriven at the last moment.
+            # If a job is still on the source, it was claimed or redriven at the last moment.
             if find_known_ids(source, part):
                 raise _Busy
             moved.twins += moves.put_jobs(target, jobs)
@@ -319,8 +341,10 @@ class TenantMove:
 
 
 def _settle(name: str, source: str, target: str) -> None:
+    """Commit the source's prepared transaction if the target committed, or else roll it back."""
     with transaction.atomic(using=target):
-        # Without the lock, the entry might be missing only because its transaction is still open.
+        # Wait for any move that is writing to the target. Otherwise the audit log entry might be
+        # missing only because its transaction is still open.
         moves.lock_arrivals(connections[target])
         has_arrived = AuditEntry.objects.using(target).filter(subject=name).exists()
         if moves.list_prepared(connections[source], name):

@@ -1,4 +1,8 @@
-"""Find the email addresses in the jobs that a text has matched, to show whose jobs they are."""
+"""Find the email addresses in the jobs that a text has matched, to show whose jobs they are.
+
+``pgjobs_erase`` uses them to notice a text that matches the jobs of several people. A *subject* is
+a job or a schedule that has matched, as in ``("job", 7)``.
+"""
 
 from __future__ import annotations
 
@@ -33,8 +37,9 @@ def find_addressees(subjects: Collection[Subject]) -> Iterator[str]:
         arguments = _read_arguments(row)
         addresses = _recipients_in(arguments) - site_addresses
         if not addresses:
-            # Only without a recipient: in a job that has one, any other address is more likely
-            # part of a footer than a person's.
+            # No argument is a recipient, so take any address in the row's text. We don't do this
+            # for a job that has a recipient, where another address is more likely part of a footer
+            # than a person's.
             if isinstance(meta := getattr(row, "meta", None), dict):
                 meta.pop(TENANT_KEY, None)
             columns = place_for_table(row._meta.db_table).columns
@@ -52,6 +57,7 @@ def _read_rows(subjects: Collection[Subject]) -> Iterator[Any]:
 
 
 def _read_arguments(row: Any) -> Any:
+    """Return a row's decrypted arguments, or its stored payload if they can't be read."""
     try:
         payload, _ = read_payload(row)
     except (EncryptionKeyMissing, UndecodablePayload):
@@ -62,7 +68,7 @@ def _read_arguments(row: Any) -> Any:
 
 
 def _recipients_in(arguments: Any) -> set[str]:
-    """Return the addresses that are whole values, other than those of the sender."""
+    """Return the addresses in values that look like recipient lists, except the sender's."""
     recipients = []
     senders = []
     for part in walk(arguments):
@@ -74,6 +80,7 @@ def _recipients_in(arguments: Any) -> set[str]:
 
 
 def _addresses_in(parts: Iterable[Any]) -> set[str]:
+    """Return the lowercase addresses in the strings and dict keys that ``walk`` has yielded."""
     texts = []
     for part in parts:
         if isinstance(part, dict):

@@ -1,4 +1,11 @@
-"""Which arguments of a stored row are to be encrypted, and why the others stay readable."""
+"""Which arguments of a stored row are to be encrypted, and why the others stay readable.
+
+A *hook* is the ``on_failure`` job of another job, which is its *source*. A hook receives its
+source's arguments, so it must encrypt those that the source encrypts.
+
+The *keys* in this module are unique keys, group keys and tenant keys. They are stored as plain
+text, so an encrypted argument stays readable if one of them contains it.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +49,9 @@ class Coverage:
         """Return which of a row's arguments are to be encrypted. See also ``mark_hooks``."""
         by_default = get_settings().encrypt
         if self._job is None:
-            # An unfinished job may be waiting for another codebase, which lacks the keys.
+            # This process has no definition for the job, so encrypt only finished jobs, and only
+            # if PGJOBS["ENCRYPT"] is on. An unfinished job may be waiting for another codebase,
+            # which lacks the encryption keys.
             return set(names) if by_default and isinstance(row, CompletedJob) else set()
         jobs = self._sources if getattr(row, "is_hook", False) else [self._job]
         return {
@@ -84,7 +93,11 @@ def _read_meta(row: Any) -> dict[str, Any]:
 
 
 def _names_in_stored_keys(row: Any) -> set[str]:
-    """Return the arguments in a job's unique and group keys: see ``named_key``."""
+    """Return the names of the arguments whose values are in a job's unique and group keys.
+
+    A key that is built from arguments starts with their names, separated by commas and followed by
+    "=". See ``named_key``.
+    """
     keys = [getattr(row, "idempotency_key", None), getattr(row, "group_key", None)]
     keys += map(_read_meta(row).get, (SHARED_KEY, FORMER_KEY, EXPIRED_KEY))
     named = [key for key in map(str, keys) if "=" in key]

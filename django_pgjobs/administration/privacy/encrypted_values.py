@@ -1,4 +1,13 @@
-"""Find the results, cursors, output and logs in stored rows, for key rotation and erasure."""
+"""Find the results, cursors, output and logs in stored rows, for key rotation and erasure.
+
+Each table stores these values in its own way. A ``Holder`` describes one table, and has a
+``_visit_…`` function that knows its format. That function passes each value in a row to a
+``visit`` callback, and returns the columns with the callback's return values in their place. Key
+rotation passes a callback that re-encrypts the value. Erasure passes one that only collects it.
+
+A *cursor* is the checkpoint that a handler has saved. A *typed result* is one that a handler
+returned as an object, such as a dataclass.
+"""
 
 from __future__ import annotations
 
@@ -40,6 +49,7 @@ class Value(NamedTuple):
     ``job_name`` is set for a copy of a result that is stored with the name of its job.
     """
 
+    #: The cipher for this kind of value: RESULT, CURSOR, OUTPUT or LOG.
     encrypt: ValueCipher
     #: None for a result of Celery's backend.
     job_id: int | None
@@ -66,6 +76,10 @@ def _visit_attempt(row: Any, visit: Visit) -> dict[str, Any]:
 
 
 def _visit_cursor(row: Any, visit: Visit) -> dict[str, Any]:
+    """Visit a job's cursor, or the result and log in the receipt that is stored in its place.
+
+    A receipt records that an atomic job has committed.
+    """
     match row.cursor:
         case {"$receipt": [text, log], **others} if not others:
             result = visit(Value(RESULT, row.pk, json.loads(text or "null")))
@@ -75,6 +89,7 @@ def _visit_cursor(row: Any, visit: Visit) -> dict[str, Any]:
 
 
 def _visit_output(row: Any, visit: Visit) -> dict[str, Any]:
+    """Visit one piece of a job's output. Only an encrypted piece has a ``plain_length``."""
     text = visit(Value(OUTPUT, row.job_id, json.loads(row.text) if row.plain_length else row.text))
     if not is_ciphertext(text):
         return {}
@@ -82,6 +97,10 @@ def _visit_output(row: Any, visit: Visit) -> dict[str, Any]:
 
 
 def _visit_wait(row: Any, visit: Visit) -> dict[str, Any]:
+    """Visit the results of the jobs that a workflow's step has waited for.
+
+    The step stores them in one list, which may be encrypted as a whole too.
+    """
     owner = Owner(row.job_id, row.tenant_id)
     before = owner.decrypt(row.name, row.result) or []
     after = [
@@ -138,6 +157,7 @@ class Holder(NamedTuple):
 _HAS_RESULT: Final = Q(result__isnull=False)
 _HAS_LOG: Final = Q(log__isnull=False)
 _IS_WAIT_FOR_JOBS: Final = _HAS_RESULT & Q(kind__in=["job", "batch"])
+#: The tables with the values of a job itself.
 _PARTS: Final = (
     Holder(JobCursor, "job_id", Q(cursor__isnull=False), _visit_cursor),
     Holder(CompletedJob, "id", _HAS_RESULT | _HAS_LOG, _visit_job),
@@ -145,6 +165,7 @@ _PARTS: Final = (
     Holder(OutputPiece, "job_id", ~Q(text=""), _visit_output),
     Holder(JobStep, "job_id", _IS_WAIT_FOR_JOBS, _visit_wait, ("tenant_id", "result")),
 )
+#: The tables that keep a copy of a job's result for its batch or its dependents.
 _COPIES: Final = (
     Holder(BatchOutcome, "batch_id", _HAS_RESULT, _visit_batch, ("job_name", "result")),
     Holder(JobDependency, "job_id", _HAS_RESULT, _visit_dependency),
@@ -161,11 +182,13 @@ def read_encrypted(jobs: QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]
 
 
 def _read_part(holder: Holder, ids: list[int]) -> Iterator[tuple[int, list[Any] | None]]:
+    """Like ``read_encrypted``, for one table and one page of jobs."""
     rows = holder.select(holder.model.objects.filter(**{f"{holder.key}__in": ids}))
     if holder.model is not OutputPiece:
         yield from ((getattr(row, holder.key), _decrypt_values(holder, row)) for row in rows)
         return
-    # A name can be split between rows, so join them. See the statement search_output.
+    # Output is stored in pieces, and a person's name can be split between two of them. So join
+    # each job's pieces in order, as the statement search_output does for plain text.
     pieces = defaultdict[int, list[str]](list)
     for row in rows.exclude(plain_length=None).order_by("claim", "step", "-in_step", "number"):
         if (values := _decrypt_values(holder, row)) is None:
@@ -190,13 +213,16 @@ def read_typed_results(rows: QuerySet[Any]) -> Iterator[tuple[int, dict[int, Any
     holder = next(holder for holder in HOLDERS if holder.model is rows.model)
     column = "cursor" if rows.model is JobCursor else "result"
     rows = holder.select(rows).alias(_stored=Cast(column, TextField()))
+    # A typed result is stored under the tag UNKEPT. An encrypted value (MARK) may hide one.
     candidates = rows.filter(Q(_stored__contains=UNKEPT) | Q(_stored__contains=MARK))
     for row in page_rows(candidates, _PAGE, holder.key):
         yield getattr(row, holder.key), _read_typed(holder, row)
 
 
 def _read_typed(holder: Holder, row: Any) -> dict[int, Any] | None:
+    """Return the typed results in one row by job id, or None if the row is unreadable."""
     results: dict[Any, Any] = {}
+    # A job that completed without running has the result of the job that did its work.
     predecessor_id = completed_by(row)
 
     def collect(value: Value) -> Any:
@@ -214,6 +240,7 @@ def _read_typed(holder: Holder, row: Any) -> dict[int, Any] | None:
 
 
 def _decrypt_values(holder: Holder, row: Any) -> list[Any] | None:
+    """Return the plaintext of a row's encrypted values, or None if one is unreadable."""
     values = []
 
     def collect(value: Value) -> Any:

@@ -1,8 +1,9 @@
 """Erase a Celery task without leaving its result, its chain or its chord waiting forever.
 
-A worker tells Celery of a cancelled task in the task's hook, which may run after the message has
-been erased. So the hook is spared, and the erased job keeps an *outline* for it: the ids and names
-of the tasks that wait, without any arguments.
+A *hook* is an ``on_failure`` job. Every Celery task has the same one, named ``SETTLE``, which
+tells Celery that the task was cancelled or is dead. It needs the task's message for that, but may
+run after the message has been erased. So an erasure doesn't cancel this hook, and the erased job
+keeps an *outline* for it: the ids and names of the tasks that wait, without any arguments.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from .texts import Texts
 #: The reason with which an erasure cancels jobs.
 REASON: Final = "Data is erased."
 
-#: The canvases that contain other signatures, and where.
+#: Celery's signature types that contain other signatures, and the kwargs that hold them.
 _CANVASES: Final = {"chain": ("tasks",), "group": ("tasks",), "chord": ("header", "body")}
 
 
@@ -39,7 +40,8 @@ def find_erasable_hooks(ids: Iterable[JobId], *, scrub: bool = False) -> dict[Jo
     Those have no arguments, only a copy of the task's meta, which ``scrub`` removes.
     """
     hooks = find_hook_jobs(get_connection(), ids)
-    # In this order, a hook that finishes in between is found in the history.
+    # Read the unfinished jobs first, so that a hook that finishes between the two queries is found
+    # in the history.
     for model in (ActiveJob, CompletedJob):
         spared = model.objects.filter(pk__in=list(hooks), job_name=SETTLE)
         for hook_id, meta in spared.values_list("pk", "meta"):
@@ -110,10 +112,12 @@ def task_outline(
 
 
 def _errbacks(stored: Any, with_arguments: bool) -> list[Any]:
+    """Return a task's error callbacks as a list, either unchanged or as outlines."""
     errbacks = [stored] if isinstance(stored, dict) else list(stored or ())
     if with_arguments:
         return errbacks
-    # Arguments are left out, and an errback that has some can't be called without them.
+    # An outline has no arguments. Skip an errback that has some, because it can't be called
+    # without them.
     return [
         _outline(errback, False)
         for errback in errbacks

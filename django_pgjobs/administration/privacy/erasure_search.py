@@ -1,6 +1,16 @@
 """The search of an erasure: find the rows that contain a person's data.
 
 It decrypts encrypted arguments and reads argument files.
+
+Terms:
+
+- A *subject* is what holds a value, as a pair of a kind and an id, such as ``("job", 7)``.
+- A *candidate* is a row that a rough SQL condition has selected. Python then checks it exactly.
+- A *doubtful* match may be someone else's data, so it is reported but not erased.
+- A job's *parts* are its rows in other tables, such as attempts, steps and output.
+- A *record* is a row that belongs to no job or schedule, such as an audit log entry.
+- A *place* is a table with its columns that may hold personal data.
+- A *typed* argument or result is an object, such as a dataclass, whose fields are searched too.
 """
 
 from __future__ import annotations
@@ -89,20 +99,25 @@ class Search:
         self.tenant_keys = TenantKeys(texts, tenants)
         self.tasks = TaskSearch(self.arguments, self.texts)
         self.unreadable = self.tasks.unreadable
+        # Messages about argument files that were deleted or changed.
         self.lost_files: set[str] = set()
+        # Celery tasks whose message could be searched only as raw text.
         self.undecoded: set[str] = set()
+        # The ids of jobs with argument files that an earlier erasure has not deleted.
         self.with_kept_files: set[Any] = set()
         # These conditions only find candidates. ``Texts.search`` decides whether one matches.
         self._has_spelling = _any(Q(_text__icontains=spelling) for spelling in self.texts.patterns)
         for pattern in self.texts.non_ascii:
             self._has_spelling |= Q(_text__iregex=pattern)
+        # Matches by tag, argument or Celery message. ``self.texts`` keeps those by text.
         self._found: set[Subject] = set()
         self._doubtful: set[Subject] = set()
+        # For the stored result of each Celery task, the job that ran the task.
         self._jobs_of_results: dict[Subject, Subject] = {}
         #: Pairs of a job or batch with a copy of a matching result, and the job that returned it.
         self._copies: set[tuple[Subject, Subject]] = set()
         self._last_ids: dict[type[Any], int] = {}
-        # Each lookup of a missing task would try to import it again.
+        # Cached, because each lookup of a missing task would try to import it again.
         self._load = cache(registry.load)
 
     def find_other_results(self) -> list[str]:
@@ -132,7 +147,8 @@ class Search:
 
     def find_all(self) -> tuple[list[Any], list[Any]]:
         """Return the ids of all of the person's jobs and schedules."""
-        # While the history is searched, the person's jobs may enqueue others.
+        # Scan the unfinished jobs again after the history, because the person's jobs may have
+        # enqueued others in the meantime.
         for model in (ActiveJob, CompletedJob, ActiveJob, CronSchedule):
             self._scan(model)
         if self.arguments and self.tenants is None:
@@ -148,7 +164,8 @@ class Search:
         """Return the doubtful matches, as in "job 7", except ``jobs`` and other erased rows."""
         doubts = self._doubtful | self.tasks.doubtful | self.texts.find_doubtful()
         erased = {*self._found, *self.texts.matches, *(("job", job_id) for job_id in jobs)}
-        # A copy is erased with its job, unless that job has been deleted.
+        # A copy of a result is erased with the job that returned it. Report the copy if that job
+        # is not being erased, as when it has been deleted.
         doubts |= {holder for holder, source in self._copies if source not in erased}
         remaining = {self._jobs_of_results.get(doubt, doubt) for doubt in doubts} - erased
         return [f"{kind} {key}" for kind, key in sorted(remaining) if kind != _RECORD]
@@ -168,6 +185,7 @@ class Search:
         return sorted({name for name, _ in records})
 
     def _search_records(self, place: Place, known_jobs: set[int]) -> None:
+        """Search one table of records for the texts, except rows copied from ``known_jobs``."""
         rows = _with_text(place.model.objects.all()).filter(self._has_spelling)
         # Read only the needed columns, because a newer one is missing before ``migrate``.
         fields = place.model._meta.concrete_fields
@@ -201,6 +219,7 @@ class Search:
                 if self.arguments or self.texts:
                     self._search_rows(rows, kind)
                 if model is not CronSchedule:
+                    # These jobs inherited the tag through a job that several people may share.
                     shared = _ids(rows.filter(self._has_tag(PARENT_TAGS)))
                     self._doubtful.update((kind, pk) for pk in shared)
                     self.with_kept_files.update(_ids(rows.filter(meta__has_key=KEPT_FILES)))
@@ -208,6 +227,7 @@ class Search:
                     self._search_job_results(rows)
 
     def _search_job_results(self, jobs: models.QuerySet[Any]) -> None:
+        """Search the typed results of jobs, and those in their cursors, steps and dependencies."""
         if not self.arguments:
             return
         if jobs.model is CompletedJob:
@@ -235,6 +255,7 @@ class Search:
         return _any(Q(meta__contains={key: [tag]}) for tag in self.tags)
 
     def _conditions(self, model: type[Any]) -> Q:
+        """Return the condition for rows with one of the tags, or an argument spelled as given."""
         values = [{name: stored} for name, value in self.arguments for stored in value.stored]
         in_tasks: list[Any] = [{KWARGS: arguments} for arguments in values]
         # These are already encoded. Value() keeps the payload's lookup from encoding them again.
@@ -243,6 +264,7 @@ class Search:
         return condition if model is CronSchedule else condition | self._has_tag(TAGS)
 
     def _search_parts(self, jobs: models.QuerySet[Any]) -> None:
+        """Search the jobs' parts, and their encrypted results and logs, for the texts."""
         if not self.texts:
             return
         for job_id, values in chain(self._read_parts(jobs), _read_encrypted(jobs)):
@@ -277,7 +299,11 @@ class Search:
                 yield from (pk for pk, value in present if spellings.matches(value))
 
     def _search_rows(self, rows: models.QuerySet[Any], kind: str) -> None:
-        """Search the candidates for a text, and the rows whose payload must be decoded."""
+        """Search the jobs or schedules that SQL alone can't decide on.
+
+        They may contain one of the texts, or their payload must be decoded first: it is encrypted,
+        in a file or a Celery message, or has typed or positional arguments.
+        """
         is_candidate = self._has_spelling | Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK)
         if rows.model is not CronSchedule:
             is_candidate |= Q(meta__has_key=TASK_ID)
@@ -289,6 +315,7 @@ class Search:
             meta = values.get("meta") or {}
             del values["payload"]
             if TENANT_KEY in meta:
+                # This removes the tenant's key from meta: it doesn't make a job the person's.
                 self.tenant_keys.take_from(row.pk, meta)
             self.texts.search(walk([*values.values()]), subject, meta)
             if TASK_ID in meta:
@@ -299,6 +326,10 @@ class Search:
                 self._search_payload(row, subject, is_task=TASK_ID in meta)
 
     def _search_payload(self, row: Any, subject: Subject, *, is_task: bool) -> None:
+        """Decode a row's payload, and search it for the texts and the arguments.
+
+        If nothing matches, note any part that couldn't be read, because it may hide a match.
+        """
         name = f"{subject[0]} {row.pk}"
         try:
             payload, lost = read_payload(row)
@@ -308,6 +339,7 @@ class Search:
         message = read_message(payload, with_custom=True) if is_task else None
         named = list(_arguments_in(payload, row.job_name))
         named.append(self._name_positional(payload, row.job_name, subject))
+        # ``is_in_message`` searches a readable Celery message for the texts itself.
         if not (message and message.headers):
             self.texts.search(walk(payload), subject, {*chain(*named)})
         is_in_message = message and self.tasks.is_in_message(message, subject)
@@ -407,6 +439,7 @@ def _read_encrypted(jobs: models.QuerySet[Any]) -> Iterator[tuple[int, list[Any]
 
 
 def _any(conditions: Iterable[Q]) -> Q:
+    """Join conditions with OR. Unlike an empty Q, the result matches nothing if there are none."""
     return Q(Q(pk__in=[]), *conditions, _connector=Q.OR)
 
 
@@ -421,7 +454,7 @@ def _columns(model: type[Any]) -> list[str]:
 
 
 def _with_text(rows: models.QuerySet[Any]) -> Any:
-    """Annotate rows with ``_text``, the concatenation of their private columns."""
+    """Annotate rows with ``_text``, the joined columns that may hold personal data."""
     text_field: Any = models.TextField()
     columns = [Cast(name, text_field) for name in _columns(rows.model)]
     return rows.alias(

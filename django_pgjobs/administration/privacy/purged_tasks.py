@@ -1,6 +1,9 @@
 """Purge a Celery task without leaving its result, its chain or its chord waiting forever.
 
-The task's hook would find no job to read. So the purge enqueues one that has the task's outline.
+A task's *hook* is the job, named ``SETTLE``, that tells Celery that the task was cancelled or is
+dead. Until then, the task is *unsettled*. The usual hook reads the task's row, which a purge
+deletes. So the purge enqueues a new hook, whose argument is the task's *outline*: the ids and
+names of the tasks that wait for it.
 """
 
 from __future__ import annotations
@@ -28,9 +31,11 @@ from .erased_tasks import task_outline
 
 
 class _Hook(JobDefinition):
+    """A stand-in for the hook's definition, which is only used to enqueue it."""
+
     __slots__ = ()
 
-    # An outline can be as large as a task's message.
+    # Treat it like a Celery task, because an outline can be as large as a task's message.
     is_foreign = True
 
 
@@ -50,7 +55,9 @@ def prepare_purge(ids: list[JobId]) -> list[JobId]:
     parents = find_hook_jobs(get_connection(), ids)
     hooks = ActiveJob.objects.filter(pk__in=list(parents), job_name=SETTLE)
     unsettled |= {parents[hook_id] for hook_id in _read_ids(hooks)}
-    # These hooks can't start before the commit, and then do nothing, so Celery is told once.
+    # Lock the hooks that are already enqueued, and their finished tasks. A locked hook can't start
+    # before the commit, and then finds no task and does nothing. So only the new hook tells
+    # Celery.
     locked += _lock(
         CompletedJob.objects.filter(pk__in=[parents[hook.pk] for hook in _lock(hooks)])
     )
@@ -65,6 +72,7 @@ def _read_ids(jobs: QuerySet[Any]) -> set[JobId]:
 
 
 def _lock(jobs: QuerySet[Any]) -> list[Any]:
+    """Lock and return the jobs, except those that are running or already locked."""
     return list(jobs.exclude(status=JobStatus.RUNNING).select_for_update(skip_locked=True))
 
 
@@ -77,7 +85,7 @@ def _enqueue_hooks(tasks: list[ActiveJob | CompletedJob]) -> None:
         for task in tasks
         if task.status != JobStatus.COMPLETED
     ]
-    # Like any hook: on the task's shard, and regardless of quotas.
+    # Insert them directly, like any hook: on the task's shard, and regardless of quotas.
     insert_jobs(get_connection(), jobs)
 
 

@@ -1,4 +1,12 @@
-"""Key rotation: re-encrypt stored values with the first key in the settings."""
+"""Key rotation: re-encrypt stored values with the first key in the settings.
+
+A *pass* reads every table once, and rewrites the values that are *outdated*: encrypted with an
+older key, or in plain text although their job now declares them as encrypted. Passes are repeated
+until one finds nothing outdated.
+
+Each ``_change_…`` function yields the changes for one kind of value, and ``_Pass.write`` stores
+them. A ``Holder`` describes a table with results, cursors, output or logs.
+"""
 
 from __future__ import annotations
 
@@ -158,7 +166,11 @@ class _Pass:
     Attributes:
         unreadable: for each row that can't be read, whether it is a schedule, and its id.
         private: the jobs whose other values are to be encrypted like their arguments.
-        readable: numbers of rows, by job name, argument and reason.
+        outdated: the rows that needed a change. ``changed`` counts those that were written.
+        plain: by job name, the rows with plaintext arguments that are to be encrypted.
+        readable: the rows that keep a plaintext argument, by job name, argument and reason.
+        key_ids: the encryption keys that the stored values use.
+        get_coverage: given a job name, returns what decides which of its arguments to encrypt.
     """
 
     changed: int = 0
@@ -189,10 +201,13 @@ class _Pass:
 
 
 def _visit_tables(current_pass: _Pass) -> None:
-    # Follow the path of a payload: a schedule fires, its job finishes, and it is redriven.
+    """Make one pass: first over arguments, steps and messages, and then over all other values."""
+    # Read the tables in the order in which a payload moves through them, so that none is missed: a
+    # schedule fires, its job finishes, and a redrive makes it unfinished again.
     for model in (CronSchedule, ActiveJob, CompletedJob):
         _visit_jobs(model, current_pass)
     if not current_pass.is_dry_run:
+        # Read the unfinished jobs again, but don't count their readable arguments twice.
         counted_once = current_pass.readable.copy()
         _visit_jobs(ActiveJob, current_pass)
         current_pass.readable = counted_once
@@ -211,6 +226,7 @@ def _visit_jobs(model: type[Any], current_pass: _Pass) -> None:
 
 
 def _change_payloads(model: type[Any], ids: list[int], current_pass: _Pass) -> Iterator[Change]:
+    """Yield the changes to the arguments of some jobs or schedules, and note the private jobs."""
     is_schedule = model is CronSchedule
     columns = ["payload", "job_name", "tenant_id"]
     if is_schedule:
@@ -239,6 +255,7 @@ def _reencrypt_steps(ids: list[int], current_pass: _Pass) -> None:
 
 
 def _change_values(rows: Iterable[Any], column: str, current_pass: _Pass) -> Iterator[Change]:
+    """Yield the changes to one column of steps or messages."""
     for row in rows:
         try:
             value = _encrypted_value(row, getattr(row, column), current_pass)
@@ -251,6 +268,7 @@ def _change_values(rows: Iterable[Any], column: str, current_pass: _Pass) -> Ite
 
 def _encrypted_value(row: Any, stored: str, current_pass: _Pass) -> str | None:
     """Return a step's result or a message as it should be stored, or None if it is already."""
+    # The marker of a failed step only looks like an encrypted value.
     if stored == FAILED:
         return None
     value = {row.name: unguard_value(stored)}
@@ -291,6 +309,7 @@ def _reencrypted_value(current_pass: _Pass, value: Value) -> Any:
 
 
 def _reencrypt_for_celery(row: Any, visit: Visit) -> dict[str, Any]:
+    """The ``rewrite`` function for the tables of Celery's result backend, which store bytes."""
     stored = bytes(row.result)
     ciphertext = parse_bytes(stored)
     if ciphertext is None:
@@ -312,7 +331,8 @@ _ONLY_ARGUMENTS: Final = (CronSchedule, ActiveJob, JobMessage)
 def _columns(row: ActiveJob | CompletedJob | CronSchedule, payload: Any) -> dict[str, Any]:
     """Return the columns to update for a new payload.
 
-    The key order in ``meta`` describes the payload's plaintext, so it changes too.
+    ``meta`` may record the order of the dict keys in the payload, which jsonb doesn't keep. That
+    record describes the payload's plaintext, so it changes too.
     """
     if isinstance(row, CronSchedule) or order_in(row.meta) is None:
         return {"payload": payload}
@@ -330,6 +350,7 @@ def _encrypted_payload(
     payload, lost = read_remaining_files(unguard_payload(stored))
     current_pass.lost_files.update(f"Job {row.pk}: {problem}" for problem in lost)
     coverage = current_pass.get_coverage(row.job_name)
+    # An argument that is already encrypted stays so, even if the job no longer declares that.
     names = encrypted_names(payload) | coverage.select(row, payload)
     current_pass.readable.update(
         (row.job_name, *why) for why in coverage.explain(row, payload, names)

@@ -12,7 +12,8 @@ from django.db.models.functions import Cast
 from ...conf import get_connection
 from ...store.connections.hidden_values import bound_on_server
 
-#: A batch ends at either size. Its rows are locked meanwhile, which delays heartbeats.
+#: A batch ends at this many rows or characters. It is kept small because its rows are locked
+#: while it is written, which delays the renewal of their leases.
 _ROWS: Final = 100
 _CHARACTERS: Final = 2**22
 
@@ -67,18 +68,21 @@ def _identify(row: Any, key: str) -> tuple[Any, Any]:
 
 
 def _select(changes: list[Change], key: str) -> Any:
+    """Return a queryset of the changes' rows. The filter on ``key`` lets it use the index."""
     rows = [change.row for change in changes]
     indexed = type(rows[0]).objects.filter(**{f"{key}__in": [getattr(row, key) for row in rows]})
     return indexed.filter(pk__in=[row.pk for row in rows])
 
 
 def _is_current(change: Change, stored: Any) -> bool:
+    """Return whether the row was locked, and its columns are as they were first read."""
     return stored is not None and all(
         getattr(stored, name) == getattr(change.row, name) for name in change.columns
     )
 
 
 def _by_row(changes: list[Change], key: str, field: Any) -> Case:
+    """Return a CASE expression with each row's new value of a field, for a single UPDATE."""
     cases = [
         When(
             Q((key, getattr(row, key)), pk=row.pk),

@@ -1,4 +1,11 @@
-"""Recognize one value in its different spellings, so that an erasure misses none of them."""
+"""Recognize one value in its different spellings, so that an erasure misses none of them.
+
+For example, the text "42" matches the number 42, and a UUID matches with or without dashes. Two
+values match if they have the same ``_comparison_key``.
+
+In stored arguments, a value that JSON has no type for is wrapped in a dict whose only key is a
+*tag*, such as ``{"$typed": …}``. This has nothing to do with the tags of a job.
+"""
 
 from __future__ import annotations
 
@@ -36,11 +43,13 @@ class Spellings:
     def __init__(self, value: Any) -> None:
         self.stored = [json.loads(encode_value(value, "value"))]
         if isinstance(value, list | tuple | set | frozenset):
+            # The job may have stored the same items as a list, or as another kind of collection.
             _, items = split_tag(self.stored[0])
             self.stored = [items, *({tag: items} for tag in ARRAY_TAGS)]
         self.stored += [{TYPED: form} for form in self.stored]
         if has_empty_collection(value):
-            # PostgreSQL tests these for containment, and every list contains the empty one.
+            # Leave this value to ``matches``. The search passes ``stored`` to PostgreSQL's
+            # containment operator, and every list contains the empty one.
             self.stored = []
         self._keys = {_comparison_key(value), _comparison_key(str(value))}
         if isinstance(value, str):
@@ -119,6 +128,7 @@ def _comparison_key(value: Any) -> tuple[str, Any]:
 
 
 def _as_json(value: Any) -> Any:
+    """Convert tuples and sets to lists, and dict keys to strings. Sets are sorted."""
     if isinstance(value, dict):
         return {str(key): _as_json(element) for key, element in value.items()}
     if isinstance(value, set | frozenset):

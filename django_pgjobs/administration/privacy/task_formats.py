@@ -1,6 +1,8 @@
 """Decode Celery's messages and results, whatever their serializer and compression.
 
-Any role that can enqueue can store a pickle, so an operator's process reads only its data.
+Any database role that can enqueue can store a pickle, and loading a pickle can run arbitrary
+code. So this module reads only a pickle's data, and replaces the classes that it names with
+``_Inert``.
 """
 
 from __future__ import annotations
@@ -129,6 +131,7 @@ def walk(value: Any) -> Iterator[Any]:
             continue
         seen.add(id(part))
         match part:
+            # A ciphertext, a file reference, or the note on why a result wasn't stored.
             case {"$encrypted": [_, _]} | {"$file": [_, _, _]} | {"$unkept": str()} if (
                 len(part) == 1
             ):

@@ -1,4 +1,9 @@
-"""Find a person in the messages of Celery tasks, and in what our result backend has stored."""
+"""Find a person in the messages of Celery tasks, and in what our result backend has stored.
+
+A *subject* is what holds a value, such as ``("job", 7)``. A *doubtful* match may be someone else's
+data, so it is reported but not erased. The body of a Celery message has three parts: ``args``,
+``kwargs`` and ``embed``, which holds the signatures of the tasks to send afterward.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +30,7 @@ _TASK_KEY: Final = "celery-task-meta-"
 #: The number of messages or results that one query reads. Each may have megabytes.
 PAGE: Final = 200
 
+#: The kind of subject for a row of the result backend.
 RESULT: Final = "Celery result"
 
 
@@ -37,6 +43,7 @@ class TaskSearch:
     unreadable: set[str] = field(default_factory=set)
     #: The subjects that have one of the values by position, in a task with unknown parameters.
     doubtful: set[Subject] = field(default_factory=set)
+    #: The values of ``global_keyprefix`` that the stored results have.
     _prefixes: set[str] = field(default_factory=lambda: {""})
 
     def is_in_message(self, message: Message, subject: Subject) -> bool:
@@ -67,16 +74,19 @@ class TaskSearch:
             for prefix in self._prefixes
         }
         stored = self._scan(results.filter(pk__in=list(keys)), "key")
+        # Keep a result that says only that its task was revoked, unless it matched the search.
         private = [
             key
             for key, value in stored
             if keys[key] in matching_ids or not _says_only_revoked(value)
         ]
         results.filter(pk__in=private).delete()
-        # Keep these rows, or the chord's body would run with a result missing.
+        # Blank the results of chord members instead of deleting their rows. Otherwise the chord's
+        # body would run with a result missing.
         _chord_parts().filter(task_id__in=task_ids).update(result=b"", is_success=False)
 
     def _read_results(self) -> Iterator[tuple[str, Any]]:
+        """Yield a task id and the values to search, for each stored result and chord member."""
         # The project's Celery app may register serializers.
         registry.discover_as_worker()
         results = CeleryResult.objects.using(first_shard()).filter(key__contains=_TASK_KEY)
@@ -99,8 +109,14 @@ class TaskSearch:
             yield key, result
 
     def _has_person_data(self, value: Any, subject: Subject) -> bool:
+        """Return whether a decoded message or result has one of the texts or arguments.
+
+        A match by position alone, in a task whose parameters are unknown, is noted as doubtful.
+        """
         parts = list(walk(value))
         calls = list(filter(None, map(_call_fields, parts)))
+        # The names of tasks, of their arguments and of Celery's own fields aren't personal data,
+        # so leave them out of the search for texts.
         tasks = {str(call.get("task")) for call in calls}
         names = {str(name) for call in calls for name in (*call, *call["kwargs"])}
         values = (part for part in parts if not (isinstance(part, str) and part in tasks))
@@ -124,6 +140,8 @@ class TaskSearch:
 
 @dataclass
 class _Call:
+    """A task's name and its arguments, from a message, a signature or a stored result."""
+
     task: Any
     args: Any
     kwargs: Any
@@ -140,6 +158,7 @@ def task_parameter_names(name: str) -> Sequence[str]:
 def _read_arguments(value: Any) -> Iterator[tuple[str | None, Any]]:
     """Yield the arguments of a call or a signature, with their names or None if unknown."""
     match value:
+        # These built-in tasks call another task once for each item.
         case _Call("celery.map" | "celery.starmap", _, {"task": {"task": task}, "it": [*items]}):
             for element in items:
                 args = [element] if value.task == "celery.map" else element
@@ -149,8 +168,8 @@ def _read_arguments(value: Any) -> Iterator[tuple[str | None, Any]]:
             if str(task) not in registry:
                 yield from ((None, argument) for argument in args)
         case {"task": task, "args": args, "kwargs": kwargs}:
-            # Unless the signature is immutable, Celery may put a result before its positional
-            # arguments. Guessing their names could erase someone else.
+            # Ignore the positional arguments of a signature unless it is immutable. Celery may put
+            # a result before them, and guessing their names could erase someone else's data.
             yield from _read_arguments(_Call(task, args if value.get("immutable") else (), kwargs))
 
 

@@ -1,7 +1,10 @@
 """Erase a tenant's key, which may be personal, such as an email address.
 
-The key doesn't make a job the person's: a name may also be the key of a whole company. So the
-tenant's jobs and schedules lose only the key, and go on running under its hash.
+A tenant's *key* is the string or UUID that the project uses for it. Jobs store a hash of the key
+as their ``tenant_id``, and the key itself in their meta.
+
+A matching key doesn't make a job the person's: a name may also be the key of a whole company. So
+the tenant's jobs and schedules lose only the key, and go on running under its hash.
 """
 
 from __future__ import annotations
@@ -47,6 +50,7 @@ class TenantKeys:
 
     def erase_from_jobs(self) -> None:
         """Erase the key from the jobs that the search has found."""
+        # In SQL: meta - 'tenant_key'::text
         without_key = Func(
             "meta",
             Value(TENANT_KEY),
@@ -57,7 +61,8 @@ class TenantKeys:
         ids = sorted(self._job_ids)
         for start in range(0, len(ids), PAGE):
             page = ids[start : start + PAGE]
-            # One at a time, because a worker locks several jobs in its own order.
+            # Update unfinished jobs one at a time. A worker locks several jobs in its own order,
+            # so one statement for all of them could deadlock with it.
             for job_id in ActiveJob.objects.filter(pk__in=page).values_list("pk", flat=True):
                 ActiveJob.objects.filter(pk=job_id).update(meta=without_key)
             CompletedJob.objects.filter(pk__in=page).update(meta=without_key)

@@ -1,10 +1,16 @@
 """The rule by which an erasure matches a text.
 
-A text matches any stored value that contains it, in any case, but not as part of a longer number,
-full name or email address. Such a part is doubtful, unless the longer text is plainly something
-else: another address, or another number around a short one. A UUID matches anywhere.
+A text matches any stored value that contains it, ignoring case, but not as part of a longer
+number, full name or email address. A UUID matches anywhere.
 
-The patterns mean the same to Python and to PostgreSQL, where ``mentions`` applies them.
+A text inside a longer one is *doubtful*: the erasure reports the row, but leaves it alone. For
+example, "Ann Lee" is doubtful in "Ann Lee-Smith". It isn't even reported if the longer text is
+plainly something else, such as a value that is the address "mary.ann@example.com" in a search for
+"ann@example.com", or the number 51234 in a search for 1234.
+
+A *spelling* is one way in which a text may be stored, such as with JSON escapes. Its pattern is
+the spelling between two *boundaries*, which say what may come before and after it. The patterns
+must mean the same to Python and to PostgreSQL, where the SQL fragment ``mentions`` applies them.
 """
 
 from __future__ import annotations
@@ -28,7 +34,8 @@ from .task_formats import walk
 
 ADDRESS: Final = re.compile(r"\w[\w.+'%&=-]*@[\w-]+(?:\.[\w-]+)+")
 
-#: Not \w, which depends on the server's locale, and includes scripts without spaces between words.
+#: The characters that continue a word: digits, and Latin, Greek and Cyrillic letters. We don't use
+#: \w, which depends on the server's locale, and includes scripts without spaces between words.
 _LETTERS: Final = r"0-9a-z\u00c0-\u02af\u0300-\u052f"
 
 #: Escape sequences that end in a letter or a digit, but aren't part of the text that follows.
@@ -39,6 +46,7 @@ _ESCAPES: Final = (
     r"|(?:^|[^a-z])b'"  # bytes
 )
 _EXTENSION: Final = r"\.(?:csv|docx?|eml|html?|jpe?g|jsonl?|log|pdf|png|tar|txt|xlsx?|xml|zip)"
+#: The boundaries of an email address. A file extension may follow it, but no more of a domain.
 _START: Final = rf"(?:^|[^{_LETTERS}_.+'\\-]|\\(?![bfnrt])|{_ESCAPES})[_.+'-]*"
 _END: Final = rf"(?:{_EXTENSION}|(?!(?:-[{_LETTERS}-]*)?\.[{_LETTERS}]))(?![{_LETTERS}])"
 
@@ -48,13 +56,15 @@ _HYPHEN: Final = r"[\u2010\u2011-]"
 _NAME_START: Final = rf"(?:(?<![{_LETTERS}])(?<![{_LETTERS}]{_HYPHEN})|{_ESCAPES})"
 _NAME_END: Final = rf"(?![{_LETTERS}])(?!{_HYPHEN}(?![0-9])[{_LETTERS}])"
 
+#: The boundaries of a number: it must not continue with more digits or decimals.
 _NUMBER_START: Final = rf"(?:(?<![0-9])(?<![0-9]\.)|{_ESCAPES})"
 _NUMBER_END: Final = r"(?!\.?[0-9])"
 
 #: Unlike a phone or account number, a short number is part of many others by chance.
 _SHORT_NUMBER: Final = re.compile(r"[0-9]{1,5}")
 
-#: The text that punctuation can join to the start and to the end of an address.
+#: Around an address, these capture the longer address that it is a part of, with whatever
+#: punctuation joins to its start and to its end.
 _BEFORE: Final = rf"(?<![{_LETTERS}_.+'-])[_.+'-]*((?:[{_LETTERS}_.+'-]*[_.+'-])?"
 _AFTER: Final = rf"(?:[.-][{_LETTERS}-]+)*)(?![{_LETTERS}])"
 
@@ -84,9 +94,12 @@ class Texts:
     def __init__(self, texts: Iterable[str]) -> None:
         self.patterns: dict[str, str] = {}
         self.matches = defaultdict[Subject, set[str]](set)
+        # For each spelling, the texts that it stands for.
         self._texts = defaultdict[str, set[str]](set)
+        # Each longer address that contains a searched one, with the subjects that have it.
         self._longer_addresses = defaultdict[str, set[Subject]](set)
         self._doubtful: set[Subject] = set()
+        # The longer addresses that are known to be someone else's.
         self._real_addresses: set[str] = set()
         for text in texts:
             composed = normalize("NFC", text)
@@ -109,11 +122,13 @@ class Texts:
         for value, is_field in _read_values(parts, names):
             for spelling in self.find_parts(value):
                 pattern = self.patterns[spelling]
-                # The key of a dict can be data, such as a username.
+                # A dict key that looks like a field name must equal the text as a whole. It is
+                # still searched because it can be data, such as a username.
                 is_match = value == spelling if is_field else re.search(pattern, value, re.I)
                 if is_match:
                     self.matches[subject] |= self._texts[spelling]
                 elif pattern.endswith(_END):
+                    # The text is an email address, and the value has it inside a longer one.
                     self._note_longer(spelling.lower(), value.lower(), subject)
                 elif not (is_field or _is_in_other_number(spelling, value)):
                     self._doubtful.add(subject)
@@ -133,6 +148,7 @@ class Texts:
         return doubtful
 
     def _note_longer(self, address: str, value: str, subject: Subject) -> None:
+        """Record each longer address in a value, and whether it is plainly someone else's."""
         for longer in re.findall(_BEFORE + re.escape(address) + _AFTER, value):
             self._longer_addresses[longer].add(subject)
             if longer == value and _REAL_PART.fullmatch(longer.replace(address, "")):
@@ -162,6 +178,7 @@ def _boundary_patterns(text: str) -> tuple[str, str]:
         before = _NUMBER_START
     if text[-1].isdigit():
         after = _NUMBER_END
+    # A UUID needs no boundary, even if it starts or ends with a digit.
     for start, end in locate_uuids(text):
         if start == 0:
             before = ""
@@ -174,6 +191,7 @@ def _is_in_other_number(text: str, value: str) -> bool:
     """Return whether a text is a short number, and the value has it only in different numbers."""
     if not _SHORT_NUMBER.fullmatch(text):
         return False
+    # These may still mean the same number: "01234", "1234.00" or "1234.2.pdf" for 1234.
     padded = rf"0*{text}(?:\.0+)?{_NUMBER_END}"
     file_name = rf"{text}(?:\.[0-9]+)+{_EXTENSION}"
     return not re.search(rf"{_NUMBER_START}(?:{padded}|{file_name})", value, re.I)
@@ -190,6 +208,8 @@ def _read_values(parts: Iterable[Any], names: Collection[str]) -> Iterator[tuple
         elif isinstance(part, str) and (parsed := _parse(part)) is not part:
             yield from _read_values(walk(parsed), names)
         elif isinstance(part, str | int | float | Decimal | UUID | date | time | Exception):
+            # The text may contain the repr() of a dict. Splitting it puts the dict's field names
+            # at the odd positions, and the text between them at the even ones.
             pieces = [] if isinstance(part, bool) else _FIELD_IN_REPR.split(str(part))
             yield from ((piece, False) for piece in pieces[::2])
             yield from ((piece, True) for piece in pieces[1::2] if piece not in names)

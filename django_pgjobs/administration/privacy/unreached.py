@@ -11,7 +11,7 @@ from ...definitions.registry import registry
 #: An attribute of a Celery task's handler: a function that returns its ``result_backend``.
 RESULT_BACKEND: Final = "result_backend"
 
-#: See the statement name_archive.
+#: The name of a history partition that was detached for archiving. See the statement name_archive.
 _ARCHIVE: Final = re.compile(r"(jobs_completed|job_attempts)_\w+_archived\d*")
 
 
@@ -19,8 +19,9 @@ def find_unreached() -> list[str]:
     """Return this shard's archived partitions, and Celery's result backend unless it is ours."""
     tables = filter(_ARCHIVE.fullmatch, get_connection().introspection.table_names())
     registry.discover()
+    # Other handlers lack the attribute. For them this calls str(), which returns "".
     backends = {getattr(job.function, RESULT_BACKEND, str)() for job in registry}
-    # The rest of a URL may have a password.
+    # Report only the scheme of a backend's URL, because the rest may have a password.
     kinds = {str(backend).partition("://")[0] for backend in backends if backend} - {"disabled"}
     return [
         *(f"Celery result backend {kind}" for kind in sorted(kinds) if "pgjobs" not in kind),
