@@ -36,11 +36,14 @@ class Tenants(Many):
         return super().read(value)
 
     def _split(self, text: str) -> list[str]:
+        """Split a list of tenants at its commas, unless the whole text is one tenant's name."""
         parts = super()._split(text)
+        # There is only one part, or every part is an id or a UUID.
         if parts == [text] or None not in map(tenant_in, parts):
             return parts
         if text.startswith(TEXT_PREFIX):
-            # As a whole, "text:a,text:b" would be one new tenant.
+            # Always split a list of string keys. As a whole, "text:a,text:b" would be read as the
+            # key of one new tenant.
             return parts
         try:
             return [f"#{read_tenant(text)}"]
@@ -113,6 +116,7 @@ def _keeping_message(requirement: str = "") -> Iterator[None]:
 def tenant(value: object) -> int:
     """Parse a tenant's id, UUID, name or string. ``call_command`` may also pass an instance."""
     text = value if isinstance(value, str) else str(plain_tenant(value))
+    # Refuse the "042" that is left when "1,042" is split at its comma.
     if re.fullmatch(r"0\d\d", text):
         raise ArgumentTypeError(f"{text!r} is no tenant id. Leave out thousands separators.")
     with _keeping_message():

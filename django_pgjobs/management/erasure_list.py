@@ -1,6 +1,10 @@
 """Read a list of texts to erase, as people type it and as spreadsheets save it.
 
 Messages name lines by their numbers, which keeps personal data out of logs.
+
+A *heading* is the name of a column, such as "Email". A *title* is a line above the first heading,
+such as the name of the export. A *placeholder* stands for an empty cell, such as "n/a". None of
+these is erased, unless the operator confirms the line with ``--confirm-line``.
 """
 
 from __future__ import annotations
@@ -101,6 +105,7 @@ def _read_column(lines: list[str]) -> Iterator[tuple[int, str]]:
         elif any(map(_HEADING.fullmatch, cells)):
             raise refuse_columns(number)
         elif cells:
+            # Keep the line whole: it may be one value with a comma, such as "Lee, Ann".
             yield number, line.strip()
 
 
@@ -114,6 +119,7 @@ def _parse_person(number: int, text: str) -> Person:
 
 
 def _split_cells(line: str) -> list[str]:
+    """Return a line's nonblank cells, split at the first delimiter that gives several."""
     cells = [line]
     for delimiter in ",;\t":
         with suppress(csv.Error):

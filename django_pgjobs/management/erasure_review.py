@@ -1,6 +1,14 @@
 """Stop an erasure if a line of its list may be a heading, a title or a total.
 
 No word list has every heading in every language, so a line is judged by the jobs that it matches.
+
+Erasing a heading such as "Kunde" would erase every job that contains the word. So a line is
+suspicious if it is *unlike* the others, such as a word in a list of email addresses, and it has
+*extra* matches: jobs that neither the ordinary lines nor the command's other options select.
+
+Lines are identified by their numbers. A *title* is a line above the list's heading, and is
+skipped. The *entries* are the lines to erase. A *subject* is a job, a schedule or a Celery result
+that a line matches, such as ``("job", 7)``.
 """
 
 from __future__ import annotations
@@ -82,7 +90,8 @@ class ListReview:
 
     def _find_extra(self, numbers: list[int]) -> dict[int, set[Match]]:
         """Return what each of these lines adds to the rest of the erasure, if anything."""
-        # A title and a heading may match the same jobs, so they can't vouch for each other.
+        # Compare with the ordinary lines only. Two suspicious lines, such as a title and a
+        # heading, may match the same jobs, and would then hide each other.
         certain = self._combined_matches(self._listed.entries.keys() - numbers)
         added = {}
         for number in numbers:
@@ -93,6 +102,7 @@ class ListReview:
 
     @cached_property
     def _selected_by_options(self) -> set[Match]:
+        """The jobs and schedules that the command's other options, such as --tag, select."""
         selected: set[Match] = set()
         if self._others:
             for alias in self._aliases:
@@ -101,6 +111,7 @@ class ListReview:
         return selected
 
     def _has_several_addressees(self, matches: set[Match]) -> bool:
+        """Return whether the matches are addressed to more than one email address."""
         addresses = set()
         for alias in self._aliases:
             subjects = [subject for shard, subject in matches if shard == alias]
@@ -115,6 +126,7 @@ class ListReview:
         return {match for number in numbers for match in self.matches[number]}
 
     def _match(self, persons: dict[int, Person]) -> dict[int, set[Match]]:
+        """Search all shards, and return what each line matches, by line number."""
         matches: dict[int, set[Match]] = {number: set() for number in persons}
         if not persons:
             return matches
@@ -123,7 +135,8 @@ class ListReview:
                 subjects_by_person = find_matches(list(persons.values()))
             for number, subjects in zip(persons, subjects_by_person, strict=True):
                 for kind, key in subjects:
-                    # The search of every shard finds the same Celery results.
+                    # File a Celery result under the first shard, so that it counts once. The
+                    # search of every shard finds the same results.
                     shard = first_shard() if kind == RESULT else alias
                     matches[number].add((shard, (kind, key)))
         return matches
@@ -139,6 +152,10 @@ def _find_non_addresses(listed: ErasureList) -> list[int]:
 
 
 def _find_non_ids(listed: ErasureList) -> list[int]:
+    """With ``STRICT_ERASURE_LISTS``, return the lines that are neither an address nor an id.
+
+    In a list with email addresses, only a long id, such as a phone number, counts as one.
+    """
     if not get_settings().strict_erasure_lists:
         return []
     if any(_is_address(person.text or "") for person in listed.entries.values()):

@@ -88,6 +88,8 @@ def uninterrupted() -> Iterator[None]:
     ):
         yield
         return
+    # The first Ctrl-C only puts Python's handler back, so that the second one interrupts. Finding
+    # that handler in place after the block therefore means that Ctrl-C was pressed.
     signal.signal(signal.SIGINT, lambda *_: _restore_interrupt())
     try:
         yield
@@ -98,6 +100,7 @@ def uninterrupted() -> Iterator[None]:
 
 
 def _restore_interrupt() -> object:
+    """Install Python's default handler for Ctrl-C, and return the previous one."""
     return signal.signal(signal.SIGINT, signal.default_int_handler)
 
 

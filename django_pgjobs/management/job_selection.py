@@ -1,4 +1,8 @@
-"""Base class for the commands that select jobs by id or by filter, such as pgjobs_cancel."""
+"""Base class for the commands that select jobs by id or by filter, such as pgjobs_cancel.
+
+An option such as ``--queue`` takes several values, but a filter holds only one of each. So a
+command makes a filter for each combination, and ``totals`` maps each filter to its number of jobs.
+"""
 
 from __future__ import annotations
 
@@ -155,6 +159,7 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         refuse_unknown_ids(unknown_ids)
 
     def _apply_to_matches(self, totals: dict[JobFilter, int], options: dict[str, Any]) -> None:
+        """Apply the action in this process, batch by batch, with a progress bar."""
         total = sum(totals.values())
         rate = options.get("rate")
         subject = "; ".join(describe(job_filter) for job_filter in totals)
@@ -167,6 +172,7 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         results: list[Result] = []
         try:
             with showing_progress(self.stderr, "Run the command again for the rest."):
+                # Each item is already the size of a batch, so ``int`` just returns it.
                 for _ in throttled(self._run_batches(totals, results, options), rate, size=int):
                     pass
         except KeyboardInterrupt:
@@ -218,6 +224,7 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         self.write(data | ({"notes": notes} if notes else {}), lines, options)
 
     def _request_bulk_actions(self, totals: dict[JobFilter, int], options: dict[str, Any]) -> None:
+        """Ask the maintenance process to do the work, with one bulk action for each filter."""
         # Skip the filters that match nothing, but keep one if none matches.
         matching = {job_filter: count for job_filter, count in totals.items() if count}
         totals = matching or dict([totals.popitem()])

@@ -4,6 +4,9 @@ A worker exits by itself when one of its own threads dies or hangs. It can't not
 its threads run at all, because C code never releases the GIL or the process is suspended. This
 module also detects a hang in a maintenance loop or in the worker's watchdog, which stops making
 progress once it has found a hung thread.
+
+Each loop to watch has a ``StallDetector`` in ``vital_loops``. While any of them has stalled, the
+process stops reporting liveness, so that its process manager restarts it.
 """
 
 from __future__ import annotations

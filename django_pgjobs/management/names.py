@@ -56,6 +56,7 @@ class _Names:
         )
 
     def _read_configured(self) -> set[str]:
+        """Return the names in schedules and pauses, or the queues with settings or in use."""
         if self._column == "job_name":
             return {
                 name
@@ -83,6 +84,7 @@ class _Names:
         return names | self._read_configured()
 
     def _ask_shards(self, ask: Callable[[], T]) -> list[T]:
+        """Call ``ask`` on each shard whose tables are usable, and return the results."""
         answers = []
         for alias in shards_in_reach():
             try:
@@ -125,8 +127,10 @@ def resolve_jobs(texts: Iterable[str], warn: Callable[[str], None]) -> list[str]
 
 
 def _find_job(name: str, names: _Names) -> str | None:
+    """Return the full name that is ``name`` or ends in it, or None. Raise if several do."""
     if name in names:
         return name
+    # Try the exact case first, and then ignore case.
     for fold in (str, str.lower):
         matches = [known for known in names.known if fold(f".{known}").endswith(fold(f".{name}"))]
         # A job's former name and its current one may both match, which isn't ambiguous.
@@ -142,6 +146,7 @@ def _find_job(name: str, names: _Names) -> str | None:
 
 
 def _nearest_job(name: str, known_names: Collection[str]) -> str | None:
+    """Return the known name that a misspelled one probably means, if any."""
     # Compare only the last part of each name, or any two jobs of one module would look alike.
     short_name = name.rpartition(".")[2]
     full_names = {full_name.rpartition(".")[2]: full_name for full_name in known_names}
@@ -189,6 +194,7 @@ def _report(name: str, close: str | None, message: str, warn: Callable[[str], No
     A script may name a queue or job whose last row is gone, such as ``import-7`` next to
     ``import-8``. That isn't an error: the filter just matches nothing.
     """
+    # ``close`` is the most similar known name. If only their numbers differ, it is no typo.
     if close and re.sub(r"\d+", "0", close) != re.sub(r"\d+", "0", name):
         raise CommandError(message)
     warn(message)

@@ -2,6 +2,8 @@
 
 ``call_command`` passes keyword arguments to a command without parsing them. ``read_keywords``
 makes up for that, so that a command gets the same values from Python as from a shell.
+
+Each action has a ``read`` method, which converts and checks such a keyword argument.
 """
 
 from __future__ import annotations
@@ -23,7 +25,8 @@ from ..parsing.suggestions import suggest
 from ..producer.handles.enqueued import EnqueuedJob
 from ..producer.jobs import Job
 
-#: The option under which the values that argparse has read are kept, by destination.
+#: A hidden option that holds the values that argparse has read, by ``dest``. It tells them apart
+#: from defaults and from the keyword arguments of ``call_command``.
 _PARSED: Final = "_parsed"
 
 _INVALID: Final = (ArgumentTypeError, TypeError, ValueError)
@@ -145,7 +148,11 @@ class Ids(Many):
 
 
 class _ItemChoices(tuple[str, ...]):
-    """The choices for each item. argparse would reject a list of them, so ``Many`` checks them."""
+    """The choices of a ``Many`` option, which accept everything when argparse checks them.
+
+    argparse would reject "dead,cancelled" as a whole. So ``Many`` checks each item itself, and
+    argparse uses the choices only for the help text.
+    """
 
     __slots__ = ()
 
@@ -161,6 +168,7 @@ def own_actions(parser: ArgumentParser) -> list[Action]:
 
 def watch_repeats(parser: ArgumentParser, single: type[Single]) -> None:
     """Change a command's plain arguments to the action ``single``, which notices repeats."""
+    # The class of argparse's default action, which has no public name.
     plain = type(ArgumentParser().add_argument("plain"))
     for action in own_actions(parser):
         if type(action) is plain:
@@ -183,6 +191,7 @@ def read_keywords(parser: ArgumentParser, options: dict[str, Any]) -> dict[str, 
             elif action.nargs == 0 and isinstance(value, str):
                 converted[action.dest] = parse_boolean(value)
             elif isinstance(action, Single | Many):
+                # Leave a value alone if argparse has already converted it, or it is the default.
                 is_read = value is parsed.get(action.dest) or value is action.default
                 converted[action.dest] = value if is_read else action.read(value)
         except _INVALID as error:
@@ -191,6 +200,7 @@ def read_keywords(parser: ArgumentParser, options: dict[str, Any]) -> dict[str, 
 
 
 def _store(namespace: Namespace, dest: str, value: Any) -> None:
+    """Set an option, and note that argparse has read its value."""
     setattr(namespace, dest, value)
     vars(namespace).setdefault(_PARSED, {})[dest] = value
 

@@ -99,8 +99,10 @@ def wait_for_schemas(
             if monotonic() > deadline:
                 is_over.set()
                 raise CommandError(f"The database could not be reached for {timeout:g} seconds.")
+        # One shard has answered. Give the others a little longer, and then end their checks.
         reached = wait(checks, _LONGEST_PAUSE).done
         is_over.set()
+    # Raise any error that a check has found.
     for check in checks:
         check.result()
     return [settings for check, settings in checks.items() if check in reached]

@@ -26,7 +26,8 @@ def _before_restore(*, database_name: str, **kwargs: Any) -> None:
     if connections[database_name].vendor != "postgresql":
         return
     try:
-        # In the caller's transaction, the locks would block the restore forever.
+        # Use a separate connection. In the caller's transaction, the locks that this takes would
+        # block the restore forever.
         with closing(connections.create_connection(database_name)) as connection:
             connection.set_autocommit(True)
             rename_partition_keys(connection)

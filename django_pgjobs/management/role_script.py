@@ -1,6 +1,10 @@
 """Generate the SQL script that sets up least-privilege roles and row-level security.
 
 ``make grants`` derives ``grants.sql`` from the SQL statements that each process runs.
+
+In this module, a ``role`` is a kind of process, which is a key of ``ROLES``. A ``name`` is the
+PostgreSQL role that the operator has chosen for it. ``quoted`` maps each kind to its quoted names,
+separated by commas.
 """
 
 from __future__ import annotations
@@ -103,6 +107,7 @@ def quote(name: str) -> str:
 def _check_names(
     names: Mapping[str, Sequence[str]], owner: SchemaOwner, *, has_row_security: bool
 ) -> None:
+    """Raise CommandError for a PostgreSQL role that the script couldn't restrict."""
     if "maintenance" in names and owner.is_superuser:
         raise CommandError(
             f"The tables are owned by the superuser {owner.owner}, so the maintenance role would "

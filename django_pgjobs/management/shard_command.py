@@ -1,4 +1,13 @@
-"""Base classes for commands: options, Ctrl-C, readable errors, and running on each shard."""
+"""Base classes for commands: options, Ctrl-C, readable errors, and running on each shard.
+
+Each class builds on an earlier one:
+
+- ``ParsingCommand`` reads options in the same way from a shell and from ``call_command()``.
+- ``PrintingCommand`` adds text and JSON output, and confirmations.
+- ``DatabaseCommand`` is a ``PrintingCommand`` that turns database errors into messages.
+- ``ShardCommand`` is a ``PrintingCommand`` that calls ``prepare`` once, ``divide`` to decide what
+  each shard has to do, and then ``handle`` on each of those shards.
+"""
 
 from __future__ import annotations
 
@@ -102,7 +111,7 @@ class PrintingCommand(ParsingCommand):
             finally:
                 sys.stdout.flush()
         except BrokenPipeError:
-            # Python flushes once more when it exits.
+            # Redirect stdout to /dev/null, because Python flushes it once more when it exits.
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             sys.exit(_BROKEN_PIPE)
         except KeyboardInterrupt as interrupt:
@@ -212,6 +221,7 @@ class ShardCommand(PrintingCommand):
             # Run the checks before reading the settings: they explain what is wrong with them.
             self.check()
         options |= {"skip_checks": True}
+        # Reject an unknown --shard before doing anything else.
         chosen_shards(options)
         with _as_command_errors():
             options = self.prepare(options)
@@ -221,6 +231,7 @@ class ShardCommand(PrintingCommand):
             return super().execute_parsed(*args, **options)
 
     def _execute_each(self, parts: dict[str, dict[str, Any]], options: dict[str, Any]) -> None:
+        """Run the command on each shard with that shard's options, and then report failures."""
         out = options.get("stdout") or sys.stdout
         is_json = options.get("json")
         failures: dict[str, CommandError] = {}
@@ -248,6 +259,7 @@ class ShardCommand(PrintingCommand):
             )
 
     def _execute_on(self, alias: str, options: dict[str, Any]) -> CommandError | None:
+        """Run the command on one shard. Return its error instead of raising it."""
         try:
             with on_shard(alias):
                 super().execute_parsed(**options)

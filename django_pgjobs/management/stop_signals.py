@@ -86,8 +86,9 @@ def handle_stop_signals(
 
     _set_handlers(handle)
     isolate_forks()
-    # Registered first, so it runs last. The interpreter shuts down without our handlers, and a
-    # late signal must not change the exit code of a process that has stopped gracefully.
+    # At exit, ignore the stop signals. The interpreter shuts down without our handlers, and a late
+    # signal must not change the exit code of a process that has stopped gracefully. atexit runs
+    # functions in reverse order, so this one runs after those that are registered later.
     atexit.register(ignore := partial(_set_handlers, signal.SIG_IGN))
     undo_with(atexit.unregister, ignore)
 
@@ -166,8 +167,9 @@ class Exit:
     def report_to_caller(self) -> None:
         """Return, or raise SystemExit after a failure, so that a script exits with the code."""
         if self.has_unfinished_handlers or self.needs_restart:
-            # Whenever the caller exits, Python may wait forever for a handler's threads, and only
-            # this hook runs before that. The code is never 0, which could hide a later failure.
+            # Limit how long the caller's own exit may take, because Python may then wait forever
+            # for a handler's threads. Only threading's private exit hook runs before that wait. A
+            # forced exit never has the code 0, which could hide a later failure of the caller.
             exiting = threading.Event()
             with suppress(RuntimeError):
                 threading._register_atexit(exiting.set)  # type: ignore[attr-defined]
@@ -190,6 +192,7 @@ def _limit_exit(code: int, *, after: threading.Event | None = None) -> None:
 
 
 def _set_handlers(handler: Callable[[int, object], None] | signal.Handlers) -> None:
+    """Set the handler of all stop signals. An ignored SIGHUP, as under nohup, stays ignored."""
     for number in STOP_SIGNALS:
         if number is not signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN:
             _set_handler(number, handler)

@@ -1,4 +1,10 @@
-"""Worker process: run one worker until a signal stops it, or several under a supervisor."""
+"""Worker process: run one worker until a signal stops it, or several under a supervisor.
+
+A supervisor gives each worker a *lifeline*: a pipe that reaches EOF when the worker should stop,
+or when the supervisor has died. ``options.served`` has the settings of each shard that the worker
+serves. ``start_alerts`` starts the threads that send alerts. It is also called if the database
+can't be reached at startup, so that the outage is reported.
+"""
 
 from __future__ import annotations
 
@@ -107,7 +113,8 @@ def run_worker(
         monitor = QueryMonitor(comments=options.settings.comment_queries)
         monitor.start()
         undo_with(monitor.stop)
-    # A job module may apply monkey patches.
+    # Import the job modules before checking that threads work, because one of them may apply
+    # monkey patches that break them.
     registry.discover()
     _require_threads()
     worker = Worker(options, registry)
@@ -122,7 +129,8 @@ def run_worker(
     reloader = Reloader(worker.stop) if reloads else None
     if reloader:
         reloader.start()
-    # A timer starts --until-empty workers. Without a timeout, they would pile up in an outage.
+    # Limit how long an --until-empty worker waits for the database. A timer such as cron starts
+    # these workers, so they would otherwise pile up in an outage.
     timeout = options.settings.lease_duration.total_seconds() if options.until_empty else inf
     with alerts_on_demand(options.served, maintains=maintains) as start_alerts:
         reached = wait_for_schemas(
@@ -139,11 +147,13 @@ def run_worker(
             options=options,
             maintains=maintains,
             sends_alerts=bool(create_watchers(reached)),
-            # A supervisor or a timer starts workers in production, whatever DEBUG says.
+            # Only a development worker may write the declared schedules to the database. One that
+            # a supervisor or a timer has started is in production, whatever DEBUG says.
             may_sync=reloads or (maintains and lifeline is None and not options.until_empty),
         )
         checks.run(reached)
-        # An --until-empty worker may exit before the reaper's grace period is over.
+        # Run maintenance once before an --until-empty worker starts. It may exit before the
+        # maintenance thread's reaper has waited out its grace period.
         is_maintained = _maintain_once(
             reached if maintains and options.until_empty else [], stopper
         )
@@ -162,6 +172,7 @@ def run_worker(
     if reloader and reason is ExitReason.ASKED:
         reloader.restart(is_stopped=lambda: stopper.is_stopped)
     return Exit(
+        # The worker's exit code, or else 1 if maintenance had an error that would recur.
         reason.value or int(not is_maintained),
         has_unfinished_handlers=worker.has_unfinished_handlers,
         needs_restart=reason not in {ExitReason.ASKED, ExitReason.JOBS_DIED},

@@ -89,7 +89,8 @@ class Command(MatchingCommand[Cancellation]):
             result = super().apply(ids, options)
         if not options["force"]:
             return result
-        # A job is also skipped if its own handler has locked its row.
+        # Force stop the jobs that were only asked to stop. Try the skipped ones too, because a
+        # running job is skipped if its own handler has locked its row.
         for job_ids in (result.requested, result.skipped):
             for job_id in job_ids.copy():
                 try:

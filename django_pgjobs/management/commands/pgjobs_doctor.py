@@ -64,6 +64,7 @@ class Command(ShardCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         checks, tips = _examine(get_settings())
         unknown = set(options["skip"]) - {check.id for check in checks}
+        # If some checks couldn't run, an id that isn't among the rest may still be valid.
         if unknown and checks[-1].id != INCOMPLETE:
             hint = suggest(min(unknown), [check.id for check in checks])
             raise CommandError(f"Unknown check {min(unknown)!r}. {hint}", returncode=NOT_EXAMINED)

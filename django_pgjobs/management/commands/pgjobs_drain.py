@@ -95,6 +95,7 @@ def _apply(worker_id: str, options: dict[str, Any]) -> bool:
 
 def _wait_for(ids: list[str]) -> None:
     """Wait until each worker has exited, or has noticed the drain and is idle."""
+    # A worker learns of the drain at its next heartbeat, so it counts as busy until that changes.
     first_heartbeats = {worker.worker_id: worker.heartbeat_at for worker in _workers()}
     watched = first_heartbeats.keys() & ids
     while busy := sum(

@@ -93,7 +93,10 @@ class Command(DatabaseCommand):
 
 
 def _tenant_with_key(value: object) -> int:
-    """Like ``tenant``, but keep a UUID, a string or an instance's primary key for the job."""
+    """Parse ``--tenant`` like ``tenant``, but remember what the id was derived from.
+
+    A UUID or a string is hashed to a tenant id, and the job stores the original value too.
+    """
     if not isinstance(value, str) and isinstance(keyed := keyed_tenant(value), HashedTenant):
         return keyed
     return with_entered_key(tenant(value), str(value))
@@ -120,6 +123,7 @@ def _read_value(function: Callable[..., Any], name: str, text: str) -> Any:
 
 
 def _read_all(definition: JobDefinition, entries: list[Any]) -> dict[str, Any]:
+    """Read and merge the entries into the job's arguments. Refuse a name that is repeated."""
     arguments: dict[str, Any] = {}
     for entry in entries:
         try:
@@ -136,7 +140,8 @@ def _read_all(definition: JobDefinition, entries: list[Any]) -> dict[str, Any]:
 def _check_task_call(definition: JobDefinition, arguments: dict[str, Any]) -> None:
     """Refuse a Django task whose arguments don't fit its function, because it can only fail.
 
-    ``enqueue_job`` checks only arguments that have names.
+    ``enqueue_job`` checks arguments that are given by name. This covers the other cases: no
+    arguments at all, or ``args`` and ``kwargs`` as a task stores them.
     """
     is_stored_form = not arguments or is_wrapped(arguments)
     if not (isinstance(definition, DjangoTaskDefinition) and is_stored_form):

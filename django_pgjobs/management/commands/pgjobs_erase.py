@@ -1,4 +1,13 @@
-"""``manage.py pgjobs_erase``: remove a person's data from the job tables."""
+"""``manage.py pgjobs_erase``: remove a person's data from the job tables.
+
+Each value of ``--tag``, ``--argument`` or ``--text`` becomes a ``Person`` of its own, and a job is
+erased if it matches any of them. With ``--text -``, a *list* of texts is read from standard input.
+It may be a spreadsheet export, so it is reviewed first: erasing a heading such as "Email" would
+erase other people's jobs.
+
+A *doubtful* (or uncertain) match may be someone else's data, so it is reported but not erased. A
+*tenant's key* is the string, such as an email address, that a tenant id stands for.
+"""
 
 from __future__ import annotations
 
@@ -101,6 +110,7 @@ class Command(ShardCommand):
                 self.warn(warning)
             if erasure_list:
                 persons += self._review(erasure_list, persons, chosen_shards(options))
+            # If no value is left, Person() raises the error that asks for one.
             persons = _split_lists(persons or [Person()])
         return options | {"persons": persons, "skipped_values": tuple(skipped)}
 
@@ -112,6 +122,7 @@ class Command(ShardCommand):
         try:
             review = ListReview(erasure_list, others, aliases)
         except (DatabaseError, OperationError, ShardUnavailable):
+            # The search failed. Go on only if no line needs a review.
             if unchecked := erasure_list.titles + find_lines_to_check(erasure_list):
                 numbers = ", ".join(map(str, unchecked))
                 self.warn(
@@ -152,6 +163,7 @@ class Command(ShardCommand):
             )
         result = replace(erasure, skipped_values=options["skipped_values"])
         self.write(result, _format_erasure(erasure), options)
+        # Nothing matched if the result is empty, apart from what couldn't be searched.
         matches = replace(erasure, undecoded=[], unreached=[])
         if matches == Erasure() and not self.is_interactive(options):
             self.warn(_NOTHING_MATCHED)
@@ -167,6 +179,7 @@ class Command(ShardCommand):
             self.warn(_NOTHING_MATCHED)
 
     def _warn_of_leftovers(self, result: Erasure) -> None:
+        """Warn of data that may remain, but doesn't make the command fail."""
         if result.tenant_keys:
             self.warn(f"Jobs that lost only their tenant's key: {result.tenant_keys:,}.")
         if result.unreached:
@@ -181,6 +194,7 @@ class Command(ShardCommand):
             )
 
     def _require_complete(self, result: Erasure) -> None:
+        """Raise CommandError if the operator has to do more to finish the erasure."""
         if result.lost_files:
             for problem in result.lost_files[1:]:
                 self.warn(problem)
@@ -241,6 +255,7 @@ def _read_persons(options: dict[str, Any]) -> tuple[list[Person], list[str]]:
 
 
 def _has_blank_part(tag: str | None) -> bool:
+    """Return whether a comma-separated list of tags has a blank one."""
     parts = parse_list(tag) if isinstance(tag, str) and "," in tag else []
     return any(is_blank_tag(part, is_typed=True) for part in parts)
 
@@ -264,7 +279,8 @@ def _find_misspellings(persons: list[Person]) -> Iterator[str]:
     parameters |= {name for job in registry for name in task_parameter_names(job.name)}
     for person in persons:
         for name in person.arguments.keys() - parameters:
-            # It may be the field of a typed argument.
+            # Warn only if nothing matches, because the name may be that of a field in a dataclass
+            # or another object that is passed as an argument.
             if (suggestion := nearest(name, parameters)) and not preview(person).jobs:
                 yield f"No job declares the argument {name!r}. Did you mean {suggestion!r}?"
         if (tag := person.tag) and tag != tag.lower() and not preview(person).jobs:

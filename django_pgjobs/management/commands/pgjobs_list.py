@@ -89,6 +89,7 @@ def _read_newest_jobs(options: dict[str, Any]) -> list[ActiveJob | CompletedJob]
     statuses = options["status"] or list(JobStatus)
     querysets = []
     for model, time_column in ((ActiveJob, "created_at"), (CompletedJob, "completed_at")):
+        # Query a table only if it can have one of the statuses.
         if any((status in FINAL) == (model is CompletedJob) for status in statuses):
             period = {
                 f"{time_column}__gte": options["since"],
@@ -108,6 +109,8 @@ def _read_newest_jobs(options: dict[str, Any]) -> list[ActiveJob | CompletedJob]
 
 def _read_errors(jobs: list[ActiveJob | CompletedJob]) -> dict[int, str | None]:
     """Return each job's latest error since its last redrive, by id."""
+    # A finished job has its error in its own row. For an unfinished one, read its latest attempt
+    # with an error. A redrive increases the generation, so ignore an attempt from an earlier one.
     generations = {
         job.pk: job.generation for job in jobs if isinstance(job, ActiveJob) and job.claims
     }

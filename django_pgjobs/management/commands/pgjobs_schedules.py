@@ -89,7 +89,10 @@ class Command(ShardCommand):
         return options
 
     def _confirm_tenants(self, action: str, options: dict[str, Any]) -> None:
-        """Ask once for all shards, if a name stands for the schedules of several tenants."""
+        """Ask for confirmation if a name matches the schedules of several tenants.
+
+        This reads all shards, so that the operator is asked only once.
+        """
 
         def read() -> list[tuple[str, int, bool]]:
             rows = CronSchedule.objects.filter(name__in=options["name"], removed_at=None)
@@ -238,12 +241,13 @@ def _schedule_facts(schedule: CronSchedule, count: int) -> dict[str, Any]:
     times = []
     try:
         if fires:
-            # After the clock was set back, times that have been handled don't fire again.
+            # Start after the last scheduled time that was handled. If the clock was set back, that
+            # is in the future, and the times before it don't fire again.
             now = datetime.now(UTC)
             after = max(now, (schedule.last_slot_at or now).astimezone(UTC))
             times = [asdict(due) for due in list_upcoming(schedule, count, after)]
     except InvalidSchedule as error:
-        # The maintenance process has not seen this row yet.
+        # The row has no stored problem, because the maintenance process has not seen it yet.
         problem = str(error)
     return {
         "name": schedule.name,
@@ -276,6 +280,7 @@ def _preview(options: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def _read_end(options: dict[str, Any]) -> datetime | None:
+    """Return ``--end-at`` in UTC, read in the time zone of the previewed schedule."""
     zone = read_timing(options["cron"], options["timezone"])[1] or settings.TIME_ZONE
     return in_utc(read_date("end_at", options["end_at"], zone), zone)
 

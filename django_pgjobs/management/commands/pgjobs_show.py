@@ -1,4 +1,8 @@
-"""``manage.py pgjobs_show``: print a job with its arguments, its attempts and its result."""
+"""``manage.py pgjobs_show``: print a job with its arguments, its attempts and its result.
+
+A job's *facts* are a dict of its fields, attempts and steps. ``--json`` prints that dict, and the
+text output is formatted from it.
+"""
 
 from __future__ import annotations
 
@@ -112,6 +116,7 @@ class Command(ShardCommand):
 
 def _prepare_for_display(facts: dict[str, Any]) -> dict[str, Any]:
     """Mask secrets and name the tenant. JSON output keeps the values, which scripts may need."""
+    # Only attempts were found, and no row of the job itself.
     if "payload" not in facts:
         return facts
     key = StoredKey(facts["tenant"], (facts["meta"] or {}).get(TENANT_KEY))
@@ -132,6 +137,7 @@ def _history_facts(history: JobHistory) -> dict[str, Any]:
 
 
 def _job_details(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+    """Return a job's arguments, result, error, log and output, and a Celery task's call."""
     names = ("payload", "result", "progress", "meta", "held_by", "error_class", "error_message")
     causes = ("end_reason", "cause_id", "cause_gate")
     details = {name: getattr(job, name, None) for name in (*names, *causes, "log")}
@@ -149,6 +155,7 @@ def _job_details(job: ActiveJob | CompletedJob) -> dict[str, Any]:
 
 
 def _step_facts(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+    """Return a workflow's steps, and a description of what it is waiting for, if anything."""
     wait = find_wait(job)
     names = (
         "name",

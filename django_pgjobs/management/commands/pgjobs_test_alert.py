@@ -1,4 +1,9 @@
-"""``manage.py pgjobs_test_alert``: send a test alert through each configured channel."""
+"""``manage.py pgjobs_test_alert``: send a test alert through each configured channel.
+
+A *channel* is a way to send alerts: a Django signal, email or a webhook. The *heartbeat URL*
+belongs to an outside monitor, which raises an alarm when the requests stop. It has nothing to do
+with a worker's heartbeat.
+"""
 
 from __future__ import annotations
 
@@ -55,6 +60,8 @@ class Command(PrintingCommand):
         if not alert.url:
             self.stderr.write("Alerts have no link to the admin. Set PGJOBS['ALERT_ADMIN_URL'].")
         failures: list[str] = []
+        # The channels that can report a problem. If there are any, the heartbeat URL is requested
+        # only after a channel has delivered the alert.
         reporters = reporters_among(channels)
         reaches_anyone = not reporters
         for name, channel in channels.items():
@@ -87,6 +94,7 @@ def _send(channel: Channel, alert: Alert) -> tuple[bool, bool]:
     enqueues: list[str] = []
 
     def note(execute: Callable[..., Any], sql: Any, *args: Any) -> Any:
+        """Watch the channel's SQL for an enqueue, which means that the alert needs a worker."""
         if "enqueue" in str(sql):
             enqueues.append(sql)
         return execute(sql, *args)

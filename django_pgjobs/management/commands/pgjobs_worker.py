@@ -142,8 +142,10 @@ class Command(ServiceCommand):
             memory_bytes=share_memory(settings, options["processes"] or 1),
             chosen_pools=_list_chosen_pools(options),
         )
+        # --reload runs the command once on trial, only to see whether the new code loads.
         if is_trial():
             return None
+        # The template is a process that has loaded the project once, and forks each child.
         with template.running() if options.get("preload") else nullcontext():
             return self._run(worker_options, options)
 
@@ -171,6 +173,7 @@ def _read_excluded_queues(options: dict[str, Any]) -> list[str]:
 
 
 def _list_chosen_pools(options: dict[str, Any]) -> list[str]:
+    """Return the pools whose size was set explicitly, by an option or in the settings."""
     names = {THREADS: "concurrency", ASYNC: "async_concurrency"}
     return [pool for pool, name in names.items() if options[name] or is_set(name.upper())]
 
