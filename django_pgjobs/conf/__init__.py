@@ -128,6 +128,7 @@ def get_shards() -> Mapping[str, Shard]:
 
 
 def _read_shard(project: PgJobsSettings, alias: str, config: Mapping[str, Any]) -> Shard:
+    """Validate one entry of ``PGJOBS["SHARDS"]``, and return it as a Shard."""
     name = f"PGJOBS['SHARDS'][{alias!r}]"
     if not isinstance(config, Mapping):
         raise ImproperlyConfigured(

@@ -1,4 +1,9 @@
-"""Convert settings from the text that ``os.environ`` and django-environ deliver."""
+"""Convert settings from the text that ``os.environ`` and django-environ deliver.
+
+A setting's annotation in ``PgJobsSettings`` decides how it is read. ``kind`` is that annotation as
+text, without "| None". A blank value counts as not set. A value of the wrong type is often
+returned unchanged, so that ``validation`` can report it.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +39,7 @@ def read_settings(
         kind = annotation.removesuffix(" | None")
         value = given.get(key, "")
         value = value.strip() if isinstance(value, str) else value
+        # The two differ if the setting may be None.
         if kind != annotation and (value is None or value in ("None", "none", "null")):
             values[field.name] = None
         elif value is not None and value != "":
@@ -59,13 +65,16 @@ def _read(name: str, kind: str, value: Any) -> Any:
 
 
 def _read_list(name: str, value: Any) -> Any:
+    """Convert text or a list to a tuple, without blank entries."""
     if isinstance(value, str):
-        # The name of a limit and "Ann <ann@example.com>" can contain spaces.
+        # Split at spaces too, except in limit names and in addresses such as "Ann
+        # <ann@example.com>", which can contain them.
         return tuple(parsing.parse_list(value, spaces=not name.endswith(("_limits", "_emails"))))
     if not isinstance(value, list | tuple):
         return value
     entries = [entry for entry in value if entry is not None and str(entry).strip()]
-    # Stored arguments name their key by a hash of its exact text, including any line break.
+    # Don't strip encryption keys. An encrypted value identifies its key by a hash of the key's
+    # exact text, including any line break.
     if name == "encryption_keys":
         return tuple(entries)
     return tuple(entry.strip() if isinstance(entry, str) else entry for entry in entries)
@@ -80,12 +89,15 @@ def _split_addresses(entries: Any) -> Any:
 
 
 def _read_dict(kind: str, value: Any) -> Any:
+    """Parse a dict that may be given as JSON, and any durations in it."""
     if kind.endswith(" | timedelta"):
-        # Anything else may be a dict. If it isn't, validation names both forms.
+        # This setting takes one duration or a dict, so try the duration first. If the value is
+        # neither, validation names both forms.
         with suppress(ParseError):
             return parsing.parse_duration(value)
     if isinstance(value, str):
-        # The error would quote the text, which may contain a password.
+        # Leave invalid JSON for validation to report. The parser's error would quote the text,
+        # which may contain a password.
         with suppress(ParseError):
             value = parsing.parse_json(value)
     if kind.startswith("Mapping[str, timedelta]") and isinstance(value, Mapping):

@@ -30,11 +30,14 @@ def find_stray_settings() -> Iterator[tuple[str, str]]:
             continue
         value = getattr(settings, name)
         if match["key"] in valid_keys:
+            # A key was written as a setting of its own, such as PGJOBS_CONCURRENCY.
             keys = [match["key"]]
         elif any(value is configured for configured in pgjobs.values()):
+            # The project uses this setting to build PGJOBS.
             continue
         elif isinstance(value, Mapping):
-            # A name such as PGJOBS_STAGING may hold the settings for another environment.
+            # A dict under a misspelled name, such as PG_JOBS. If PGJOBS is set, ignore a name with
+            # a suffix, such as PGJOBS_STAGING, which may hold another environment's settings.
             keys = [] if pgjobs and match["key"] else list(value)
         else:
             keys = [_key_meant_by(match["key"] or "", valid_keys)]
@@ -43,6 +46,7 @@ def find_stray_settings() -> Iterator[tuple[str, str]]:
 
 
 def _key_meant_by(suffix: str, valid_keys: list[str]) -> str | None:
+    """Return the key of ``PGJOBS`` that the end of a setting's name probably means, if any."""
     suffix = suffix.removeprefix("WORKER_")
     for key in (suffix, f"DEFAULT_{suffix}"):
         if key in valid_keys:

@@ -37,11 +37,13 @@ LOGS_KEPT: Final = ("failed", "all", "none")
 
 MAX_RELEASE_LENGTH: Final = 200
 
-#: After an outage, a worker checks the history to see whether its outcomes were recorded.
+#: The shortest retention. After an outage, a worker checks the history to see whether its outcomes
+#: were recorded, so the rows must still be there.
 _MIN_RETENTION: Final = timedelta(hours=1)
 
-#: A handler must not outlast the ten minutes that its steps wait for the database. Outcomes wait
-#: that long after it, and the sum must stay within the shortest retention.
+#: The longest OUTAGE_TOLERANCE. A handler's steps wait ten minutes for the database, and the
+#: handler must not outlast that. Its outcome may then wait another ten minutes, and the sum must
+#: stay within the shortest retention.
 _MAX_OUTAGE_TOLERANCE: Final = timedelta(minutes=5)
 
 _MAX_OWNER_BYTES: Final = 63
@@ -86,6 +88,7 @@ def check_fields(values: PgJobsSettings) -> None:
         if kind not in _TYPES or (value is None and kind != annotation):
             continue
         expected, description = _TYPES[kind]
+        # bool is a subclass of int, so also reject True and False where a number is expected.
         if not isinstance(value, expected) or isinstance(value, bool) is not (expected is bool):
             raise _invalid(field.name, description, value)
         if expected is int:
