@@ -2,6 +2,12 @@
 
 These functions use the actions' own rules, but only read. Running an action and rolling it back
 would lock its jobs, and workers and other operators' actions would skip them meanwhile.
+
+A ``foresee_…`` function returns the jobs that an action would skip, each with the reason. A
+``plan_…`` function also returns *notes*: warnings about the jobs that the action would change.
+
+A job *comes back* when a redrive makes it unfinished again, either because it was selected or
+because it depends on a job that was. A *hook* is a job's ``on_failure`` job.
 """
 
 from __future__ import annotations
@@ -143,14 +149,18 @@ def foresee_redrive(batches: Batches) -> Skips:
 def plan_redrive(batches: Batches) -> tuple[Skips, Skips]:
     """Return the jobs that ``redrive`` would skip, and notes on those that it would bring back."""
     selected: set[JobId] = set()
+    # The jobs that would come back, with the idempotency key that each would take.
     returning: dict[JobId, str | None] = {}
     skipped: dict[JobId, str] = {}
     for batch in batches:
         selected.update(batch)
         ids = [pk for pk in batch if pk not in returning]
+        # Jobs with a failed parent are skipped, unless they come back with that parent below.
         unmet = dict.fromkeys(find_unmet(get_connection(), ids), UNMET)
         parents, refused = _check_redrivable([pk for pk in ids if pk not in unmet], returning)
         returning |= parents
+        # Add the dependents. If one can't come back, search again without it, because its own
+        # dependents can't come back either.
         missed: dict[JobId, str] = {}
         while dependent_ids := find_dependents(
             get_connection(), [*parents], without={*missed, *returning}, limit=MAX_DEPENDENTS
@@ -166,9 +176,11 @@ def plan_redrive(batches: Batches) -> tuple[Skips, Skips]:
 
 
 def _notes(returning: set[JobId], selected: set[JobId]) -> Skips:
+    """Yield the warnings about the jobs that would come back. A job may have several."""
     runnable = set(returning)
     for ids in batched(sorted(returning), BATCH):
         for pk, failed_id in sorted(find_unmet(get_connection(), ids, manual=True).items()):
+            # The job would be cancelled again, unless its failed parent would run again too.
             if failed_id not in runnable:
                 runnable.remove(pk)
                 yield pk, CANCELLED_AGAIN
@@ -187,6 +199,7 @@ def find_lost_chord_members(ids: list[JobId]) -> list[JobId]:
     groups: dict[JobId, str] = {}
     for job in CompletedJob.objects.filter(pk__in=ids, meta__has_key=TASK_ID).defer("log"):
         task = task_outline(job) or {}
+        # The task itself may be in a chord, or a later task in its chain may be.
         for step in (task, *(link["options"] for link in task.get("chain") or ())):
             if step.get("chord"):
                 groups[JobId(job.pk)] = step.get("group") or step.get("group_id") or ""
@@ -198,7 +211,8 @@ def find_lost_chord_members(ids: list[JobId]) -> list[JobId]:
 def was_interrupted(job: CompletedJob) -> bool:
     """Return whether a job's handler was cut short, perhaps after it had done its work."""
     if job.fingerprint == EXPIRED:
-        # A Celery task is claimed before it turns out to have expired, so go by the error alone.
+        # Judge an expired job by its error alone. A Celery task is claimed before it turns out to
+        # have expired, so a claim doesn't show that its handler ran.
         return job.error_class in INTERRUPTIONS
     # A redrive clears started_at, but not the claims.
     has_run = job.started_at is not None or (job.generation > 0 and job.claims > 0)
@@ -206,10 +220,10 @@ def was_interrupted(job: CompletedJob) -> bool:
 
 
 def find_started_fallbacks(jobs: list[CompletedJob]) -> dict[JobId, int]:
-    """Return the jobs whose failure, or that of their batch, has started a job, with its id."""
+    """Map each job to a fallback that has started because the job or its batch failed."""
     parents = [(job.pk, parent) for job in jobs for parent in (job.batch_id, job.pk) if parent]
     failed = {parent for _, parent in parents}
-    # A hook's dependency has a status.
+    # Leave out ``on_failure`` hooks, whose dependency rows have a status.
     edges = JobDependency.objects.filter(wants="failure", status__isnull=True)
     edges = edges.filter(parent_id__in=failed)
     pairs = list(edges.values_list("parent_id", "job_id")[:MAX_DEPENDENTS])
@@ -251,6 +265,7 @@ def _check_redrivable(
 
 
 def _not_waiting(ids: list[JobId]) -> Skips:
+    """Yield the jobs that are running or finished, each with the sentence that says so."""
     statuses = dict(ActiveJob.objects.filter(pk__in=ids).values_list("pk", "status"))
     for job_id in ids:
         if job_id not in statuses:

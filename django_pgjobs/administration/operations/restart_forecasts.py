@@ -1,4 +1,10 @@
-"""Find the successors whose work a redrive would repeat."""
+"""Find the successors whose work a redrive would repeat.
+
+If a job is enqueued while another with the same unique key is being cancelled, the new job is its
+*successor*, and runs unless the old one, its *predecessor*, completes. A *restart* is a cancelled
+job whose successor is unfinished or completed. Redriving that job, or one that was cancelled
+because of it, would do the work twice.
+"""
 
 from __future__ import annotations
 
@@ -35,6 +41,8 @@ class Restart:
 def find_restarts(ids: Collection[int]) -> dict[JobId, Restart]:
     """Return the restart of each cancelled job, or of the job whose cancellation ended it."""
     restarts: dict[JobId, Restart] = {}
+    # For each given job, the job to examine next. That starts as the job itself, and then follows
+    # the causes of its cancellation back, until one has a successor.
     origins = {JobId(job_id): job_id for job_id in ids}
     for _ in range(_MAX_LINKS):
         if not origins:
@@ -67,8 +75,12 @@ def _find_causes(ids: set[int]) -> dict[int, int]:
 
 
 def _find_live_successors(ids: set[int]) -> dict[int, int]:
-    """Map jobs to their latest successor that hasn't failed, directly or through failed ones."""
+    """Map each job to its latest successor that is unfinished or completed.
+
+    If a successor is dead or cancelled, this goes on to that one's successors.
+    """
     live: dict[int, int] = {}
+    # For each job whose successors are read next, the given jobs that lead to it.
     origins = {job_id: {job_id} for job_id in ids}
     for _ in range(_MAX_LINKS):
         if not origins:
