@@ -2,6 +2,9 @@
 
 ``stages/__init__.py`` lists the checks. A blocked job holds no slot, and claims skip it until it
 is unblocked.
+
+The worker's *room* is how many more jobs it may claim. While every claimed job turns out to be
+blocked, claims are *enlarged* beyond the room, to get past those jobs sooner.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ from ..unblocker import StrayFinder, Unblocker
 Connection = psycopg.Connection[Any]
 
 #: Maximum size of a claim that is enlarged to get past blocked jobs.
-_MAX_REACH: Final = 200
+_MAX_ENLARGED_SIZE: Final = 200
 
 
 @dataclass(kw_only=True)
@@ -62,6 +65,7 @@ class Admission:
         """Store what is newly declared, and unblock jobs whose limits have permits."""
         self.declared.store_if_due(connection)
         self.unblocker.unblock_due(connection)
+        # Also unblock jobs that wait at a limit that no longer applies to them.
         self._strays.look(connection)
 
     def room(self, queue: str, share: Callable[[int], int] = lambda room: room) -> int:
@@ -86,9 +90,11 @@ class Admission:
         jobs = claim.jobs
         admitted = [job for job in jobs if job.id not in claim.refusals]
         if self._reach and admitted and not is_by_name:
-            # The claim was enlarged. Other workers can run the ungated jobs that have no room.
             room = self.room_in(admitted[0].queue_name)
+            # The claim was enlarged, so leave the jobs that have no room to other workers. Keep
+            # those that already hold a permit or their turn in a group.
             admitted = admitted[:room] + [job for job in admitted[room:] if job.gates]
+        # Also leave them the jobs that would wait too long for a slot here.
         if slow := self.find_slow(admitted):
             admitted = admitted[: -len(slow)]
         if len(admitted) < len(jobs):
@@ -97,8 +103,9 @@ class Admission:
                 connection, [job for job in jobs if job.id not in admitted_ids], claim.refusals
             )
             self.unblocker.wake_others(connection, jobs[0].queue_name, len(slow))
+        # Double the next claim if no job of this one could start.
         if self.prefetches and not is_by_name:
-            self._reach = 0 if admitted else min(2 * len(jobs), _MAX_REACH)
+            self._reach = 0 if admitted else min(2 * len(jobs), _MAX_ENLARGED_SIZE)
         claim.admitted = admitted
         settle_claim(claim)
         return admitted

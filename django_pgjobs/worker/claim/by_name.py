@@ -1,11 +1,19 @@
 """Claims by name: keep one kind of job from holding up the rest in a saturated worker.
 
-The ordinary claim takes the front of a queue, and only if all of the queue's pools have room.
-While that leaves jobs waiting, ``ByNameClaimer`` *searches*: it lists the next job of each name.
-Its ``_plan`` then chooses a kind of claim, and shares.py chooses the jobs.
+The ordinary claim takes the front of a queue, and only if all of the queue's pools have *room*,
+which means that they can start or prefetch more jobs. While that leaves jobs waiting,
+``ByNameClaimer`` *searches*: it lists the first pending job of each queue, tenant and job name.
+From that list, ``_plan`` chooses one of three kinds of claim, and shares.py chooses the jobs:
 
-An *express* claim takes one job for a full pool, which runs in a spare thread or ahead of the
-prefetched jobs. A *crowd* is more than ``CROWD`` waiting tenants. See docs/internals/claiming.md.
+- An *express* claim takes one job for a full pool. The job runs ahead of the prefetched jobs, or
+  in one of the *spare* threads that the worker keeps for this purpose.
+- A claim that *shares the slots* divides a pool's free slots among the job names.
+- A claim *in order* takes the most urgent jobs of one pool. It serves a queue that the ordinary
+  claim skips because another of its pools is full.
+
+Here a *line* is the listed jobs of one pool in one queue, not the jobs at a gate. A full pool is
+*stalled* if no job has started or ended in it for a moment. A *crowd* is more than ``CROWD``
+waiting tenants. See docs/internals/claiming.md.
 """
 
 from __future__ import annotations
@@ -41,8 +49,9 @@ MAX_TENANTS: Final = 100
 #: A name whose jobs take this many seconds gets no express claim.
 SLOW: Final = 5.0
 
-#: The spare threads that tenants leave free. One is too few: the first job of any name may take
-#: it, and turn out to be long.
+#: How many spare threads are kept for job names that hold no slot. Tenants that hold no thread may
+#: use only the rest. One is too few: the first job of any name may take it, and turn out to be
+#: long.
 _SPARES_FOR_NAMES: Final = 2
 
 #: The most claims to try from one list. A claim is empty if other workers have locked or taken
@@ -81,6 +90,7 @@ class ByNameClaimer:
     context: ClaimContext
     poller: Poller
     queue_shares: QueueShares
+    #: When the next search is due. It is infinite while the worker isn't searching.
     _search_at: float = inf
     #: When the slots may next be shared by name in a line that has a crowd.
     _share_crowd_at: float = 0.0
@@ -90,10 +100,12 @@ class ByNameClaimer:
     _listed: dict[str, dict[str, list[NextJob]]] = field(default_factory=dict)
     #: Whether the last search has led to a plan that ``claim`` hasn't acted on yet.
     _has_fresh_list: bool = False
-    #: The names that were claimed in vain since a job last started: locked, or blocked at a gate.
+    #: The queue, tenant and name of each job that was claimed in vain since a job last started,
+    #: because it was locked or was blocked at a gate. Plans leave these out.
     failed_picks: set[tuple[str, int, str]] = field(default_factory=set)
     #: Returns whether the last list may lead to a claim. Cheap, and safe in any thread.
     is_ready: Callable[[], bool] = lambda: False
+    #: Whether a claim by name has found jobs since the last ``note_handoff``.
     _has_claimed: bool = False
 
     def note_ordinary_claim(self, *, has_left_jobs: bool) -> None:
@@ -106,7 +118,10 @@ class ByNameClaimer:
             self._stop_searching()
 
     def note_handoff(self) -> None:
-        """Search now, if the new job may follow one that was claimed by name. Thread-safe."""
+        """Note that a queue has a new job. Thread-safe.
+
+        After a claim by name, search at once: the job that it took may have unblocked the new one.
+        """
         if self._has_claimed:
             self._search_at = 0.0
             self._has_claimed = False
@@ -127,13 +142,18 @@ class ByNameClaimer:
         return in_flight.wait_for(condition, timeout=timeout)
 
     def claim(self, *, refills_cap: bool) -> tuple[list[ClaimedJob], str | None]:
-        """Return newly claimed jobs of one queue, and their express pool if they have one."""
+        """Return newly claimed jobs of one queue, and their express pool if they have one.
+
+        ``refills_cap`` means that a capped tenant's job has ended since the last list. That list
+        may then show the tenant at its cap although it no longer is.
+        """
         context = self.context
         order = self.context.order
         self._search_if_due()
         is_search = self._has_fresh_list
         self._has_fresh_list = False
         if not is_search:
+            # Between searches, query only if the old list suggests that a claim is worthwhile.
             if not (self._listed and self._plan(is_search=False, ignores_caps=refills_cap)):
                 return [], None
             # List again, or a job could overtake one of a higher priority that has arrived since.
@@ -143,6 +163,7 @@ class ByNameClaimer:
                 return [], None
             queue = plan.line.queue
             picks = self._pick(plan)
+            # Count the picks as failed in advance. The claimer clears them if a job starts.
             self.failed_picks |= {
                 (queue, pick.tenant_id, name) for pick in picks for name in pick.names
             }
@@ -168,6 +189,7 @@ class ByNameClaimer:
         return Random(self.context.random.random())  # noqa: S311
 
     def _start_searching(self) -> None:
+        """Schedule a first search, unless a claim by name could never help this worker."""
         has_choice = self.context.settings.fair_names or len(self.context.capacity.used) > 1
         if self._search_at == inf and has_choice and self.context.options.concurrency > 1:
             self._search_at = monotonic() + SEARCH_EVERY
@@ -179,10 +201,12 @@ class ByNameClaimer:
         self._has_claimed = False
 
     def _is_full(self) -> bool:
+        """Return whether any of the worker's queues has no free slot."""
         served = self.context.order.served
         return self.context.capacity.with_free_slots(served) != served
 
     def _is_useful(self) -> bool:
+        """Return whether the pools could take a job that a search might find."""
         capacity = self.context.capacity
         served = self.context.order.served
         has_room = any(map(capacity.room_in, capacity.used))
@@ -191,6 +215,7 @@ class ByNameClaimer:
         return has_room and capacity.with_room(served) != served
 
     def _search_if_due(self) -> None:
+        """List the next jobs, schedule the next search, and note whether the list has a plan."""
         context = self.context
         started_at = monotonic()
         if started_at < self._search_at or not self._is_useful():
@@ -200,12 +225,14 @@ class ByNameClaimer:
         queues = self.poller.list_pending()
         self._list(queues)
         longest = context.settings.poll_interval.total_seconds()
+        # Search less often if the query is slow or the server is far away.
         pause = min(_PAUSE_FACTOR * (monotonic() - started_at), longest)
         pause = max(pause, context.stretch(SEARCH_EVERY))
         self._search_at = monotonic() + pause if queues or self._is_full() else inf
         self._has_fresh_list = self._plan(is_search=True) is not None
 
     def _list(self, queues: list[str]) -> None:
+        """Read the next jobs of these queues into ``_listed``, for a limited number of tenants."""
         context = self.context
         self._listed = {}
         if len(queues) > MAX_QUEUES and not context.order.is_strict:
@@ -218,6 +245,7 @@ class ByNameClaimer:
             pages[job.queue].append(job)
         for queue, page in pages.items():
             if context.settings.protect_shares and _is_crowd(page):
+                # Always list the jobs without a tenant, even if it isn't their turn.
                 jobs = add_site_jobs(context, page)
             else:
                 jobs = page
@@ -235,7 +263,8 @@ class ByNameClaimer:
         for queue in set[str]().union(*pools):
             after = self._after_tenants.get(queue, -1)
             tenants = {job.tenant_id for queues in pools for job in queues.get(queue, ())}
-            # Sort in the order of the walk, which wraps around after the highest tenant.
+            # Sort the tenants as the statement reads them: upward from ``after``, and then from
+            # the lowest ID again.
             walked = sorted((tenant <= after, tenant) for tenant in tenants)[:MAX_TENANTS]
             _, self._after_tenants[queue] = walked[-1]
 
@@ -251,6 +280,8 @@ class ByNameClaimer:
         if plan is None:
             with_room = [line for pool in pools if pool not in full_pools for line in lines[pool]]
             plan = self._plan_room(with_room)
+        # The list stays worth a claim if it has a plan now. It becomes so when a full pool gets
+        # room, a spare thread is freed, or a capped tenant's job ends.
         spare = capacity.loads.get(SPARE)
         spare_jobs = spare.in_flight if spare else 0
         self.is_ready = lambda: bool(
@@ -262,7 +293,10 @@ class ByNameClaimer:
         return plan
 
     def _build_lines(self, pool: str, *, ignores_caps: bool) -> list[_Line]:
-        """Return what a pool could run next, in the order of the queues' turns."""
+        """Return what a pool could run next, in the order of the queues' turns.
+
+        Leave out the failed picks and, unless ``ignores_caps``, the tenants at their caps.
+        """
 
         def usable(jobs: list[NextJob]) -> list[NextJob]:
             jobs = [job for job in jobs if ignores_caps or job.room is None or job.room > 0]
@@ -284,9 +318,9 @@ class ByNameClaimer:
     def _plan_express(self, lines: list[_Line], *, is_search: bool) -> _Plan | None:
         """Plan one job for a full pool, of a name that holds no slot and isn't known to be slow.
 
-        A pool that isn't stalled will soon have room. So it gets only one such job for each
+        A pool that isn't stalled will soon have room. So it gets only one express job for each
         search, and none whose name has never run. If no name qualifies, a tenant that holds no
-        thread may get a spare one.
+        thread may get a spare thread.
         """
         capacity = self.context.capacity
         eligible = lines[:1] if self.context.order.is_strict else lines
@@ -305,6 +339,8 @@ class ByNameClaimer:
             ]
             if not jobs and pool_to_use == SPARE:
                 jobs = self._find_jobs_of_unserved_tenants(line)
+            # Outside a spare thread, the job overtakes the prefetched ones, so its priority must
+            # be at least theirs.
             lowest = (
                 self._find_priority_to_go_first(line) if jobs and pool_to_use != SPARE else -inf
             )
@@ -320,7 +356,8 @@ class ByNameClaimer:
         load = loads[line.pool]
         if loads[SPARE].free <= _SPARES_FOR_NAMES or not load.is_stalled:
             return []
-        # Fast jobs stall whenever a write is slow, and most of a crowd never holds a thread.
+        # Give a crowd with fast jobs no spare threads. Its pool looks stalled whenever a write of
+        # outcomes is slow, and most of its tenants hold no thread at any moment anyway.
         if load.has_prefetched and line.is_crowded:
             return []
         served = {
@@ -353,21 +390,24 @@ class ByNameClaimer:
 
         All of the lines belong to pools that have room.
         """
-        # A line is contested if some tenant has candidates with several names.
+        # A line is contested if some tenant has candidates with several names, so that there are
+        # slots to share. A crowd's line also has to wait for _share_crowd_at.
         contested = [
             line
             for line in lines
             if len(line.candidates) > len({job.tenant_id for job in line.candidates})
             and (monotonic() >= self._share_crowd_at or not line.is_crowded)
         ]
-        # If one queue is closed to the ordinary claim, all lines are served by name. Otherwise
-        # the other lines would lose their turns.
+        # A queue is closed to the ordinary claim if another of its pools is full. Then all lines
+        # are served by name. Otherwise the other lines would lose their turns.
         is_closed = not all(self.context.capacity.room(line.queue) for line in lines)
+        # Also claim by name if any line is contested, unless the first is an uncontested crowd.
         if is_closed or (contested and (lines[0] in contested or not lines[0].is_crowded)):
             return _Plan(lines[0], shares_slots=lines[0] in contested)
         return None
 
     def _pick(self, plan: _Plan) -> list[Pick]:
+        """Return how many jobs to claim for each tenant, and with which names."""
         context = self.context
         line = plan.line
         load = context.capacity.loads[line.pool]

@@ -1,4 +1,8 @@
-"""Chores: keep the jobs that a worker has claimed from waiting or starting when they shouldn't."""
+"""Chores: keep the jobs that a worker has claimed from waiting or starting when they shouldn't.
+
+The claimer does both chores between its claims. To *withdraw* an attempt is to flag it, so that
+its pool requeues it instead of starting it.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,8 @@ _ARRIVED_AFTER: Final = 30.0
 
 _MAX_ORPHANS: Final = 1_000
 
-#: After a failover, an orphan may be an attempt that has run and whose outcome was lost.
+#: Builds the ending that requeues an orphan. ``has_started=None`` lets the job's row say whether
+#: it has started: after a failover, an orphan may have run, and its outcome may have been lost.
 _requeue: Final = partial(
     UnsuccessfulEnding, outcome=Outcome.RELEASED, delay=timedelta(0), has_started=None
 )
@@ -42,7 +47,10 @@ _requeue: Final = partial(
 
 @dataclass(slots=True)
 class ExhaustionWatch:
-    """Keeps prefetched jobs from starting after another worker has found their limit exhausted."""
+    """Keeps prefetched jobs from starting after another worker has found their limit exhausted.
+
+    A limit is *exhausted* for a while after a handler has raised ``LimitExhausted``.
+    """
 
     in_flight: AttemptsInFlight
     capacity: Capacity
@@ -75,7 +83,7 @@ class ExhaustionWatch:
 
 @dataclass(slots=True)
 class OrphanedClaims:
-    """Requeues jobs whose claim was committed but never reached the worker.
+    """Requeues *orphans*: jobs whose claim was committed but never reached the worker.
 
     This happens when the connection breaks between the commit and the response, or during
     admission. Letting their leases expire would cost each an attempt. So after an error, the

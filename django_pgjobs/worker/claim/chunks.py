@@ -1,4 +1,9 @@
-"""Chunking: claim more jobs of the same kind, and group their attempts into handler calls."""
+"""Chunking: claim more jobs of the same kind, and group their attempts into handler calls.
+
+After a chunk has failed, it is *split* into *parts* that run separately, to find the job at fault.
+A few of its jobs, the *samples*, run alone first. Their best result is the *verdict*, which tells
+a bad job from a failure that affects all of them.
+"""
 
 from __future__ import annotations
 
@@ -57,6 +62,7 @@ class Chunks:
         sizes = {name: self.size_of(name) for name in {job.job_name for job in jobs}}
         if not any(sizes.values()):
             return []
+        # Count the jobs of each kind, except those that are blocked or are suspected poison pills.
         counts = Counter(
             _build_chunk_key(job)
             for job in jobs
@@ -64,6 +70,7 @@ class Chunks:
         )
         extra_jobs: list[ClaimedJob] = []
         for chunk_key, count in counts.items():
+            # The number of jobs that would fill the last, incomplete chunk.
             if missing := -count % (sizes[chunk_key.job_name] or 1):
                 extra_jobs += claim_chunk(
                     connection,
@@ -93,6 +100,7 @@ class Chunks:
 
 
 def _note_verdicts(connection: Executor, jobs: Sequence[ClaimedJob]) -> None:
+    """Give each job from a split chunk the verdict on that chunk's samples."""
     by_samples: defaultdict[tuple[JobId, ...], list[ClaimedJob]] = defaultdict(list)
     for job in jobs:
         if (split := read_split(job.meta)) and split.samples:

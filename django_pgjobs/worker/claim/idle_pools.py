@@ -1,8 +1,11 @@
 """Idle pools: a pool that gets no jobs doesn't limit the size of the other pools' claims.
 
-Otherwise one declared process job would limit every claim from its queue to the number of
-processes. A larger claim may run into a burst for the idle pool, which then keeps only the jobs
-that it has room for, and sizes the claims again. See docs/internals/claiming.md.
+A claim can't choose among the jobs of its queue, so it is normally sized for whichever of the
+queue's pools can take the fewest. One declared process job would then limit every claim from its
+queue to the number of processes. So pools that have had no job for a while are ignored.
+
+If a claim then brings a burst of jobs for an idle pool, the pool keeps only those that it has room
+for, and limits the following claims again. See docs/internals/claiming.md.
 """
 
 from __future__ import annotations
@@ -19,14 +22,15 @@ class IdlePools:
     """Leaves idle pools out of an ordinary claim's size. For the claimer's thread."""
 
     context: ClaimContext
-    #: As of the start of the claim: a pool may stop being idle before the jobs arrive.
+    #: The pools that were idle when the claim started. One may stop being idle during the claim.
     _ignored: set[str] = field(default_factory=set)
 
     def before_claim(self) -> None:
         """Decide which pools don't size the next claim."""
         context = self.context
         capacity = context.capacity
-        # One thread keeps the order across pools, and without prefetch every job needs a slot.
+        # Ignore no pool in a worker with one thread, which keeps the order of jobs across pools.
+        # Nor without prefetching, where every claimed job needs a free slot.
         if context.options.concurrency > 1 and context.settings.prefetch:
             idle = {pool for pool in capacity.used if capacity.loads[pool].is_idle}
             self._ignored = set() if idle == capacity.used else idle

@@ -4,6 +4,9 @@
 
     polls every 10 ms ──> marks itself idle ──> keeps polling briefly ──> sleeps until woken
 
+The *idle mark* is a list of queues in the worker's row. It asks producers to send a NOTIFY when
+they enqueue a job there. To *withdraw* the mark is to remove queues from it.
+
 A producer that has just seen no idle worker caches that for a moment and does not notify. So that
 its job is not missed, a worker keeps polling for longer than that after it marks itself idle. Only
 then does it sleep for up to the poll interval.
@@ -86,7 +89,8 @@ class IdleBackoff:
         now = monotonic()
         if now - self._worked_at >= IDLE_AFTER:
             self._busy_since = now
-        # Quick polls pay off only if jobs follow each other quickly.
+        # A worker that doesn't listen first waits a third of the gap between its last two jobs,
+        # because quick polls pay off only if jobs follow each other quickly.
         wait = 0.0 if self._listens else (now - self._worked_at) / 3
         self._wait = min(max(POLL_EVERY, wait), FIRST_POLL_WITHIN)
         self._worked_at = now
@@ -156,7 +160,8 @@ class Sleeper(IdleBackoff):
         order = self._context.order
         free_queues = capacity.with_free_slots(order.served)
         full_queues = order.served - free_queues
-        # A slot may have become free since the claim, and no NOTIFY repeats for the waiting jobs.
+        # These queues may have jobs that the last claim had no slot for. No second NOTIFY comes
+        # for those, so wake up as soon as one of the queues has a free slot.
         unread_queues = full_queues | self._skipped
         self._skipped = frozenset()
 

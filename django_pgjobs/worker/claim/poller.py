@@ -1,4 +1,9 @@
-"""Find work that a claim cannot see: waiting jobs that are due, and undeclared queues."""
+"""Find work that a claim cannot see: waiting jobs that are due, and undeclared queues.
+
+To *stage* a waiting job is to make it pending once it is due. A *poll* is a cheap query for the
+queues that have pending jobs. A worker without ``--queues`` also *discovers* queues: it starts to
+serve any that has jobs, even if no job definition names it.
+"""
 
 from __future__ import annotations
 
@@ -90,6 +95,7 @@ class Poller:
         return self._discover(list_queues(self.context.session.connection))
 
     def _discover(self, queues: list[str]) -> bool:
+        """Serve these queues unless they are excluded. Return whether any of them is new."""
         order = self.context.order
         if self.excluded:
             new_queues = self.excluded.exclude(
@@ -113,4 +119,5 @@ class Poller:
         return count_limited_jobs(self.context.session.connection, self._own_queues())
 
     def _own_queues(self) -> list[str] | None:
+        """Return the queues that the worker serves, or None if it serves all."""
         return None if self.discovers_queues and not self.excluded else self.context.order.names

@@ -1,4 +1,10 @@
-"""Queue order: choose the next queue by weight (stride scheduling) or by strict priority."""
+"""Queue order: choose the next queue by weight (stride scheduling) or by strict priority.
+
+A claim that finds nothing still costs a round trip, so the order also remembers which queues were
+recently empty, and tries those last. A *preferred* queue is one that the claimer was just woken
+for, and is tried first. A worker with many queues *lists* those that have jobs, in one statement,
+and tries only these *active* ones. A *drained* queue is one that a claim has emptied.
+"""
 
 from __future__ import annotations
 
@@ -38,6 +44,7 @@ class QueueOrder:
         self.served = frozenset(self._weights)
         self.active = set(self._weights)
         self._listed_until = 0.0
+        #: Each queue's index in the given order.
         self._ranks = {queue: rank for rank, queue in enumerate(self._weights)}
         self.is_strict = is_strict
         #: Whether the queue whose next job has the highest priority goes before all others.
@@ -45,6 +52,8 @@ class QueueOrder:
         self._positions = dict.fromkeys(self._weights, 0.0)
         self._empty_until = dict.fromkeys(self._weights, 0.0)
         self.empty_for = EMPTY_FOR
+        #: The highest position from which a queue has been served. New and lagging queues go on
+        #: from here.
         self._virtual_time = 0.0
         #: When each queue that was given to ``add`` last had jobs.
         self._used_at: dict[str, float] = {}
@@ -104,7 +113,9 @@ class QueueOrder:
         queues = sorted(self.rank(self.active), key=lambda queue: now < self._empty_until[queue])
         if self.is_strict:
             return queues
-        # Never twice in a row, or a group of back-to-back jobs would starve all other queues.
+        # Don't give two claims in a row to preferred queues, or a group whose jobs follow each
+        # other would starve all other queues. Nor prefer a queue that holds its share of the
+        # slots.
         if self._has_just_preferred or preferred in self.at_fair_share:
             preferred = None
         self._has_just_preferred = preferred is not None
@@ -132,8 +143,9 @@ class QueueOrder:
         self._empty_until[queue] = 0.0
         if queue in self._used_at:
             self._used_at[queue] = monotonic()
-        # Start-time fair queuing. A lagging queue goes first once, so queues that share a tenant's
-        # cap do not starve. It then continues from the current time, with no turns saved up.
+        # Advance the queue's position, as in start-time fair queuing. A queue that has fallen
+        # behind goes first once, so that queues that share a tenant's cap don't starve. It then
+        # continues from the virtual time, so it can't save up turns.
         self._virtual_time = max(self._virtual_time, self._positions[queue])
         self._positions[queue] = self._virtual_time + jobs / self.weight_of(queue)
         self.backlogged.add(queue)

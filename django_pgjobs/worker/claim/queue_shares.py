@@ -2,6 +2,9 @@
 
 If weights counted only jobs, a queue of long jobs would end up with nearly all slots, however low
 its weight. The queues that are below their shares take turns as usual. See queue_order.py.
+
+A queue's *share* is the part of a pool's slots that matches its weight, among the queues with a
+backlog for that pool. A queue has a *backlog* if its last claim found jobs and may have left some.
 """
 
 from __future__ import annotations
@@ -53,7 +56,8 @@ class QueueShares:
         """Return how much of a pool's ``room`` one claim may fill from ``queue``."""
         if queue in self._names:
             return min(room, self._room.get(queue, room))
-        # Nothing is known of a new backlog, whose jobs may be long and may need any pool.
+        # The queue's backlog is new, so its jobs may be long and may need any pool. Allow it only
+        # the smallest share that it would have in any pool that other backlogs use.
         shares = [
             self._count_share(queue, pool, self._sum_weights([queue, *queues]))
             for pool, queues in self._queues_by_pool.items()
@@ -68,6 +72,7 @@ class QueueShares:
         return sum(map(self.context.order.weight_of, queues))
 
     def _divide(self, pool: str, queues: list[str]) -> None:
+        """Note which of a pool's queues hold their share, and how many jobs each may claim."""
         order = self.context.order
         load = self.context.capacity.loads[pool]
         attempts_by_queue = defaultdict[str, list[Attempt]](list)

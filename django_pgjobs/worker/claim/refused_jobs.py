@@ -1,8 +1,9 @@
 """Staging refused jobs: an idle worker ends the backoff of those that it may be able to run.
 
-A worker refuses a job if it lacks the code or a key, as during a deploy. At the end of the backoff
-all workers would race for the job, and one that can't run it could win every time. So a worker
-that knows the job makes it pending while the others are asleep, and claims it like any other.
+A worker *refuses* a job if it lacks the code or an encryption key, as during a deploy. The job
+then waits for a backoff, at whose end all workers would race for it, and one that can't run it
+could win every time. So a worker that knows the job *stages* it: it makes the job pending early,
+while the others are asleep, and claims it like any other.
 
 Only an attempt shows whether the arguments fit. A worker that has refused a job with the same name
 and error leaves it to its backoff.
@@ -30,9 +31,10 @@ SEARCH_EVERY: Final = 5.0
 #: The most waiting jobs that a search reads.
 _MAX_WALKED: Final = 1_000
 
-#: The causes of a refusal for which a try by every worker would harm the job. For the first two,
-#: that would use up its free retries. For the third, it would lengthen the backoff far beyond a
-#: short outage of the storage.
+#: Jobs that were refused for these causes keep their backoff, because a try by every worker would
+#: harm them. If an argument can't be rebuilt or a migration is missing, the tries would use up the
+#: limited retries that don't count as attempts. If the storage for large arguments is down, they
+#: would lengthen the backoff far beyond a short outage.
 _LIMITED: Final = (UNBUILT, "unmigrated", STORAGE_OUTAGE)
 
 
@@ -80,15 +82,18 @@ class RefusedJobStager:
         return bool(queues)
 
     def _is_due(self) -> bool:
+        """Return whether to search for refused jobs now."""
         # Each run of --until-empty is a new worker, which would try every refused job again.
         if self._context.options.until_empty:
             return False
+        # No waiting job is due within the longest backoff, so none has been refused.
         if self._poller.due_in() > MAX_REQUEUE_DELAY.total_seconds():
             return False
         if monotonic() >= self._search_at:
             return True
-        # Room alone isn't enough: a tenant at its cap would have all of its jobs staged, for
-        # other workers to refuse again.
+        # Search early for the jobs that the last search has left, but only after an attempt has
+        # ended. Room alone isn't enough: a tenant at its cap would have all of its jobs staged,
+        # for other workers to refuse again.
         return self._has_new_outcome and any(map(self._context.capacity.room, self._unfinished))
 
     def _search(self) -> dict[str, list[RefusedJob]]:

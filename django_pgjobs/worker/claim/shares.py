@@ -5,6 +5,10 @@ is next, and then to the oldest job. The tenants' weights and the priorities com
 
 Prefetched jobs count by the slots that they keep busy, so a slot is one slow job or many fast
 ones: see ``PoolLoad.jobs_per_slot``.
+
+A ``NextJob`` is the first pending job of one tenant and name, and its ``room`` is how many more
+jobs that tenant's cap allows, or None. A ``Pick`` tells the claim statement how many jobs to take
+for a tenant, and with which names. A tenant's *need* is how far it is below its fair share.
 """
 
 from __future__ import annotations
@@ -22,7 +26,10 @@ JobsInFlight = Mapping[tuple[int, str], int]
 
 
 def find_candidates(next_jobs: Sequence[NextJob]) -> list[NextJob]:
-    """Return the next jobs that no higher priority of their tenant precedes, most urgent first."""
+    """Return the next jobs that may start first within their tenant, most urgent first.
+
+    A job is left out if one with a higher priority is ahead of it in its tenant's claim order.
+    """
     candidates = []
     highest: dict[int, int] = {}
     for job in sorted(next_jobs, key=lambda job: job.claim_order):
@@ -46,6 +53,7 @@ def share_slots(
     dealt: Counter[NextJob] = Counter()
     tenant_slots: Counter[int] = Counter()
     for _ in range(slots):
+        # Draw a tenant in proportion to its need, and then take its name with the fewest slots.
         (tenant,) = random.choices(list(needs), [max(need, 1e-9) for need in needs.values()])
         tenant_jobs = (job for job in candidates if job.tenant_id == tenant)
         job = min(
@@ -55,13 +63,15 @@ def share_slots(
                 load.times.next_turn_at(candidate.job_name),
             ),
         )
+        # Unless the tenant has reached its cap, claim enough jobs of that name to fill the slot.
         if job.room is None or tenant_slots[tenant] < job.room:
             max_jobs = max(1, min(room, job.room or room) // slots)
             dealt[job] += min(round(load.jobs_per_slot(job.job_name)), max_jobs)
             slots_by_name[job.job_name] += 1
         tenant_slots[tenant] += 1
         needs[tenant] -= 1
-    # The claim checks a cap for each pick by itself, so a capped tenant gets only its first.
+    # Keep only the first pick of a capped tenant. The statement checks the cap for each pick
+    # separately, so several picks together could exceed it.
     first_picks = {job.tenant_id: job for job in reversed(dealt)}
     return [
         Pick(job.tenant_id, [job.job_name], jobs, job.priority)

@@ -29,7 +29,7 @@ class SiteShare:
     context: ClaimContext
 
     def claim(self, queue: str, walk: TenantWalk, limit: int) -> list[ClaimedJob]:
-        """Claim the site's jobs in proportion to what the crowd has got since the site's turn."""
+        """Claim ``SITE_SHARE`` site jobs for each job of the crowd since the site's last turn."""
         context = self.context
         jobs_due = int(walk.crowd_jobs * SITE_SHARE)
         if (
@@ -53,13 +53,15 @@ class SiteShare:
         return jobs
 
     def _holds_enough(self, queue: str, pool: str) -> bool:
+        """Return whether the site's jobs from ``queue`` hold all they may of ``pool``."""
         capacity = self.context.capacity
         site_attempts = [
             attempt
             for attempt in self.context.all_attempts()
             if attempt.job.tenant_id == 0 and attempt.job.queue_name == queue
         ]
-        # Only the crowd's pool: the site's nightly command must not use up its share of threads.
+        # Count only the pool that the crowd uses. Otherwise the site's nightly command, which runs
+        # in a process, would use up its share of the threads.
         load = capacity.loads[pool]
         slots = count_slots((attempt for attempt in site_attempts if attempt.pool == pool), load)
         return slots >= ceil(load.size * _MOST_SLOTS)

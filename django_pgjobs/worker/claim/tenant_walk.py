@@ -3,6 +3,13 @@
 A queue's tenants form a ring, ordered by ID. One claim *walks* a bounded part of the ring, and a
 *round* is as many walks as it takes to pass every tenant. store/claim_jobs.sql computes the
 shares but is stateless, so this module keeps the position and the rounding offset between claims.
+
+A tenant's *share* of a claim follows its weight, and is rarely a whole number of jobs. The
+*offset* decides which shares are rounded up. It changes between claims, so that rounding favors no
+tenant over time. If a claim is full before its last tenant has got its whole share, the rest is
+the *carry*, and the next claim starts with that tenant. A walk is *truncated* if there may be more
+tenants than it has read. The *site* is tenant 0: the jobs without a tenant.
+
 See docs/internals/claiming.md.
 """
 
@@ -30,14 +37,15 @@ from .queue_order import QueueOrder
 _LOWEST_TENANT: Final = -(2**63)
 _TENANTS: Final = 2**64
 
-#: Low-discrepancy sequence: multiples of the golden ratio fill [0, 1) more evenly than random.
+#: The step by which the offset advances. Multiples of the golden ratio fill [0, 1) more evenly
+#: than random numbers do.
 _GOLDEN: Final = (5**0.5 - 1) / 2
 
 #: The most walks in a round that finds no job, so that the other queues get their turn.
 _MAX_WALKS: Final = 50
 
-#: A claim of at most this size may start long jobs, so it must not skip a tenant that has just
-#: got work.
+#: A claim of at most this size may start long jobs. So it takes the single-tenant fast path only
+#: while no other tenant has work, or a tenant that has just got work would wait for those jobs.
 _SMALL_CLAIM: Final = 16
 
 
@@ -66,7 +74,10 @@ class TenantWalk:
     sole_tenant: int | None = None
     is_drained: bool = False
     has_caps: bool = False
+    #: How many tenant IDs the current round has passed. It ends when that is all of them.
     _distance: int = 0
+    #: The sum of the mean weights that this round's walks have seen, and the number of those
+    #: walks.
     _weights: float = 0.0
     _walks: int = 0
     has_full_round: bool = False
@@ -79,6 +90,8 @@ class TenantWalk:
         start = self.after_tenant
         # A tenant that yielded no job has nothing to carry over.
         self.carry = claim.carry if claim.jobs else 0
+        # With a carry, stop one ID before the last tenant, so that the next walk includes it
+        # again.
         before_last = (claim.last_tenant - 1 - _LOWEST_TENANT) % _TENANTS + _LOWEST_TENANT
         self.after_tenant = before_last if self.carry else claim.last_tenant
         self.sole_tenant = claim.sole_tenant
@@ -92,12 +105,14 @@ class TenantWalk:
             # shares as if a single claim had seen all of them.
             self.offset = (self.offset + max(0.0, claim.reach)) % 1.0
             distance = (self.after_tenant - start) % _TENANTS
+            # A walk that ends where it started, without a carry, has gone all the way around.
             self._distance += distance if distance or self.carry else _TENANTS
         else:
             self.offset = (self.offset + _GOLDEN) % 1.0
         ends_round = self._distance >= _TENANTS
-        # The mean stays fixed during a round. Otherwise a tenant with light neighbors would get
-        # more than one with heavy neighbors.
+        # Update the mean weight only between rounds, once the first round is complete. Otherwise a
+        # tenant whose neighbors have low weights would get more than one whose neighbors have high
+        # ones.
         if self._walks and (ends_round or not self.has_full_round):
             self.mean_weight = self._weights / self._walks
             self.has_full_round = ends_round
@@ -137,7 +152,8 @@ class TenantWalker:
 
         The result is empty only if every queue with room is empty, paused, at its caps, or
         skipped. Recently empty queues are skipped while ``needs_refill`` returns True, which means
-        that a capped tenant's slot is waiting to be refilled.
+        that a capped tenant's job has ended and its next one should start without delay.
+        ``expects`` means that the caller knows which queues have got jobs: see ``QueueOrder``.
         """
         is_woken = bool(self.order.woken)
         for queue in self._queues_to_try(connection, needs_refill, expects=expects):
@@ -148,7 +164,9 @@ class TenantWalker:
                 self.order.charge(queue, len(jobs))
                 walk = self.walks[queue]
                 is_exhausted = walk.sole_tenant is not None and len(jobs) < size
-                # A worker that found these jobs by polling gets no wake-up for the next ones.
+                # Note the queue as empty, which saves the next claim a try, only if something will
+                # announce its next job: a wake-up, or the end of a capped job. A worker that found
+                # these jobs by polling gets no wake-up for the next ones.
                 if is_exhausted and (is_woken or walk.has_caps):
                     self.order.note_empty(queue)
                 return jobs
@@ -164,7 +182,10 @@ class TenantWalker:
     def _queues_to_try(
         self, connection: Executor, needs_refill: Callable[[], bool], *, expects: bool
     ) -> Iterator[str]:
-        """Yield the queues that may have jobs. One statement rules out any number of others."""
+        """Yield the queues that may have jobs, in the order in which to try them.
+
+        A worker with many queues first lists those that have jobs, which takes only one statement.
+        """
         order = self.order
         lists_first = order.should_list(expects=expects)
         if lists_first:
@@ -174,7 +195,8 @@ class TenantWalker:
             priorities = read_next_priorities(connection, tried)
             tried = sorted(order.rank(tried), key=lambda queue: -priorities.get(queue, -inf))
         yield from tried
-        # The worker may go to sleep next, which it must not do based on an old list.
+        # All of those were empty. List the queues now, unless the list is fresh, because the
+        # worker must not go to sleep based on an old one.
         if order.has_many and not (lists_first or needs_refill()):
             order.note_listed(list_queues(connection))
             yield from order.rank(order.active.difference(tried))
@@ -201,6 +223,7 @@ class TenantWalker:
                 distance += (walk.after_tenant - start) % _TENANTS or _TENANTS
                 if not claim.is_truncated or distance >= _TENANTS:
                     break
+            # No tenant may start a job, so ignoring the weights wouldn't help.
             if not has_room:
                 break
         return []
@@ -208,6 +231,7 @@ class TenantWalker:
     def _get_or_start_walk(self, queue: str) -> TenantWalk:
         walk = self.walks.get(queue)
         if walk is None:
+            # Forget the walks of queues that are no longer served.
             if len(self.walks) >= len(self.order.served):
                 still_served = self.walks.keys() & self.order.served
                 self.walks = {name: self.walks[name] for name in still_served}
@@ -223,6 +247,7 @@ class TenantWalker:
     def _claim_once(
         self, connection: Executor, queue: str, limit: int, *, first_takes_all: bool
     ) -> Claim:
+        """Make one walk: claim from the tenants after the current position, and advance it."""
         walk = self.walks[queue]
         arguments: dict[str, Any] = {"queue": queue, "limit": limit, "lease": self.lease}
         # Fast path: with a single tenant there are no shares to compute.
