@@ -1,6 +1,9 @@
 """Finisher: record the outcomes of attempts, immediately when idle and in batches under load.
 
 ``Finisher._write`` records one batch. ``stages/__init__.py`` lists what the features add to that.
+
+An *ending* is any outcome but a success: a failure, a snooze, a requeue and so on. Successes and
+endings are written by different statements. *Output* is the text that handlers write for users.
 """
 
 from __future__ import annotations
@@ -133,10 +136,13 @@ class Finisher(ServiceThread):
         wake = partial(self._submitted.put, _Wake.FOR_OUTPUT)
         self.output = OutputWriter(session, worker_id, wake=wake)
         self._batcher = OutcomeBatcher(in_flight)
+        #: The batches that are still to be written, in order. They stay here during an outage.
         self._batches: deque[Sequence[Submission]] = deque()
+        #: The outcomes that are deferred because another session has locked their jobs' rows.
         self._locked: list[Submission] = []
         self._retry_locked_at = 0.0
         self._stop_requested = False
+        #: The connection that was opened at the start, until the first write has checked it.
         self._reserved: psycopg.Connection[Any] | None = None
         self.deaths = 0
 
@@ -168,7 +174,7 @@ class Finisher(ServiceThread):
 
     def _run(self) -> None:
         try:
-            # Before handlers can take the last connections that the server allows.
+            # Connect now, before handlers can take the last connections that the server allows.
             self._reserved = self._session.connection
         except psycopg.Error as error:
             logger.warning("Connecting for outcomes failed, will retry: %s", describe(error))
@@ -191,6 +197,7 @@ class Finisher(ServiceThread):
                 self._write_first()
 
     def _save_output(self) -> None:
+        """Store the handlers' output if that is due, or if an attempt to be written has any."""
         if (due_in := self.output.due_in()) is None:
             return
         attempts = (attempt for batch in self._batches for attempt, _ in batch)
@@ -232,7 +239,10 @@ class Finisher(ServiceThread):
         self._batches.extendleft(reversed(replacements))
 
     def _hand_off(self, ended: Sequence[Attempt]) -> None:
-        """Unblock the next jobs, then free the slots: an earlier claim would find nothing."""
+        """Unblock the jobs that waited for these attempts, then free the attempts' slots.
+
+        In the other order, the claimer would wake before those jobs are pending, and find nothing.
+        """
         gates = gates_held_by(attempt.job for attempt in ended)
         try:
             # Best effort: if this fails, the maintenance process unblocks the jobs.
@@ -253,7 +263,9 @@ class Finisher(ServiceThread):
         with suppress(Empty):
             entry = self._submitted.get(timeout=timeout)
             if isinstance(entry, tuple):
-                # Note it again, because the last write has used up some of its pool's reserve.
+                # Wait briefly for more outcomes, if this one can wait. Decide that again, because
+                # the last write has left fewer jobs in flight, so a claim may now be waiting for
+                # it.
                 self._batcher.note_outcome(*entry, queued=self._submitted.qsize() + 1)
                 self._batcher.wait()
             while entry is not None:
@@ -300,7 +312,8 @@ class Finisher(ServiceThread):
             self._end(batch) if isinstance(first, UnsuccessfulEnding) else self._complete(batch)
         )
         stored = {job.id: job for job in ended}
-        # The fencing check has rejected these, or an earlier try has already written them.
+        # The statement has skipped these attempts. Either the fencing check has rejected them, or
+        # an earlier try has already written them. resolve_rejected() finds out which.
         rejected = [attempt for attempt, _ in batch if attempt.job.id not in stored]
         stored |= resolve_rejected(self._session.connection, rejected, self._worker_id)
         recorded = []
@@ -350,7 +363,9 @@ class Finisher(ServiceThread):
     ) -> list[Sequence[Submission]]:
         """Return smaller batches to replace one that the server will never accept.
 
-        One outcome that cannot be written must not hold back the others.
+        One outcome that cannot be written must not hold back the others, so each is tried alone.
+        If it still fails, it is tried with its text in ASCII, and then without its result or error
+        text. After that, its job is left to the reaper.
         """
         if len(batch) > 1:
             return [[submission] for submission in batch]
@@ -420,6 +435,7 @@ def split_batch(batch: Sequence[Submission]) -> list[Sequence[Submission]]:
         isinstance(outcome, UnsuccessfulEnding) and outcome.exhausted_gate
         for _, outcome in endings
     ):
-        # Close the limit first, or the successes would hand their permits to further jobs.
+        # A handler has raised LimitExhausted. Write the endings first, which closes that limit, or
+        # the successes would hand their permits to further jobs.
         parts[-2:] = endings, successes
     return [part for part in parts if part]

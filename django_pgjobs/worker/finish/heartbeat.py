@@ -1,4 +1,10 @@
-"""Heartbeat: renew leases, store progress, and interrupt lost or cancelled attempts."""
+"""Heartbeat: renew leases, store progress, and interrupt lost or cancelled attempts.
+
+A *beat* renews all leases and updates the worker's row. A *check*, which is more frequent, only
+reads whether attempts were cancelled or lost. The worker is *isolated* once it has failed to renew
+its leases for longer than the lease or the outage tolerance, and then stops all handlers.
+*Exclusive* jobs, which are in a group or declare a concurrency limit, get no tolerance.
+"""
 
 from __future__ import annotations
 
@@ -110,7 +116,8 @@ class Heartbeat(ServiceThread):
         self._lease = lease
         self._interval = interval.total_seconds()
         self._check_interval = check_interval.total_seconds()
-        # Counted from the last renewal, which can be a whole interval before the outage.
+        # The seconds without a renewal after which the worker is isolated. The tolerance gets an
+        # extra interval, because the last renewal can be that long before the outage.
         self._patience = max(lease, tolerance + interval if tolerance else lease).total_seconds()
         self._queues = queues
         self._concurrency = concurrency
@@ -134,7 +141,9 @@ class Heartbeat(ServiceThread):
         self._beat_at = 0.0
         self._check_at = 0.0
         self._report_at = 0.0
+        #: The attempts that the last check saw.
         self._checked: frozenset[FenceToken] = frozenset()
+        #: The progress that is in the database, for each attempt.
         self._stored: dict[tuple[JobId, FenceToken], str] = {}
 
     @property
@@ -247,6 +256,7 @@ class Heartbeat(ServiceThread):
         self._stored = stored
 
     def _renew(self, connection: Executor, attempts: Sequence[Attempt]) -> None:
+        """Renew the attempts' leases, except where a handler's progress has stalled."""
         renewals = renew_leases(
             connection,
             [attempt.key for attempt in attempts],
@@ -294,6 +304,11 @@ class Heartbeat(ServiceThread):
             report_inspection(connection, attempt.key, values, worker_id=self._worker_id)
 
     def _after_error(self) -> None:
+        """Stop the attempts that may have lost their leases while the database was unreachable.
+
+        Running jobs that aren't exclusive are tolerated, with one warning, until the worker is
+        isolated.
+        """
         self._beat_at = 0.0
         now = monotonic()
         is_isolated = now - self._renewed_at > self._patience
@@ -319,8 +334,10 @@ class Heartbeat(ServiceThread):
             )
 
     def _may_have_expired(self, attempt: Attempt, now: float) -> bool:
+        """Return whether a whole lease has passed since the attempt's was granted or renewed."""
         lease = self._lease.total_seconds()
-        # At the end of a long outage, the claimer can get through before this thread does.
+        # Count from the claim if that came long after the last renewal. At the end of a long
+        # outage, the claimer can get through before this thread does.
         is_new = attempt.claimed_at > self._renewed_at + lease
         return now - (attempt.claimed_at if is_new else self._renewed_at) > lease
 

@@ -18,8 +18,9 @@ MAX_WAIT: Final = 0.02
 #: This many outcomes don't wait for more, because they already share most of a statement's cost.
 ENOUGH: Final = 25
 
-#: Seconds without batching after a job has unblocked another. Only the write of a job's outcome
-#: shows that it has dependents, so one handoff predicts the next.
+#: Seconds without batching after a *handoff*, in which one job's outcome has unblocked another
+#: job. Only the write of an outcome shows that it has dependents, so one handoff predicts the
+#: next.
 PAUSE_AFTER_HANDOFF: Final = 1.0
 
 
@@ -54,7 +55,10 @@ class OutcomeBatcher:
         self._due.clear()
 
     def _can_wait(self, attempt: Attempt, outcome: AttemptOutcome, queued: int) -> bool:
+        """Return whether delaying this outcome would delay no other job and no claim."""
         job = attempt.job
+        # Another job may be waiting for this one's permit, its turn in a group, its tenant's cap,
+        # or its position ahead of the prefetched jobs.
         if job.gates or job.is_capped or attempt.is_express:
             return False
         # A crash would make a job that must not run twice dead, although it has succeeded.

@@ -1,4 +1,17 @@
-"""Outcome counts for circuit breakers and retry budgets, shared by all workers."""
+"""Outcome counts for circuit breakers and retry budgets, shared by all workers.
+
+Each worker counts in memory. About once a second it makes an *exchange*: it adds its counts to the
+database, and reads back the totals of all workers. The module's other terms:
+
+- A *subject* is what a count is for: a circuit breaker, or a job name with a retry budget. Its
+  *period* is the time window over which outcomes are added up.
+- A *call* is one use of the service that a job depends on. An attempt usually makes one.
+- A breaker may have a separate state for each *key*, such as a tenant or a host. A key is
+  *watched*, which means that its successes are counted too, only after it has failed.
+- A breaker's *streak* is the jobs that have failed since its last success.
+- A breaker that *paces* lets jobs through slowly instead of blocking them all. It does so when its
+  service has *throttled* the calls, by asking for fewer requests.
+"""
 
 from __future__ import annotations
 
@@ -112,7 +125,10 @@ class OutcomeCounter:
         return self._definitions
 
     def judge(self, job: ClaimedJob, ending: UnsuccessfulEnding) -> UnsuccessfulEnding:
-        """Return ``ending`` with the job's breaker, and the extra delay of its retry budget."""
+        """Return ``ending`` with the job's breaker, and the extra delay of its retry budget.
+
+        The breaker is left out if the project's own code or setup is at fault, not the service.
+        """
         if job.breaker is not None:
             ending = replace(ending, breaker=None if ending.fault in OWN_FAULTS else job.breaker)
         definition = self._counted().get(job.job_name)
@@ -154,11 +170,13 @@ class OutcomeCounter:
             self._counts[f"{BREAKER}{breaker}"].is_throttled = True
 
     def _note(self, definition: JobDefinition, job: ClaimedJob, *, has_failed: bool) -> None:
+        """Count one call for each subject of the job. The caller holds the lock."""
         if definition.retry_budget is not None:
             self._count(f"job {definition.name}", has_failed=has_failed)
         breaker = definition.breaker
         if breaker is None:
             return
+        # The job is a probe for the whole breaker, so it counts there as well as for its key.
         if job.is_probing_all:
             self._count(f"{BREAKER}{breaker.name}", has_failed=has_failed)
         if not breaker.has_keys:
@@ -170,6 +188,7 @@ class OutcomeCounter:
     def _count_call(
         self, job: ClaimedJob, breaker: Breaker, name: str, *, has_failed: bool
     ) -> None:
+        """Count one call for the breaker or key ``name``, and exchange early if it may open."""
         count = self._count(f"{BREAKER}{name}", has_failed=has_failed)
         # Retries don't count, or a few bad jobs that keep retrying would form a streak whenever
         # traffic is low.
@@ -203,11 +222,14 @@ class OutcomeCounter:
             self._exchange(connection)
 
     def _exchange(self, connection: psycopg.Connection[Any]) -> None:
+        """Write the counts since the last exchange, read the totals, and update the breakers."""
         self._declare(connection)
         with self._lock:
             counts = self._counts
             self._counts = defaultdict(_Count)
             self.exchanges += 1
+        # Collect the subjects that have new counts, or whose cached totals need a refresh. A key
+        # has the period of its breaker.
         key_breakers = {
             subject: count.declared for subject, count in counts.items() if count.declared
         }
@@ -247,23 +269,26 @@ class OutcomeCounter:
                     total.subject: total for total in totals if total.successes or total.failures
                 }
             _update_streaks(connection, counts)
+        # Open the breakers that the new failures have pushed over their thresholds.
         if any(count.failures for count in local_outcomes):
             _open_breakers(connection)
             # A separate step, because another process may have opened the breaker first.
             _start_pacing(connection, counts)
 
     def _declare(self, connection: psycopg.Connection[Any]) -> None:
+        """Store the declared breakers, after the registry has changed and at long intervals."""
         version = self._registry.version
         now = monotonic()
         if self._declared_version == version and now < self._declare_at:
             return
-        # Even with no breakers: older code may have declared one for this worker's jobs.
+        # Do this even with no breakers, because older code may have declared one for these jobs.
         breakers = self._registry.breakers()
         if not declare_breakers(connection, breakers, known=self._registry.names):
             self._declared_version = version
             self._declare_at = now + _DECLARE_EVERY
 
     def _restore(self, counts: Mapping[str, _Count]) -> None:
+        """Put back counts that could not be written, for the next exchange."""
         with self._lock:
             for subject, count in counts.items():
                 current = self._counts[subject]
@@ -285,6 +310,7 @@ def _watch(connection: psycopg.Connection[Any], failed: Mapping[str, Breaker]) -
 
 
 def _update_streaks(connection: psycopg.Connection[Any], counts: Mapping[str, _Count]) -> None:
+    """Add the failed jobs to their breakers' streaks, or end a streak after a success."""
     failed = {
         subject.removeprefix(BREAKER): count.failed_jobs
         for subject, count in counts.items()
@@ -303,7 +329,7 @@ def _open_breakers(connection: psycopg.Connection[Any]) -> None:
 
 
 def _start_pacing(connection: psycopg.Connection[Any], counts: Mapping[str, _Count]) -> None:
-    """End the cooldown of the breakers that a receiver's rate limit has opened."""
+    """Switch the open breakers whose service has throttled calls from cooldown to pacing."""
     throttled = {subject for subject, count in counts.items() if count.is_throttled}
     if not throttled:
         return
@@ -317,6 +343,7 @@ def list_call_failures(outcome: AttemptOutcome) -> list[bool]:
 
     A wait doesn't count as a call.
     """
+    # A service that refuses one call is working, so a refusal counts as a success.
     if not isinstance(outcome, UnsuccessfulEnding) or outcome.is_refusal:
         return [False]
     if outcome.fault in OWN_FAULTS:

@@ -1,4 +1,12 @@
-"""Output writer: store the text of all handlers in batches, in the finisher's thread."""
+"""Output writer: store the text of all handlers in batches, in the finisher's thread.
+
+An attempt's *output* is the text that its handler writes for users to read. It is stored in
+numbered rows, called *pieces*. Each belongs to a *section*: the text written in one step of a
+workflow, or after that step. A job without steps has a single section.
+
+A section is *closed* once the workflow has moved past it, so that a replay doesn't store its text
+again. A handler may also *discard* a section, which deletes its text. Both are recorded as pieces.
+"""
 
 from __future__ import annotations
 
@@ -57,11 +65,13 @@ class _Stream:
         """Merge writes into rows, without the text that is replayed or over the limit."""
         for section, run in groupby(writes, itemgetter(0)):
             key = section.step, section.in_step
+            # An earlier attempt has stored this text, and the replay is writing it again.
             if not section.in_step and section.step in self.closed:
                 continue
             if section.is_discard:
                 self.size -= self.sizes.pop(key, 0)
                 self.cut.discard(key)
+            # After a rejection or a truncation, store only the piece that closes the section.
             elif (self.is_rejected or key in self.cut) and not section.is_closed:
                 continue
             full_text = escaped("".join(text for _, text in run))
@@ -92,12 +102,14 @@ class OutputWriter:
         )
         # Handlers take no lock here: a timeout could interrupt one that holds it.
         self._queued: deque[tuple[Output, Section, str]] = deque()
+        # One lock for each caller of flush(), which save() releases.
         self._waiting: deque[threading.Lock] = deque()
         self._is_awake = False
         self._due_at = 0.0
         self._streams: WeakKeyDictionary[Output, _Stream] = WeakKeyDictionary()
-        # After an error, these two keep their contents for the next try. Pieces keep their
-        # numbers, so none is stored twice.
+        # The writes that save() has taken from the queue, and the pieces built from them. After an
+        # error, both keep their contents for the next try. Pieces keep their numbers, so none is
+        # stored twice.
         self._taken: defaultdict[Output, Writes] = defaultdict(list)
         self._pieces: list[NewPiece] = []
 
@@ -148,6 +160,7 @@ class OutputWriter:
             self._waiting.popleft().release()
 
     def _open_streams(self) -> None:
+        """Create the state of each new attempt. A retry starts from what is already stored."""
         new_outputs = {
             output.key[1]: output for output in self._taken if output not in self._streams
         }
@@ -160,22 +173,24 @@ class OutputWriter:
             self._streams.setdefault(output, _Stream())
 
     def _append(self) -> None:
+        """Turn the taken writes into pieces, and insert them."""
         for output, writes in self._taken.items():
             self._pieces += self._streams[output].build_pieces(output, writes)
             writes.clear()
         self._discard()
         while self._pieces:
-            # All of it together could exceed the size limit of a parameter.
+            # Insert up to MAX_OUTPUT characters at once. All of the pieces together could exceed
+            # the size limit of a parameter.
             sizes = accumulate(len(piece.text) for piece in self._pieces)
             count = max(1, sum(size <= MAX_OUTPUT for size in sizes))
             self._insert(self._pieces[:count])
             del self._pieces[:count]
 
     def _discard(self) -> None:
-        """Delete discarded text.
+        """Delete the text of discarded sections, both in the database and among the new pieces.
 
-        This comes before the piece that marks the discard is stored, because that mark makes
-        readers count their rows.
+        This comes before the piece that marks the discard is stored, because readers count their
+        rows again when they see that mark.
         """
         section_key = attrgetter("fence_token", "step", "in_step")
         marks = {section_key(piece): piece for piece in self._pieces if piece.is_discard}

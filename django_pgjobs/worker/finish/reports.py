@@ -1,10 +1,15 @@
 """Report thread: report recorded outcomes, with backpressure on the pools.
 
+A *report* is an attempt's log line, and its event for Sentry.
+
 Until its report is made, a finished attempt holds its arguments, its result and the variables of
 its traceback. So the pools start no handler while too many attempts wait for a write or a report.
 
 If none of them makes progress, a log handler is hung or a database is down. That must not stop
 all work, so the pools go on, and further reports are abridged: they hold none of the job's data.
+
+The memory is only estimated: each waiting attempt *counts for* a number of bytes, from ``expect``
+until ``stop_counting``. The attempts of a chunk share one handler call, and are counted together.
 """
 
 from __future__ import annotations
@@ -78,6 +83,7 @@ class ReportThread(VitalThread):
         self._made = 0
         self._dropped = 0
         self._garbage = 0
+        #: When paused pools go on anyway, unless an attempt is reported first.
         self._stalls_at = 0.0
         self._collect_at = 0.0
 
@@ -87,6 +93,7 @@ class ReportThread(VitalThread):
         if (attempt.report is None and size < _SMALL) or not self.is_alive():
             return
         self._collect_garbage(size)
+        # Over the limit and without progress, abridge the report instead of counting the attempt.
         if self._size() < _MAX_BYTES:
             self._stalls_at = monotonic() + _STALLED_AFTER
         elif monotonic() >= self._stalls_at:
@@ -134,8 +141,12 @@ class ReportThread(VitalThread):
         make_report, attempt.report = attempt.report, None
         is_unreported = make_report is None and isinstance(attempt.outcome, UnsuccessfulEnding)
         if is_unreported and stored and was_interrupted(attempt, stored):
-            # A pool that does its own reporting doesn't learn of this.
+            # The requeue has made the job dead, because its only attempt had started. A pool that
+            # does its own reporting doesn't learn of that, so report it here.
             make_report = _abridged_report(attempt)
+        # Drop the attempt if there is nothing to report, and report it here if the thread isn't
+        # running. Otherwise queue the report. One that isn't counted is dropped if the queue is
+        # full.
         if make_report is None or stored is None:
             if self._small or self._calls:
                 self.stop_counting(attempt)
@@ -168,7 +179,7 @@ class ReportThread(VitalThread):
         return call is not None and attempt in call.attempts
 
     def _leave_call(self, attempt: Attempt) -> bool:
-        """Return whether the attempt was the last of its call, whose memory is then free."""
+        """Remove an attempt from its call. Return True for the last, which frees the memory."""
         with self._lock:
             first = attempt.chunk_members[0]
             call = self._calls[first]
@@ -191,6 +202,7 @@ class ReportThread(VitalThread):
             self._collect_at = monotonic() + (thread_time() - began) / _COLLECTION_SHARE
 
     def _serve(self) -> None:
+        """Make the queued reports in order, and log how many had to be dropped."""
         announced = 0
         while (entry := self._queued.get()) is not None:
             make_report, attempt = entry
