@@ -1,6 +1,10 @@
 """The code that runs in a child process of the process pool.
 
 A child runs one job at a time, in its main thread. See messages.py for the protocol.
+
+Besides that, one thread receives the worker's commands, and another sends it progress and output.
+An attempt's *leftovers* are the programs, threads and queries that its handler has left running.
+With ``--preload``, the child is forked from the *template*, a process that has loaded the project.
 """
 
 from __future__ import annotations
@@ -82,6 +86,7 @@ _PR_SET_PDEATHSIG: Final = 1
 _REPORT_EVERY: Final = 0.2
 _RELAY_EVERY: Final = 0.05
 
+#: Set when a force stop has begun, which ends with this process killing itself.
 _dying: Final = threading.Event()
 
 
@@ -102,7 +107,7 @@ def main(  # noqa: PLR0917 - start_process() passes arguments by position
         parent: The worker's process id.
     """
     _ignore_stop_signals()
-    # The template does this for its children.
+    # A forked child needs no such request, because the template kills it if its worker dies.
     if not is_preloaded():
         _die_with(parent)
     isolate_forks()
@@ -142,6 +147,7 @@ class Child:
         self._relay = OutputRelay(self._send)
         self._sending = threading.Lock()
         self._extension_sent = 0.0
+        # The latest cancel command, by fencing token, in case it arrives before its job.
         self._last_stop: dict[int, StopReason] = {}
 
     def start_commands(self) -> None:
@@ -182,6 +188,7 @@ class Child:
             is_chunked = definition is not None and definition.chunk is not None
             attempt = self._start(job, is_chunked=is_chunked)
             attempt.context._owns_process = bool(definition and definition.needs_fresh_process)
+            # Run the job. The list of threads shows afterward which ones the handler has started.
             return_connections()
             threads = threading.enumerate()
             execution.run(attempt)
@@ -191,6 +198,7 @@ class Child:
                 self._attempt = None
                 self._extension_sent = 0.0
             faulthandler.cancel_dump_traceback_later()
+            # Send the last output, clean up, and then send the outcome.
             self._relay.send_queued(is_last=True)
             repair_slot(attempt)
             has_leftovers = attempt.is_cut_short and needs_new_process(attempt.context, threads)
@@ -207,6 +215,7 @@ class Child:
             self._jobs.send_bytes(encode(message))
 
     def _report_progress(self) -> None:
+        """Keep sending the worker the running job's output, progress and timeout extensions."""
         sent: tuple[Attempt | None, ProgressMessage | None] = None, None
         trimmer = MemoryTrimmer()
         while True:
@@ -222,6 +231,7 @@ class Child:
                     and current.context._stop_reason
                     and current.is_shielded
                 ):
+                    # The job was told to stop, but has work to record first: put off the kill.
                     self._jobs.send_bytes(encode(Shielded()))
                 # Never send progress after the job's Done message.
                 if message is not None and (attempt, message) != sent and self._attempt is attempt:
@@ -247,7 +257,11 @@ class Child:
             return None
 
     def _report_and_receive(self, last: Attempt) -> Any:
-        """Return the next job. First, the worker may ask for a report of the last one."""
+        """Return the next job, or None if the worker has closed the socket.
+
+        After a failure, the worker may first send what it has recorded. This process then logs the
+        failure and reports it to Sentry, because only it has the exception.
+        """
         message = self._receive()
         report, last.report = last.report, None
         if not (report and isinstance(message, EndedJob)):
@@ -260,6 +274,7 @@ class Child:
         return self._receive()
 
     def _start(self, job: ClaimedJob, *, is_chunked: bool) -> Attempt:
+        """Create a job's attempt, and make it the current one."""
         self._relay = OutputRelay(self._send)
         context = build_context(
             job, self._worker_id, self._stopping, is_chunked=is_chunked, sink=self._relay
@@ -311,7 +326,9 @@ class Child:
         """Kill this process and its children, but don't leave a query running on the server."""
         try:
             if (attempt := self._attempt) is not None:
-                # The worker reports this attempt. Its handler must not see its query fail.
+                # The worker reports this attempt, so send nothing more. Freeze the main thread in
+                # _ignore(), so that the handler doesn't see its query fail. Then end all of the
+                # attempt's leftovers, without checking whether other jobs use them.
                 self._sending.acquire()
                 _dying.set()
                 _thread.interrupt_main(signal.SIGTERM)

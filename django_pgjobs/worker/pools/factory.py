@@ -1,4 +1,9 @@
-"""Build a worker's pools: threads, processes and the event loop."""
+"""Build a worker's pools: threads, processes and the event loop.
+
+An *execution* (run/execution.py) is what a pool calls to run one attempt. The ``DeadlineWatch`` is
+the timer thread that all pools share. Besides the three main pools, a worker may have a few
+*spare* threads (claim/by_name.py), and a separate process pool for scheduled *commands*.
+"""
 
 from __future__ import annotations
 
@@ -72,6 +77,7 @@ def build_pools(loads: Mapping[str, PoolLoad], dependencies: PoolDependencies) -
         pools[ASYNC] = unkillable[ASYNC] = _build_loop_pool(loads[ASYNC], dependencies, stuck)
 
     def halt_after_grace(attempt: Attempt) -> None:
+        # If a force stopped handler is still running after the grace period, halt its code.
         halt_at = monotonic() + dependencies.settings.timeout_grace.total_seconds()
         watch.add(halt_at, Alarm(lambda: run_in_thread(stuck.halt_stopped, attempt)))
 
@@ -148,7 +154,8 @@ def _build_loop_pool(
         new_async_execution(load, dependencies).run,
         threads=dependencies.settings.async_threads,
         grace=dependencies.settings.timeout_grace,
-        # The same time that the jobs of a dead worker would have to wait.
+        # A handler may block the loop for one lease, which is also how long the jobs of a dead
+        # worker would have to wait.
         longest_block=dependencies.settings.lease_duration,
         on_overdue=stuck.abandon_overdue,
         on_stuck=stuck.note_stuck_loop,
@@ -180,11 +187,13 @@ class ForceStops:
         first = attempt.chunk_members[0]
         pool = self.pools[attempt.pool]
         error = JobInterrupted("The worker has stopped the handler by force.")
-        # A second exception would hit the thread while it cleans up after the first.
+        # Do nothing if the attempt has already ended. A second exception would hit its thread
+        # while that cleans up after the first.
         if not end(attempt.chunk_members, error=error, is_running=True):
             return
         first.handler_context._is_cut_short = True
         stack = ""
+        # After the block, end the programs and queries that the handler has left running.
         with leftovers_ended(first.handler_context):
             stack = pool.inspect(first).stack
             pool.force_stop(first)

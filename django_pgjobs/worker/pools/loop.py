@@ -1,4 +1,9 @@
-"""The async pool: runs ``async def`` handlers as tasks of one event loop, in its own thread."""
+"""The async pool: runs ``async def`` handlers as tasks of one event loop, in its own thread.
+
+Django's ORM is synchronous, so each attempt is assigned one of a few *ORM threads* for its queries
+(orm_threads.py). ``LoopWatch`` *pings* the loop from another thread, by scheduling a callback, to
+find out whether a handler is blocking it.
+"""
 
 from __future__ import annotations
 
@@ -223,6 +228,7 @@ class LoopPool:
         return is_late or is_interrupted or attempt not in self._running
 
     def _run(self) -> None:
+        """Run the loop until the pool stops, and report it if the loop ends before that."""
         runner = asyncio.Runner(loop_factory=lambda: self._loop)
         try:
             self._run_main(runner.get_loop())
@@ -232,6 +238,7 @@ class LoopPool:
             self._on_stuck(None)
 
     def _run_main(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Run ``_main`` to its end, and resume the loop whenever a handler breaks out of it."""
         loop.set_default_executor(ClosingExecutor(thread_name_prefix="pgjobs-async"))
         main = loop.create_task(self._main())
         while not main.done():
@@ -264,6 +271,7 @@ class LoopPool:
             await orm_thread.close()
 
     def _fill(self) -> None:
+        """Start waiting attempts in the free slots, or try again soon if none may start now."""
         if self._orm_thread_cycle is None or self._is_paused:
             return
         if not self._may_start(0):
@@ -291,10 +299,13 @@ class LoopPool:
         self._free_slot(attempt)
 
     def _free_slot(self, attempt: Attempt) -> None:
+        """Forget an attempt whose task has ended, clean its connections, and start the next."""
         _, orm_thread = self._running.pop(attempt, (None, None))
         self._interrupted.discard(attempt)
         if orm_thread is None:
-            # The handler may have taken a lock after abandon(), before its queries were refused.
+            # The attempt was abandoned, so its slot is free already. Clean again anyway: the
+            # handler may have taken a database lock after abandon(), before its queries were
+            # refused.
             if orm_thread := self._abandoned.pop(attempt, None):
                 orm_thread.clean_if_needed()
             return
@@ -385,6 +396,7 @@ class LoopWatch:
         self._loop.sweep()
 
     def _note_block(self, seconds: float) -> None:
+        """Warn once of a loop that is blocked, and call ``on_stuck`` if that lasts too long."""
         is_stuck = seconds > self._longest_block and not self._is_stuck
         if self._has_warned and not is_stuck:
             return

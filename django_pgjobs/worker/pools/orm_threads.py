@@ -50,6 +50,7 @@ MAX_ABANDONED: Final = 16
 #: Seconds. A shorter call is probably about to return, even if its job has ended.
 _STUCK_AFTER: Final = 1.0
 
+#: The attempt that the current task belongs to.
 _caller: Final[ContextVar[Attempt | None]] = ContextVar("pgjobs_lane_caller", default=None)
 
 _Call = tuple[Future[Any], Callable[[], Any], Attempt | None]
@@ -72,7 +73,7 @@ class OrmThread(Executor):
         self._connections: list[BaseDatabaseWrapper] = []
         self._cleaning: asyncio.Task[None] | None = None
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
-        # The last one takes the calls. The others are abandoned.
+        # Only the last thread takes calls. The earlier ones were abandoned in a stuck call.
         self._threads: list[threading.Thread] = []
         # The attempt whose call is running, and since when.
         self._current: tuple[Attempt, float] | None = None
@@ -141,7 +142,7 @@ class OrmThread(Executor):
     async def close(self) -> None:
         """Close the connections and stop the thread."""
         closed = self.submit(close_connections)
-        # asgiref keeps this executor for as long as a context selects it.
+        # Drop the context, because asgiref keeps this executor for as long as one selects it.
         self._context = Context()
         self._pid = None
         self._calls.put(None)
@@ -154,6 +155,7 @@ class OrmThread(Executor):
             self._cleaning = None
 
     def _add_thread(self) -> None:
+        """Start a thread that takes all further calls. This abandons the previous thread."""
         thread = VitalThread(self._run, name="pgjobs-async-orm")
         thread.start()
         self._threads.append(thread)
@@ -161,6 +163,7 @@ class OrmThread(Executor):
         self._connections = []
 
     def _run(self) -> None:
+        """Run calls until the executor is closed, or another thread has replaced this one."""
         thread = threading.current_thread()
         with self._replacing:
             # Keep references to the thread's connections, so that the loop can check their state.
@@ -196,7 +199,12 @@ class OrmThread(Executor):
 
 
 def _hand_over(attempt: Attempt, connections: list[Any]) -> None:
-    """Keep the end of one attempt from breaking the connections under another one's call."""
+    """Detach the shared connections from an attempt whose call has returned.
+
+    When an attempt is stopped, the queries of the connections that name it in ``pgjobs_origin``
+    are cancelled. That must not hit another attempt's call. If the attempt has already been
+    stopped, the connections are closed, so that the next call gets new ones.
+    """
     for connection in connections:
         connection.pgjobs_origin = None
     if is_fenced(attempt.handler_context):

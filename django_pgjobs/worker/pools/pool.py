@@ -1,4 +1,8 @@
-"""The interface of the pools that run handlers, and the choice of a pool for each job."""
+"""The interface of the pools that run handlers, and the choice of a pool for each job.
+
+An *express* attempt is one that goes ahead of the prefetched ones (claim/by_name.py). A handler's
+*cleanup* ends the programs and queries that it has left running, in a thread of its own.
+"""
 
 from __future__ import annotations
 
@@ -161,7 +165,9 @@ class PoolGroup:
         self._watch.add(stop_at, Alarm(lambda: self._stop_lost(attempt)))
 
     def _stop_lost(self, attempt: Attempt) -> None:
-        # A worker that stops in an outage may still record the outcome, so its timeout applies.
+        """Force stop a lost attempt that is still running, unless the worker is stopping."""
+        # A worker that stops during an outage may still get to record the outcome, so the handler
+        # has until the shutdown timeout.
         if not (attempt.has_ended or attempt.context.is_stopping):
             run_in_thread(self._force_stop, attempt)
 
@@ -181,6 +187,7 @@ class PoolGroup:
     def stop(self, attempts: Sequence[Attempt] = ()) -> None:
         """Stop all pools, the handlers of ``attempts`` that outlast them, and the timer thread."""
         for attempt in attempts:
+            # No other job will run, so the cleanup needn't check what other jobs use.
             share_nothing(attempt.handler_context)
         for pool in self:
             pool.stop()
@@ -265,5 +272,6 @@ def _find_suitable_pool(definition: JobDefinition, default: str, pools: Collecti
 
 
 def _is_hindered_by_patches(definition: JobDefinition) -> bool:
+    """Return whether a job needs a real thread, but gevent or eventlet has patched threads."""
     needs_real_thread = definition.is_async or definition.effective_timeout is not None
     return needs_real_thread and not definition.lifecycle.is_external and has_green_threads()

@@ -1,4 +1,8 @@
-"""The worker's handle on a child process: start it, send it jobs and commands, and kill it."""
+"""The worker's handle on a child process: start it, send it jobs and commands, and kill it.
+
+A *snapshot* is the running handler's stack and log, for an operator who inspects the job. The
+*dump* is the stack alone, which faulthandler writes to a pipe when the child gets a signal.
+"""
 
 from __future__ import annotations
 
@@ -125,6 +129,7 @@ class PoolProcess:
         self._snapshot = Snapshot()
         self._has_answered = threading.Event()
         self.is_ready = False
+        #: When the process last said that a cancellation must wait for work to be recorded.
         self.shielded_at = 0.0
         self.jobs_run = 0
         self.memory = 0
@@ -269,6 +274,7 @@ class PoolProcess:
             self._commands.send_bytes(command)
 
     def _ended(self, *, has_begun: bool = True) -> ProcessEnded:
+        """Reap a process whose socket has failed, kill its children, and return the exception."""
         try:
             exit_code = self._popen.wait(_DEAD_WITHIN)
         except subprocess.TimeoutExpired:

@@ -1,4 +1,10 @@
-"""Run attempts in one child process, and replace the process when it dies or reaches a limit."""
+"""Run attempts in one child process, and replace the process when it dies or reaches a limit.
+
+A *suspect* is a job that may be a poison pill. A handler's *leftovers* are the programs, threads
+and queries that it has left running. A handler is *shielded* while it has work to record before it
+can be cancelled, such as a workflow's step. The soft and hard *time limits* are Celery's. An
+``Alarm`` is a callback that the worker's timer thread, ``DeadlineWatch``, runs at a deadline.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +48,8 @@ _WRITE_WITHIN: Final = 5.0
 #: Seconds that a replaced process gets to exit.
 _END_WITHIN: Final = 5.0
 
-#: The same for a process whose leftovers keep running meanwhile. It may have errors to report.
+#: Seconds that a process gets to exit if it has leftovers. They keep running meanwhile, so this is
+#: short, but the process may still have errors to report.
 _LEAVE_WITHIN: Final = 1.0
 
 #: Seconds after the grace period that a hung process gets to write its stack.
@@ -77,7 +84,8 @@ class ProcessRunner:
 
     def __init__(self, options: ProcessOptions, registry: Registry, watch: DeadlineWatch) -> None:
         self._options = options
-        # Long enough for the process to say that it is shielded.
+        # The seconds from a cancellation to the kill. The minimum gives the process time to say
+        # that it is shielded.
         self._cancel_grace = max(options.grace.total_seconds(), 0.5)
         self._registry = registry
         self._watch = watch
@@ -91,7 +99,8 @@ class ProcessRunner:
         # The deadlines of the running attempt, and where it was at its hard time limit.
         self._alarms: list[Alarm] = []
         self._stack_at_limit = ""
-        # For let_child_report(): what was recorded, and how the worker would report that.
+        # After a failure, let_child_report() waits on this future. It gets the recorded outcome,
+        # and the function with which the worker can report it if the child can't.
         self._stored: Future[tuple[EndedJob, Callable[[EndedJob], None]]] | None = None
 
     @property
@@ -158,7 +167,8 @@ class ProcessRunner:
             with self._lock:
                 self._attempt = None
             if attempt.is_lost:
-                # The handler may have returned just before its process was told.
+                # End the leftovers from here, because the handler may have returned just before
+                # its process learned of the lost lease.
                 process.end_leftovers(attempt.context)
 
     def let_child_report(self) -> None:
@@ -210,6 +220,10 @@ class ProcessRunner:
         self._after(self._cancel_grace, lambda: self._kill_unless_shielded(attempt))
 
     def _kill_unless_shielded(self, attempt: Attempt) -> None:
+        """Kill a cancelled attempt's process, or check again later if it is still shielded.
+
+        An attempt that has lost its lease is killed regardless.
+        """
         process = self._process
         seconds_left = process.shielded_at + self._cancel_grace - monotonic() if process else 0
         if seconds_left > 0 and not attempt.is_lost:
@@ -245,6 +259,7 @@ class ProcessRunner:
             self._kill_if_running(attempt, Killed.STOPPED)
 
     def _run_in(self, process: PoolProcess, attempt: Attempt) -> None:
+        """Set the attempt's deadlines, run it in ``process``, and decide its outcome."""
         definition = attempt.definition = self._registry.find(attempt.job.job_name)
         attempt.started_at = perf_counter()
         if definition is not None and (timeout := definition.effective_timeout):
@@ -270,8 +285,10 @@ class ProcessRunner:
         self._accept(done, process, attempt)
 
     def _accept(self, done: Done, process: PoolProcess, attempt: Attempt) -> None:
+        """Give an attempt the outcome that its process has sent."""
         if done.has_leftovers:
-            # Before the outcome is recorded, so that nothing runs beside the retry.
+            # End the process and its children before the outcome is recorded, so that nothing runs
+            # beside the retry.
             self.close(within=_LEAVE_WITHIN)
             process.kill_group()
         attempt.end_leftovers = process.end_leftovers
@@ -282,11 +299,13 @@ class ProcessRunner:
         # Drop the signals, because the child has already sent them.
         attempt.take_signals()
         report = attempt.report
+        # Only the child has a failure's exception, so pass its report to let_child_report().
         if done.outcome.outcome in FAILURES and self._process and not attempt.is_lost and report:
             self._stored = Future()
             attempt.report = partial(_pass_on, self._stored, report)
 
     def _note(self, attempt: Attempt, message: Update) -> None:
+        """Act on a message that the process sends while its handler runs."""
         if isinstance(message, OutputMessage):
             self._store_output(attempt, message)
             return
@@ -294,9 +313,11 @@ class ProcessRunner:
             attempt.context.progress(message.current, message.total, message.message)
             return
         if isinstance(message, Extended):
+            # Progress has extended the timeout, so postpone the kill.
             for alarm in self._alarms:
                 self._watch.add(monotonic() + message.seconds + _STACK_DUMP_SECONDS, alarm)
             return
+        # The remaining kind of message is TimeLimits.
         if message.soft:
             self._alarms.append(self._after(message.soft, lambda: self._signal(attempt)))
         if message.hard:

@@ -2,6 +2,8 @@
 
 A handler that holds the GIL slows down no other job, a stuck handler is killed, and a crash costs
 only its own attempt. The worker renews the leases regardless of what its children do.
+
+A *suspect* is a job that may be a poison pill, because it was in flight in processes that died.
 """
 
 from __future__ import annotations
@@ -43,7 +45,8 @@ class ProcessPool:
     """Up to ``size`` child processes, each started when a job needs it. See ``Pool``.
 
     Each process has a thread in the worker that drives it through a ``ProcessRunner``.
-    Suspects run one at a time, because a container's memory limit kills all of its processes.
+    Suspects run one at a time. If one exceeds a container's memory limit, all processes are
+    killed, and any other running suspect would be blamed too.
     """
 
     def __init__(
@@ -100,11 +103,13 @@ class ProcessPool:
             self._changed.notify(len(attempts))
 
     def _admit_suspect(self) -> None:
+        """Move the next suspect to the waiting attempts, unless another is waiting or running."""
         is_taken = self._is_running_suspect or any(attempt.is_suspect for attempt in self._waiting)
         if self._suspects and not is_taken:
             self._waiting.append(self._suspects.popleft())
 
     def _postpone(self, suspects: list[Attempt]) -> None:
+        """Requeue, with a random delay, those of ``suspects`` that haven't had their turn."""
         with self._changed:
             still_waiting = set(suspects).intersection(self._suspects)
             self._suspects = deque(
@@ -174,6 +179,7 @@ class ProcessPool:
         self._free += 1
 
     def _run(self, runner: ProcessRunner) -> None:
+        """Keep a runner's process ready and give it attempts, until the pool drains."""
         failures = 0
         while not self._is_draining:
             if not self._may_start(CHECK_EVERY):
@@ -198,11 +204,12 @@ class ProcessPool:
                 return False
             self._free -= 1
             del self._runners[runner]
-            # It may have admitted a suspect without waking another runner.
+            # Wake another runner, in case this one has admitted a suspect that it won't run.
             self._changed.notify()
             return True
 
     def _next(self) -> Attempt | None:
+        """Wait for an attempt and take it. Return None if the pool drains first."""
         with self._changed:
             self._ready += 1
             self._changed.wait_for(lambda: self._waiting or self._is_draining)
@@ -215,6 +222,7 @@ class ProcessPool:
             return self._waiting.popleft()
 
     def _run_attempt(self, runner: ProcessRunner, attempt: Attempt) -> None:
+        """Run an attempt, submit its outcome, and replace the process if necessary."""
         started = monotonic()
         runner.run(attempt)
         if attempt.outcome is not None:
@@ -223,8 +231,9 @@ class ProcessPool:
             self._free += 1
             if attempt.is_suspect:
                 self._is_running_suspect = False
-                # Without waking another runner, which would need a new process.
+                # Don't wake another runner for the next suspect: it would need a new process.
                 self._admit_suspect()
+        # Submit the outcome. If there is none, no process could be started: requeue the job.
         end([attempt], without_process)
         runner.let_child_report()
         runner.recycle_if_needed(attempt)

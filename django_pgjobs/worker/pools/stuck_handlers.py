@@ -83,6 +83,8 @@ class StuckHandlers:
         if has_timed_out(attempt.handler_context):
             explain_timeout(error, attempt.definition)
         attempt.handler_context._is_cut_short = True
+        # Give the attempt its outcome, refuse its further queries and programs, and halt its code.
+        # After the block, the programs and queries that it has already started are ended.
         with leftovers_ended(attempt.handler_context):
             end(
                 attempt.chunk_members,

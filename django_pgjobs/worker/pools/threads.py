@@ -101,6 +101,7 @@ class ThreadPool:
         if not self._waiting or monotonic() - self._last_activity < after:
             return []
         waiting = take_all(self._waiting)
+        # Keep as many as there are idle threads.
         free = max(0, self.size - len(self._running) + len(self._abandoned))
         self.submit(waiting[:free])
         return waiting[free:]
@@ -134,7 +135,8 @@ class ThreadPool:
         def is_wanted() -> bool:
             return self._running.get(ident) is attempt and is_inside(ident, call.__code__)
 
-        # Neither a library call that finishes nor the handler's cleanup may write.
+        # Once the exception is sent, refuse the attempt's queries. Neither a library call that is
+        # still finishing nor the handler's cleanup code may write to the database.
         refuse_queries = partial(fence, attempt.handler_context, with_tasks=False)
         interrupt = Interrupt(ident, kind, threading.Lock(), is_wanted, on_set=refuse_queries)
         run_in_thread(interrupt.send, within=0.5)
@@ -167,6 +169,7 @@ class ThreadPool:
         close_connections()
 
     def _take_attempts(self, ident: int) -> None:
+        """Run attempts until the pool stops, or this thread has been abandoned."""
         while True:
             if not self._may_start(CHECK_EVERY):
                 continue
@@ -179,6 +182,8 @@ class ThreadPool:
             self._last_started = ident
             self._running[ident] = attempt
             self._last_activity = monotonic()
+            # Before and after each job, clean up what handlers have left, such as the pooled
+            # connections of their finished threads.
             return_connections()
             self._work(attempt)
             repair_slot(attempt)
