@@ -35,7 +35,10 @@ _CLEANUP_WITHIN: Final = 60.0
 
 
 class Phase(IntEnum):
-    """The phases of an attempt, which only moves forward through them. See run/execution.py."""
+    """The phases of an attempt, which only moves forward through them. See run/execution.py.
+
+    It is DECIDED once it has an outcome, and SUBMITTED once that is passed on to be recorded.
+    """
 
     CLAIMED = auto()
     RUNNING = auto()
@@ -168,9 +171,10 @@ class Attempt:
 
     @property
     def is_exclusive(self) -> bool:
-        """Whether the site's code limits what may run beside this handler call.
+        """Whether the job is in a group or declares a concurrency limit.
 
-        Tenant caps and limits that only an operator has set share out capacity, and don't count.
+        Its code may then rely on not running beside certain other jobs. Tenant caps, and limits
+        that only an operator has set, merely divide capacity and don't count.
         """
         return self.has_concurrency_limit or any(
             member.job.group_key is not None for member in self.chunk_members
@@ -188,7 +192,7 @@ class Attempt:
 
     @property
     def acknowledges_early(self) -> bool:
-        """See ``Lifecycle.acknowledges_early``."""
+        """Whether the handler records its own start, and never runs again after that."""
         job = self.definition
         return job is not None and job.lifecycle.acknowledges_early(job.max_attempts)
 
@@ -221,7 +225,7 @@ class Attempt:
 
     @property
     def is_shielded(self) -> bool:
-        """Whether a cancellation must wait for the handler to record some work."""
+        """Whether a cancellation must wait for work to be recorded, as during a step."""
         return self.lifecycle.is_shielded(self.context)
 
     @property
@@ -319,6 +323,7 @@ class AttemptsInFlight:
         self, loads: Mapping[str, PoolLoad], changed: threading.Condition | None = None
     ) -> None:
         self._attempts: dict[FenceToken, Attempt] = {}
+        #: Attempts that are still in flight, but no longer count against their pool.
         self._slot_freed: set[FenceToken] = set()
         self._given_up: set[FenceToken] = set()
         self._loads = loads
@@ -335,6 +340,7 @@ class AttemptsInFlight:
             for pool, calls in _calls_by_pool(attempts):
                 self._loads[pool].add([call.job.job_name for call in calls])
             for attempt in attempts:
+                # A job that may have to wait for a slot must not start once it has expired.
                 if attempt.job.expires_in and self._loads[attempt.pool].has_prefetched:
                     first = attempt.chunk_members[0]
                     start_by = monotonic() + attempt.job.expires_in
@@ -355,7 +361,7 @@ class AttemptsInFlight:
             self.note_below_caps(
                 {attempt.job.tenant_id for attempt in removed if attempt.job.is_capped}
             )
-            # A retry may be due before the claimer's next poll.
+            # Wake the claimer after a failure, because the retry may be due before its next poll.
             self._is_woken |= any(
                 isinstance(attempt.outcome, UnsuccessfulEnding) for attempt in removed
             )
@@ -457,6 +463,7 @@ class AttemptsInFlight:
 
 
 def _calls_by_pool(attempts: Iterable[Attempt]) -> ItemsView[str, list[Attempt]]:
+    """Group the attempts that take a slot by pool. In a chunk, only the first takes one."""
     calls: defaultdict[str, list[Attempt]] = defaultdict(list)
     for attempt in attempts:
         if not attempt.chunk or attempt.takes_slot:

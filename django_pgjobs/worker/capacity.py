@@ -1,4 +1,13 @@
-"""Capacity and prefetch: how many jobs a worker claims for each pool, and from each queue."""
+"""Capacity and prefetch: how many jobs a worker claims for each pool, and from each queue.
+
+A pool *prefetches* about ``PREFETCH_SECONDS`` of work: many jobs if they are fast, and none if
+they are slow. Its *target* is the resulting number of jobs to have in flight, including the
+running ones. The module counts what is available in three ways:
+
+- *room*: how many more jobs to claim, including those to prefetch;
+- *free* slots: how many more jobs could start right away;
+- *unused* slots: those that have stayed free for seconds. Only these are reported to operators.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +21,8 @@ from typing import Final
 from ..definitions.pools import COMMANDS, THREADS
 from ..store.claim import ClaimedJob
 
-#: The pool of the spare threads, which gets jobs only from claims by name. See claim/by_name.py.
+#: The pool of the spare threads. They run jobs that would otherwise wait behind a full thread
+#: pool, and get them only from claims by name. See claim/by_name.py.
 SPARE: Final = "spare"
 
 #: Seconds of work to prefetch beyond the running jobs. Enough to cover the time a claim takes, but
@@ -90,7 +100,10 @@ class RunTimesByName:
         return unknown if run_time is None or run_time.seconds is None else run_time.seconds
 
     def next_turn_at(self, name: str) -> float:
-        """Return the time of a name's next turn: the end of its last run, plus its run time."""
+        """Return the end of a name's last run, plus that run's duration.
+
+        Among names that hold equally many slots, the one with the earliest time gets the next.
+        """
         return self._turns.get(name, 0.0)
 
     def note(self, runs: Iterable[tuple[str, float | None]]) -> None:
@@ -209,7 +222,12 @@ class PoolLoad:
 
     @property
     def reserve(self) -> int:
-        """How many outcomes the finisher may hold back without delaying a claim or a start."""
+        """How many outcomes the finisher may hold back without delaying a claim or a start.
+
+        Outcomes wait briefly so that more are written together, and their jobs count as in flight
+        meanwhile. This is how many jobs must end before the next claim is due or, if it already
+        is, before a slot would be left without a job.
+        """
         target = self._target(self.run_time.seconds)
         refill_below = self._refill_below(target)
         is_claim_due = self.in_flight < refill_below
@@ -221,6 +239,7 @@ class PoolLoad:
         return self.in_flight > self.size
 
     def _note_peak(self) -> None:
+        """Record how many slots are taken now, if that is the most in this second."""
         # A new dict, because the heartbeat reads it without a lock.
         peaks = self._recent_peaks()
         second = int(monotonic())
@@ -232,12 +251,14 @@ class PoolLoad:
         return {second: taken for second, taken in self._peaks.items() if second > since}
 
     def _target(self, seconds: float | None) -> int:
+        """Return how many jobs of this run time to have in flight, within the memory limit."""
         max_in_flight = self.size
         if self.prefetches:
             max_in_flight += _PREFETCH_BYTES // self.payload_bytes
         return min(prefetch_target(self.size, seconds), max_in_flight)
 
     def _refill_below(self, target: int) -> int:
+        """Return the number of jobs in flight below which the next claim is due."""
         return max(1, target - max(0, (target - self.size) // 2))
 
     def _recount(self) -> None:
@@ -314,7 +335,8 @@ class Capacity:
                 self._pools[queue].add(pool)
                 self._queues[pool].add(queue)
         self._declared_queues = frozenset(self._pools)
-        # A pool that no declared job uses must not hold back the others.
+        #: The pools that declared jobs use, or the ordinary pools if there are none. Only these
+        #: limit claims, so that an unused pool doesn't hold back the others.
         self.used = set().union(*self._pools.values()) or set(self.loads) - {SPARE, COMMANDS}
 
     @property
@@ -386,6 +408,7 @@ class Capacity:
     def _open_among(
         self, queues: frozenset[str], is_open: Callable[[PoolLoad], bool]
     ) -> frozenset[str]:
+        """Return the ``queues`` for which ``is_open`` is true of every pool that they use."""
         # Pool by pool, because there can be thousands of queues and this runs as jobs finish.
         if self.is_draining:
             return frozenset()
@@ -396,6 +419,11 @@ class Capacity:
         return queues
 
     def _loads_for_queue(self, queue: str, idle: Collection[str] = ()) -> Iterator[PoolLoad]:
+        """Return the loads of the pools that limit a claim from ``queue``.
+
+        Occasional and ``idle`` pools are left out while they have a free slot, unless that would
+        leave no pool.
+        """
         # An undeclared queue can hold jobs for any pool.
         pools = self._pools.get(queue) or self.used
         for optional in (self._occasional, idle):
@@ -418,6 +446,7 @@ class ShardRoundRobin:
         self.changed = threading.Condition()
         self._last = last
         self._clock = clock
+        #: The line, in order: each shard's check for room, and when it last asked for its turn.
         self._waiting: dict[str, tuple[Callable[[], bool], float]] = {}
         self._claiming: str | None = None
 
@@ -433,6 +462,7 @@ class ShardRoundRobin:
             }
             if self._claiming in alive:
                 return self._claiming == shard
+            # The turn goes to the first shard in line that has room. Those in ``last`` come last.
             ready = (alias for alias, room_check in alive.items() if room_check())
             is_next = min(ready, key=lambda alias: alias in self._last, default=None) == shard
             self._claiming = shard if is_next else None

@@ -218,10 +218,11 @@ class DatabaseWorker:
         )
 
     def _find_slow(self, jobs: list[ClaimedJob]) -> list[ClaimedJob]:
+        """Return the jobs at the end of a claim that would wait too long for a slot."""
         names = {job.job_name for job in jobs}
         worker = self._worker
         loads = {name: worker.capacity.loads[worker.routing.pool_of(name)] for name in names}
-        # The jobs of a chunk share one slot.
+        # Always keep chunked jobs, because the jobs of a chunk share one slot.
         staying = {name for name in names if self._chunks.size_of(name)}
         return find_slow_surplus(jobs, loads, staying)
 
@@ -282,6 +283,11 @@ class DatabaseWorker:
         return self._worker.capacity.free(queue)
 
     def _start_jobs(self, jobs: list[ClaimedJob], express_pool: str | None) -> list[Attempt]:
+        """Create the attempts of admitted jobs, and submit them to their pools.
+
+        With an ``express_pool``, they run in a spare thread or ahead of the prefetched jobs. See
+        claim/by_name.py.
+        """
         attempts = self._attempts_of(jobs)
         if express_pool:
             for attempt in attempts:

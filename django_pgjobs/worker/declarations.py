@@ -1,4 +1,8 @@
-"""Keep the database informed of the limits, hooks and options that a worker's code declares."""
+"""Keep the database informed of the limits, hooks and options that a worker's code declares.
+
+Other processes, such as maintenance, need them but may not have the code. A *hook* is a job's
+``on_failure`` job.
+"""
 
 from __future__ import annotations
 
@@ -31,11 +35,13 @@ class Declarations:
         self._read()
 
     def _read(self) -> None:
+        """Index the registry for admission, and mark all of its declarations as unstored."""
         # Read the version first, so that anything added from now on is picked up next time.
         self._version = self.registry.version
         named_jobs = [(name, job) for job in self.registry for name in job.names]
         self.limited = {name: job for name, job in named_jobs if job.limits}
         self.debounced = {name for name, job in named_jobs if job.debounce}
+        #: The definitions whose circuit breaker has a separate state for each key.
         self.guarded = {
             name: job for name, job in named_jobs if job.breaker and job.breaker.has_keys
         }
@@ -71,6 +77,7 @@ class Declarations:
             self._store_at = 0.0
 
     def _store(self, connection: Executor) -> None:
+        """Write the unstored declarations, and keep those that are locked for the next try."""
         # If another session has locked a row, its stored values apply until it can be written.
         if self._limits:
             with suppress(errors.LockNotAvailable):

@@ -2,7 +2,8 @@
 
 The worker can't tell whether the database is down for everyone and its jobs are still its own, or
 it is cut off alone and other workers have taken them. With ``OUTAGE_TOLERANCE`` it assumes the
-former, except for exclusive jobs, which must not run beside their successors:
+former, except for *exclusive* jobs: those in a group or with a declared concurrency limit. They
+must not run beside their retry or the next job, which another worker may start after the lease:
 
 ::
 

@@ -1,4 +1,9 @@
-"""Worker options: queues, concurrency and pools, and the number of connections they need."""
+"""Worker options: queues, concurrency and pools, and the number of connections they need.
+
+*Spare* threads are a few threads beyond the thread pool, for jobs that would otherwise wait behind
+a full pool of other jobs (claim/by_name.py). With ``FOLLOW_MEMORY_LIMIT``, a pool whose size
+nobody has chosen *shrinks* to fit the available memory.
+"""
 
 from __future__ import annotations
 
@@ -161,7 +166,9 @@ class WorkerOptions:
 
     @property
     def _full_sizes(self) -> dict[str, int]:
-        # A chosen number of processes is a maximum, so scheduled commands then share that pool.
+        """The concurrency of each pool before any of them shrinks."""
+        # Scheduled commands get a pool of their own by default, but not if the number of processes
+        # was chosen. That number is a maximum, so commands then share the process pool.
         processes = self.process_concurrency or self.settings.process_concurrency
         commands = self.command_concurrency
         if not processes:

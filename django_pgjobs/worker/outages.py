@@ -78,6 +78,8 @@ class PoisonRowDetector:
         # A failure to connect keeps the count, because the rows may have crashed the server.
         connection = self.session.connection
         strikes = self._strikes
+        # A strike is a write that has ended its connection. If the control raises, the count stays
+        # at 1, so that the next try sends a control again.
         if strikes:
             self._strikes = 1
             self.control(connection)

@@ -1,4 +1,9 @@
-"""Graceful shutdown: let running jobs finish, requeue the others, and record every outcome."""
+"""Graceful shutdown: let running jobs finish, requeue the others, and record every outcome.
+
+A *once-only* job has ``max_attempts=1``, so requeuing it after its start makes it dead. An
+*exclusive* job is in a group or has a concurrency limit, and must not keep running once another
+worker may have taken it over: see isolation.py.
+"""
 
 from __future__ import annotations
 
@@ -36,10 +41,15 @@ class ExitReason(Enum):
 
     #: stop() was called, for example on SIGTERM. See management/worker_process.py.
     ASKED = 0
+    #: The database was unreachable for too long.
     ISOLATED = 1
+    #: Too many handlers, the event loop or one of the worker's own threads have hung.
     STUCK = 3
+    #: A startup hook has failed, or one of the worker's own threads has died.
     FAILED = 4
+    #: With --until-empty, some jobs became dead.
     JOBS_DIED = 5
+    #: A handler in the worker's own process has raised MemoryError.
     EXHAUSTED = 6
 
 

@@ -3,6 +3,10 @@
 A ``manage.py`` or ``wsgi.py`` may prepare things that a child doesn't inherit, such as import
 hooks. So the child runs that entry point too, and takes over where it would start a command or the
 embedded worker. Any other script may do work that must not be repeated, and never runs again.
+
+To *take over*, the child patches Django's ``ManagementUtility.execute``, so that the entry point
+calls the child's work instead of a command. With ``--preload``, none of this is needed: children
+are forked from the *template*, a process that has already loaded the project.
 """
 
 from __future__ import annotations
@@ -67,6 +71,7 @@ def _set_line_buffering(stream: TextIOWrapper, *, is_on: bool) -> None:
 def note_embedding(caller: dict[str, Any]) -> None:
     """Note the globals of the module that embeds a worker. In a child, take over from it."""
     if _CHILD in os.environ and _entry_point:
+        # This is a child, where _load_and_work() has replaced execute() with take_over().
         ManagementUtility().execute()
     if "application" in caller and "__file__" in caller and caller["__name__"] != "__main__":
         _entry_point.update(_describe(caller))
@@ -99,6 +104,7 @@ def run_in_project(work: Callable[[], object]) -> NoReturn:
 
 
 def _load_and_work(work: Callable[[], object]) -> NoReturn:
+    """Run the parent's entry point up to its command, then set up Django and call ``work``."""
     # The parent may be of an older release, if the package was upgraded in place.
     entry_point, has_importer = json.loads(os.environ.setdefault(_CHILD, "[{}, false]"))
     _entry_point.update(entry_point)
@@ -116,14 +122,16 @@ def _load_and_work(work: Callable[[], object]) -> NoReturn:
         del os.environ[_CHILD]
         if has_importer:
             import_module(_CONFIGURATIONS).install()
-        # Twice, because an app may query a database while it loads, or change the settings.
+        # Switch to the parent's databases both before and after the setup, because an app may
+        # query a database while it loads, or change the settings.
         use_databases(databases)
         django.setup()
         use_databases(databases)
         _work_and_exit(work)
 
     def execute_if_loaded(*args: Any, **options: Any) -> Any:
-        # The parent has run the commands that the entry point calls first, such as migrate.
+        # Until the takeover, skip the commands that the entry point calls, such as migrate. The
+        # parent has already run them.
         return None if _CHILD in os.environ else execute_command(*args, **options)
 
     if entry_point:
@@ -161,8 +169,10 @@ def _find_manage_py() -> dict[str, Any] | None:
 
 
 def _describe(program: dict[str, Any]) -> dict[str, Any]:
+    """Return the arguments with which ``_run`` repeats a program, given its globals."""
     module = getattr(program.get("__spec__"), "name", "")
-    # The program may have removed options of its own from sys.argv.
+    # Take the arguments from the original command line, starting at the program's name, because
+    # the program may have removed options of its own from sys.argv.
     names = {sys.argv[0], module.removesuffix(".__main__")} - {""}
     command_lines = (
         sys.orig_argv[index:] for index, word in enumerate(sys.orig_argv) if word in names

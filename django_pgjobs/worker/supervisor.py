@@ -180,6 +180,7 @@ class Supervisor:
             return None
 
     def _drain(self) -> int:
+        """Stop all workers and return the exit code. A second signal or a timeout kills them."""
         for process in self._running.values():
             process.lifeline.close()
         deadline: float | None = monotonic() + self._stop_timeout

@@ -1,4 +1,9 @@
-"""Unblocking: make blocked jobs pending once their limit, group or parent job allows it."""
+"""Unblocking: make blocked jobs pending once their limit, group or parent job allows it.
+
+A gate is identified by a string. Tenants take turns at a gate, so callers also pass the tenant
+that it served last. A *head* is a tenant's first job in the line at a limit, and a *stray* is a
+job that waits in the wrong line: see ``StrayFinder``.
+"""
 
 from __future__ import annotations
 
@@ -49,6 +54,7 @@ class Unblocker:
     def __init__(self, prefer: Callable[[str], int], *, listen: bool) -> None:
         self._prefer = prefer
         self._listen = listen
+        #: For each rate limit with blocked jobs: when it has permits again, and its last tenant.
         self._due: dict[str, tuple[float, int]] = {}
         self._changing = threading.Lock()
 
@@ -114,6 +120,7 @@ class Unblocker:
         return unblocked
 
     def _note_times(self, limits: list[UnblockedLimit], gates: Mapping[str, int]) -> None:
+        """Remember when to unblock again at each of these limits that is waiting for its rate."""
         with self._changing:
             for limit in limits:
                 self._due.pop(limit.gate, None)
@@ -181,6 +188,7 @@ class StrayFinder:
     def _held_by_breakers(
         self, connection: psycopg.Connection[Any], heads: list[Head]
     ) -> set[JobId]:
+        """Return the IDs of the heads that the circuit breaker for their key would block."""
         keyed_names = {}
         declared_names = {}
         for head in heads:
@@ -198,6 +206,7 @@ class StrayFinder:
         }
 
     def _is_stray(self, head: Head) -> bool:
+        """Return whether a job's definition no longer has the limit at which it waits."""
         definition = self._registry.find(head.job_name)
         if definition is None or head.gate.startswith(SCHEDULE):
             return False

@@ -9,6 +9,9 @@
 An attempt is in flight from its claim until its outcome is recorded. The claimer adds attempts
 while the pools have room, the heartbeat renews their leases, and the finisher removes them. These
 three threads belong to a ``DatabaseWorker``, and a worker has one for each database it serves.
+
+The worker is *isolated* when its database has been unreachable for too long (isolation.py). A
+*suspect* is a job that may be a poison pill, and a *once-only* job has ``max_attempts=1``.
 """
 
 from __future__ import annotations
@@ -110,6 +113,8 @@ class Worker:
             self._capacity.loads[name].shrunk_for = options.memory_bytes or 0
         self._round_robin = ShardRoundRobin(last=options.stolen_from)
         self._drained_by: set[DatabaseWorker] = set()
+        # For --until-empty: how often in a row each shard was found empty, and the jobs that its
+        # limits were blocking.
         self._found_empty: Counter[DatabaseWorker] = Counter()
         self._limited: dict[DatabaseWorker, list[LimitedJobs]] = {}
         self._stopping = threading.Event()
@@ -169,6 +174,7 @@ class Worker:
         )
 
     def _may_start(self, timeout: float) -> bool:
+        """Return whether a pool may start a handler: not while too many outcomes await reports."""
         for database_worker in self._database_workers:
             if not database_worker.finisher.reports.wait_for_room(timeout):
                 return self._stopping.is_set()
@@ -227,8 +233,8 @@ class Worker:
         return self._shutdown.is_waiting_for_database
 
     def _is_told_to_stop(self) -> bool:
-        # Only the first reason to stop counts. If that was something else, a job may be at fault,
-        # even if a signal follows.
+        # Only the first reason to stop counts. If the worker was already stopping for another
+        # reason, a job may be at fault, even if a signal follows.
         return self._exit_reason is ExitReason.ASKED
 
     def stop(self, *, timeout: float | None = None, spares_once_only: bool = False) -> None:
@@ -366,6 +372,7 @@ class Worker:
             for database_worker in self._database_workers
             for attempt in database_worker.in_flight.all()
         )
+        # Restart at the deadline, or earlier if nothing is left to finish or to record.
         return not (seconds_until(self._restart_by) and (has_unrecorded or self._unfinished()))
 
     def _in_flight(self) -> list[Attempt]:
@@ -393,7 +400,8 @@ class Worker:
 
     def _stop_as_empty(self, database_worker: DatabaseWorker) -> None:
         """Stop once no shard has a job that could run now. Runs in a claimer's thread."""
-        # In this order, or a rate could get room between the two checks and escape both.
+        # Count the jobs at limits before looking for pending ones. In the other order, a rate
+        # limit could unblock a job between the two checks, and neither would see it.
         limited = database_worker.claimer.poller.count_limited()
         room_in = seconds_until_room(limited) if self._settings.wait_for_rate_limits else None
         has_work_left = room_in is not None or database_worker.claimer.poller.has_work_left()
@@ -448,7 +456,7 @@ class Worker:
             if self._restart_by or was_drained is bool(self._drained_by):
                 return
             self._update_draining()
-        # The claimers withdraw their idle marks right away, so that no job waits for this worker.
+        # Wake the claimers, so that they tell producers at once to notify other workers instead.
         self._wake_claimers()
         change = "drained" if is_drained else "resumed"
         logger.info("worker %s by an operator: worker=%s", change, self.worker_id)

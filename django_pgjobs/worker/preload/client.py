@@ -1,4 +1,9 @@
-"""The worker's side of preloading: start the template process, ask it for children, and end it."""
+"""The worker's side of preloading: start the template process, ask it for children, and end it.
+
+The *template* is a process that has loaded the project once, and forks each child. Requests reach
+it through a socket, the *channel*. An *obstacle* is a message that says why it can't fork safely.
+A *lost* thread is one that the project has started at import, and that doesn't survive the fork.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +57,10 @@ class TemplateClient:
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Keep a template for a block, or warn why not. Enter it before starting any thread."""
+        """Run the template process during the ``with`` block. If it can't start, log why.
+
+        Enter the block before starting any thread.
+        """
         with ExitStack() as cleanup:
             lost_threads: list[str] = []
             if not (obstacle := _prepare()):
@@ -90,6 +98,7 @@ class TemplateClient:
         passed = {index: arg for index, arg in enumerate(args) if isinstance(arg, Descriptor)}
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, ())
         request = Request(function, list(args), label, is_worker, list(passed), list(mask))
+        # The template replies on this socket, and later sends the child's exit code there.
         status, template_end = socket_pair()
         close_in_forks(status, template_end)
         with ExitStack() as unless_started:
@@ -118,7 +127,7 @@ class TemplateClient:
     def _killing_if_hung(self) -> Iterator[None]:
         """Kill the template if it doesn't reply in time.
 
-        A library's fork hook may wait forever for a lock that a lost thread held.
+        A library's fork hook may wait forever for a lock whose thread didn't survive the fork.
         """
         try:
             yield
@@ -130,7 +139,8 @@ class TemplateClient:
         """Start the template, and return the names of the threads that it lacks."""
         threads = list_threads()
         files = OpenFiles()
-        # A collection writes to each object, which would give every process a copy of its page.
+        # Hide the existing objects from the garbage collector. It writes to every object that it
+        # visits, which would defeat copy-on-write.
         gc.freeze()
         undo_with(gc.unfreeze)
         channel, requests = socket_pair()

@@ -9,6 +9,9 @@ The worker can't fork its children itself, because they would inherit its thread
 jobs' state. The template is their parent, so it reaps them and passes their exit codes on. It
 blocks signals, and exits when no process is left that could send a request or await an exit code.
 Its children survive its death.
+
+Requests arrive on one shared socket, the *channel*. Each brings a *status* socket of its own, for
+the reply and the exit code. If that closes, the process that asked for the child has died.
 """
 
 from __future__ import annotations
@@ -51,7 +54,7 @@ def fork(run: Callable[[], int]) -> int:
     """
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     try:
-        # Python warns of any thread. We name those that the fork loses.
+        # Python warns of any thread. The client logs a better warning, with the lost ones' names.
         with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
             pid = os.fork()
         # In both processes, because either may be the first to kill the group.
@@ -114,7 +117,8 @@ class Template:
         empty_standard_input()
         leave_finalizers_to_parent()
         note_preloaded()
-        # A timeout would take the worker's frames for cleanup code, and wait for them.
+        # Hide the frames that the fork has inherited from the worker. A timeout would take them
+        # for cleanup code, and wait for them to return.
         end_stacks_here()
         self._watch_for_exits()
         self._events.register(self._requests, select.POLLIN)
@@ -131,6 +135,7 @@ class Template:
         return 0
 
     def _watch_for_exits(self) -> None:
+        """Make a child's exit wake the poll loop, through the signal wake-up pipe."""
         os.set_blocking(self._wakeup_writer, False)
         signal.set_wakeup_fd(self._wakeup_writer)
         signal.signal(signal.SIGCHLD, lambda number, frame: None)
@@ -138,6 +143,7 @@ class Template:
         self._events.register(self._wakeup_reader, select.POLLIN)
 
     def _accept(self) -> None:
+        """Read one request, fork its child, and reply."""
         data = b""
         descriptors: list[int] = []
         with suppress(ConnectionError):
@@ -168,6 +174,7 @@ class Template:
             return Reply(obstacle=f"The template process could not fork: {error}")
 
     def _reap(self) -> None:
+        """Send the exit code of each child that has exited to the process that asked for it."""
         os.read(self._wakeup_reader, MAX_BYTES)
         for child in self._children.copy():
             has_exited, wait_status = os.waitpid(child.pid, os.WNOHANG)
@@ -190,6 +197,7 @@ class Template:
     def _run_child(
         self, request: Request, status: socket.socket, channel: int, *descriptors: int
     ) -> int:
+        """In a new child, drop the template's state, run the request, and return the exit code."""
         status.close()
         self._stop_being_template()
         _set_name(request.label)

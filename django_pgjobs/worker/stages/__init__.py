@@ -2,7 +2,7 @@
 
 Each stage is a function in the file of its feature. It is called once for a whole claim or batch
 of outcomes, and sends no statement for a plain job. To add a rule, write such a function, and call
-it below. ``claim.py`` and ``finishing.py`` have what it receives. For an example, see
+it below. Its argument types are in ``claim.py`` and ``finishing.py``. For an example, see
 ``children.py``, which reads the jobs' meta and cancels some of them.
 """
 
@@ -35,7 +35,8 @@ def check_claim(claim: PendingClaim) -> None:
     children.cancel_orphans(claim)
     batches.cancel_late_members(claim)
     expiry.cancel_late_retries(claim)
-    # It imports unknown jobs, so it precedes every stage that reads a declaration.
+    # This imports the modules of jobs that aren't registered yet, so it precedes every stage that
+    # reads a declaration.
     declarations.apply(claim)
     replacement.refuse_superseded(claim)
     breakers.check_keyed(claim)
@@ -54,7 +55,7 @@ def settle_claim(claim: PendingClaim) -> None:
 def before_write(
     finish_context: FinishContext, connection: Connection, endings: list[PendingEnding]
 ) -> None:
-    """Prepare unsuccessful endings for their write. If that fails, this runs again."""
+    """Prepare the endings (outcomes other than success). If their write fails, this runs again."""
     # Before the write, which frees the attempts' permits.
     limits.close_exhausted(finish_context, connection, endings)
     limits.refund_unstarted(connection, endings)

@@ -1,4 +1,8 @@
-"""Circuit breakers and retry budgets. ``finish/outcome_counter.py`` keeps their counts."""
+"""Circuit breakers and retry budgets. ``finish/outcome_counter.py`` keeps their counts.
+
+A *keyed* breaker has a separate state for each key, such as a tenant or a host. Its key can depend
+on the job's arguments, so only the worker can check it, not the claim statement.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """Debouncing: a job with older arguments must not run after one with newer arguments.
 
 Workers do this as they claim. Producers can't, because their role may not read arguments.
+
+A waiting job is *outdated* if a claimed job with the same debounce key has newer arguments.
 """
 
 from __future__ import annotations

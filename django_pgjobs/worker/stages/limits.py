@@ -1,4 +1,9 @@
-"""Groups, concurrency limits and rate limits, which share their locks."""
+"""Groups, concurrency limits and rate limits, which share their locks.
+
+An ``Entry`` is one job's request to pass one gate. ``job.gates`` lists the gates at which the
+worker unblocks other jobs after this one has ended or was blocked. ``job.payments`` records the
+permits that it has taken from rate limits, so that they can be *refunded* if it doesn't start.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +74,7 @@ def check_groups_and_limits(claim: PendingClaim) -> None:
         _note_missing(claim, limit_refusals)
         _reserve(claim.connection, requests, limit_refusals)
         claim.refusals |= limit_refusals
-    _skip_refused(claim, limits)
+    _pass_turn_to_next_tenant(claim, limits)
 
 
 def close_exhausted(
@@ -86,11 +91,11 @@ def refund_unstarted(connection: Connection, endings: list[PendingEnding]) -> No
 
 
 def refund(connection: Connection, jobs: Iterable[ClaimedJob]) -> None:
-    """Refund what these jobs have paid to rate limits. After an error, it stays spent."""
+    """Return the permits that these jobs took from rate limits. If that fails, they stay used."""
     payments: list[RateLimitPayment] = []
     for job in jobs:
         payments += job.payments
-        # Before the statement: if its response is lost, a second refund would exceed the limit.
+        # Clear them first, so that a retry after a lost response can't refund them twice.
         job.payments = ()
     if not payments:
         return
@@ -101,7 +106,7 @@ def refund(connection: Connection, jobs: Iterable[ClaimedJob]) -> None:
 
 
 class GateLocks:
-    """Keeps a session that holds a gate's lock from stalling every claim of a worker."""
+    """Shortens the lock timeout after one has expired, so that claims don't keep stalling."""
 
     def __init__(self) -> None:
         self._short_timeout_until = 0.0
@@ -123,12 +128,14 @@ class GateLocks:
                 "pg_locks for advisory locks with classid 1785160052, and for locked tables."
             )
         refusals = {entry.id: Refusal(entry.id, entry.gate) for entry in entries}
-        # Leave unblocking to the maintenance process: retrying right away would hit the same lock.
+        # Clear these jobs' gates, which leaves unblocking to the maintenance process. If this
+        # worker tried right away, it would hit the same lock.
         _note_gates([job for job in claim.jobs if job.id in refusals], [])
         return refusals
 
 
 def _build_limit_entries(job: ClaimedJob, definition: JobDefinition | None) -> list[Entry]:
+    """Return an entry for each of a job's limits, and for a schedule that forbids overlaps."""
     attempt = (job.id, job.fence_token)
     entries = []
     if definition is not None:
@@ -143,6 +150,7 @@ def _build_limit_entries(job: ClaimedJob, definition: JobDefinition | None) -> l
 
 
 def _note_gates(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None:
+    """Set each job's ``gates`` to those of its entries."""
     gates: dict[int, list[str]] = {}
     for entry in entries:
         gates.setdefault(entry.id, []).append(entry.gate)
@@ -172,8 +180,11 @@ def _note_missing(claim: PendingClaim, refusals: Mapping[JobId, Refusal]) -> Non
     claim.declared.note_missing_limit()
 
 
-def _skip_refused(claim: PendingClaim, limits: Sequence[Entry]) -> None:
-    """Move on to the next tenant at each limit whose jobs were all refused at other gates."""
+def _pass_turn_to_next_tenant(claim: PendingClaim, limits: Sequence[Entry]) -> None:
+    """Give a limit's turn to the next tenant if other gates refused all of its claimed jobs.
+
+    Otherwise the limit's free permits would stay unused.
+    """
     decided = {refusal.gate for refusal in claim.refusals.values()}
     decided.update(entry.gate for entry in limits if entry.id not in claim.refusals)
     if unused := [(entry.id, entry.gate) for entry in limits if entry.gate not in decided]:

@@ -1,4 +1,9 @@
-"""Throttle: the successor of a cancelled job gets its ``unique_for`` period when it starts."""
+"""Throttle: the successor of a cancelled job gets its ``unique_for`` period when it starts.
+
+A job is a *successor* if it was enqueued while the running job with the same unique key was being
+cancelled. It runs only if that job doesn't complete after all. Its *period* is the time for which
+its key then keeps duplicates out.
+"""
 
 from __future__ import annotations
 
