@@ -1,6 +1,9 @@
 """Calls of CPython's C API that act on another thread.
 
 See https://docs.python.org/3/c-api/threads.html
+
+They let a timeout interrupt a handler: by raising an exception in its thread, or by installing a
+trace function there.
 """
 
 from __future__ import annotations
@@ -22,12 +25,14 @@ def raise_in_thread(thread_id: int, kind: type[BaseException], is_due: Callable[
     """
     target, exception = ctypes.c_ulong(thread_id), ctypes.py_object(kind)
     sender, own_exception = ctypes.c_ulong(threading.get_ident()), ctypes.py_object(_Received)
-    # The GIL isn't released between the return from a Python function and the next call.
+    # The target can't move on between the check and the call, because the GIL isn't released
+    # between the return from a Python function and the next call.
     if is_sent := is_due():
         _set_async_exception(target, exception)
     if sys.version_info < (3, 12):
-        # While any such exception is on its way, each traced thread spins at its next call, until
-        # some thread receives one. So receive one here, before calling any function.
+        # In Python 3.11, while an exception for another thread is undelivered, every traced thread
+        # spins at its next function call, until some thread receives such an exception. So send
+        # one to this thread and catch it, before calling any function.
         try:  # noqa: SIM105
             _set_async_exception(sender, own_exception)
         except _Received:
@@ -111,6 +116,7 @@ def _tracing_functions() -> tuple[Callable[..., int], int]:
     signature = ctypes.PYFUNCTYPE(
         ctypes.c_int, ctypes.POINTER(_ThreadState), ctypes.c_void_p, ctypes.py_object
     )
+    # The tracer isn't exported, so install a dummy function and read it from the thread's state.
     state = _own_state()
     previous = sys.gettrace()
     sys.settrace(lambda *event: None)

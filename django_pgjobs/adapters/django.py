@@ -1,6 +1,9 @@
 """The undocumented names in Django that the package reads, sets or wraps.
 
 Python lets us set a name that Django no longer reads, so most renames would raise no error.
+
+So each ``Assumption`` here has a *probe* that checks them, and says what goes wrong if they
+change.
 """
 
 from __future__ import annotations
@@ -18,6 +21,7 @@ from . import Assumption
 
 
 def _connection_has(*names: str) -> bool:
+    """Return True if Django's connections have these attributes, or raise AttributeError."""
     # Use a new connection object, because one in use also has the names that we have set. It never
     # connects.
     attrgetter(*names)(DatabaseWrapper({}))

@@ -1,4 +1,9 @@
-"""Everything that we use of psycopg and that it doesn't document."""
+"""Everything that we use of psycopg and that it doesn't document.
+
+psycopg does its I/O in generators (``gen``), which yield the socket event that they wait for, and
+which ``Connection.wait`` drives. ``REUSE``, ``PIPELINES`` and ``TIMEOUTS``, at the end, are the
+assumptions behind these functions. Each has a *probe* that tests it without a server.
+"""
 
 from __future__ import annotations
 
@@ -28,6 +33,7 @@ def take_libpq(connection: psycopg.Connection[Any]) -> PGconn:
 
 @cache
 def _closed_libpq() -> PGconn:
+    """Return a closed libpq session, as a placeholder for connections that have none."""
     # libpq rejects this connection string before it opens a socket.
     libpq = psycopg.pq.PGconn.connect_start(b"invalid")
     libpq.finish()
@@ -165,7 +171,7 @@ def error_from_result(result: PGresult, encoding: str) -> psycopg.Error:
 
 
 def _probe_timeouts() -> bool:
-    """A statement waits in ``wait``, which resumes a generator at short intervals."""
+    """Check that statements wait in ``wait``, which resumes a generator at short intervals."""
     connection: Any = psycopg.Connection(take_libpq(psycopg.Connection(_closed_libpq())))
     interval = signature(connection.wait).parameters["interval"].default
     waits: list[object] = []
@@ -184,6 +190,7 @@ def _probe_reuse() -> bool:
 
 
 def _probe_pipelines() -> bool:
+    """Check that the private names that pipelines use still exist and work."""
     result = psycopg.pq.PGconn.connect_start(b"invalid").make_empty_result(ExecStatus.FATAL_ERROR)
     values = Transformer()
     waiting = psycopg.waiting

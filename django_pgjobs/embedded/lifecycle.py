@@ -6,6 +6,9 @@ The web server owns the process and its signals, and each server ends it differe
 - ``runserver --noreload`` leaves SIGTERM to kill the process. A signal handler drains first.
 - uvicorn shuts down, restores the default handler and raises SIGTERM again. That signal is held
   back until the exit hook has drained.
+
+To *drain* is to shut the worker down gracefully, and wait for that. To *recycle* is to replace the
+process after the server's ``max_requests``. A *once-only* job has ``max_attempts=1``.
 """
 
 from __future__ import annotations
@@ -84,6 +87,7 @@ class EmbeddedWorker:
     _worker: Worker | None = None
     _loops: list[Maintainer | Watcher] = field(default_factory=list)
     _threads: list[threading.Thread] = field(default_factory=list)
+    #: Whether SIGTERM is blocked, and must be let through once the exit hook has drained.
     _holds_sigterm: bool = False
     _waiting_for_tables: threading.Lock = field(default_factory=threading.Lock)
     _has_served: bool = False
@@ -195,7 +199,8 @@ class EmbeddedWorker:
 
         @wraps(handle_in_server, assigned=(), updated=())
         def handle(number: int, frame: FrameType | None) -> None:
-            # raise_signal() signals only its own thread, where the signal now stays pending.
+            # Block the signal, so that it stays pending when uvicorn raises it again. Blocking it
+            # in this thread is enough, because raise_signal() signals only the calling thread.
             signal.pthread_sigmask(signal.SIG_BLOCK, {number})
             self._holds_sigterm = True
             self._request_stop()
@@ -205,6 +210,7 @@ class EmbeddedWorker:
             signal.signal(signal.SIGTERM, handle)
 
     def _thread(self, name: str, run: Callable[[], object]) -> threading.Thread:
+        """Return a thread that calls ``run`` once the tables of all databases can be used."""
         return _new_thread(name, partial(self._run_when_usable, run))
 
     def _run_when_usable(self, run: Callable[[], object]) -> None:
@@ -234,6 +240,7 @@ class EmbeddedWorker:
         return False
 
     def _work(self, *, sends_alerts: bool) -> None:
+        """Run a worker until it is asked to stop. Replace it if it stops for another reason."""
         # This imports the models too.
         from ..worker.startup_checks import StartupChecks  # noqa: PLC0415
 
@@ -278,7 +285,7 @@ class EmbeddedWorker:
         while (worker := self._worker) is not None and monotonic() < deadline:
             is_paused = not worker.has_long_jobs
             worker.set_paused(is_paused)
-            # This also lets a claim that is under way deliver its jobs.
+            # The wait also lets a claim that is under way deliver its jobs before the check.
             if self._stopping.wait(_RECHECK_JOBS_EVERY):
                 return
             if is_paused and worker.is_idle:
@@ -297,6 +304,7 @@ class EmbeddedWorker:
             loop.stop()
 
     def _drain(self, timeout: float | None = None, *, spares_once_only: bool = False) -> None:
+        """Stop the worker and maintenance, and wait for their threads. See ``Worker.stop``."""
         # A forked child inherits the exit hooks, but not the worker.
         if self._pid != os.getpid():
             return
@@ -321,6 +329,7 @@ class EmbeddedWorker:
             self._worker.stop(timeout=0.0)
 
     def _drain_at_exit(self) -> None:
+        """Drain, with a shorter timeout under runserver, and then deliver a blocked SIGTERM."""
         timeout = choose_shutdown_timeout()
         if timeout:
             with _on_ctrl_c(self._stop_waiting):

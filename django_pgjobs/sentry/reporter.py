@@ -1,4 +1,10 @@
-"""Report jobs to Sentry: a scope and a transaction for each attempt, and an event at death."""
+"""Report jobs to Sentry: a scope and a transaction for each attempt, and an event at death.
+
+*Scope* and *transaction* are Sentry's terms: the data that is attached to events, and the trace of
+one operation. An attempt is *private* if its job has encrypted arguments. Its events are then
+*scrubbed* of anything that could contain them (scrubbing.py). A *check-in* tells Sentry's cron
+monitoring about a scheduled run (check_ins.py).
+"""
 
 from __future__ import annotations
 
@@ -156,6 +162,7 @@ def _trace_headers() -> dict[str, str] | None:
 
 
 def _describe(scope: Scope, context: JobContext, *, is_new: bool = True) -> None:
+    """Tag a scope with a job. If ``is_new``, also drop what it has inherited, and name it."""
     if is_new:
         scope.clear_breadcrumbs()
         scope.set_user(None)
@@ -186,6 +193,7 @@ def _current_span() -> Any:
 
 @contextmanager
 def _transaction(context: JobContext, headers: dict[str, str]) -> Iterator[Any]:
+    """Trace an attempt with either of the SDK's APIs, continuing the trace in ``headers``."""
     data = {
         "messaging.system": "django_pgjobs",
         "messaging.message.id": str(context.id),

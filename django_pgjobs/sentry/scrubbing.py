@@ -2,6 +2,9 @@
 
 Searching for their values isn't enough: a message may have a truncated or transformed copy. So
 everything that the project's code can put a value in is withheld.
+
+An event is *private* if it may contain such arguments, and only private events are scrubbed. The
+*probe* is a test event that shows whether the SDK really calls our scrubbers.
 """
 
 from __future__ import annotations
@@ -42,7 +45,8 @@ class _Scrubber:
         if self.option == "before_send_log":
             return None
         if self.option == "before_send_span":
-            # After an error or None, the SDK drops an event, but sends a span as it was.
+            # Scrub a span even if the project's function raises or returns None. The SDK would
+            # drop an event then, but it sends a span as it was.
             with suppress(Exception):
                 event = self.original(event, hint) or event
             _scrub_streamed_span(event)
@@ -63,7 +67,8 @@ def install_scrubbers(is_private: Callable[[], bool]) -> None:
         if not isinstance(original, _Scrubber):
             options[name] = _Scrubber(name, original or (lambda event, _: event), is_private)
     if not SCRUBBING.holds:
-        # Its own integrations would keep sending, so it isn't enough that we stop.
+        # Turn the SDK off. Its own integrations would keep sending, so it isn't enough that we
+        # stop.
         sentry_sdk.get_client().close()
 
 
