@@ -1,5 +1,9 @@
 """The concurrent steps and waits of an async handler, as in ``asyncio.gather()``.
 
+A *call* is one step or wait that the handler awaits, and concurrent calls are *branches*. Here, a
+call's *outcome* is its result or its exception, and to *deliver* it is to let the handler's
+``await`` return or raise. The *journal* (journal.py) has the steps that earlier attempts stored.
+
 Each call runs in its own task, so that cancelling its caller doesn't abandon it. The handler gets
 new results one by one, as they are recorded. Stored results and all exceptions are held back until
 no call is running, then delivered in the journal's order, so a race always has the same winner.
@@ -17,7 +21,8 @@ from ...outcomes import Suspended
 T = TypeVar("T")
 
 #: The order in which the handler gets outcomes: by the category below, and then by two numbers.
-#: Outcomes whose category and first number are equal are delivered together.
+#: Outcomes whose category and first number are equal are delivered together. OLD means stored by
+#: an earlier attempt, and NEW_WORK is a new step that has raised Deferred.
 Rank = tuple[int, int, int]
 NEW_RESULT, OLD_RESULT, OLD_FAILURE, NEW_WORK, NEW_ERROR, SUSPENSION = range(6)
 
@@ -62,7 +67,10 @@ class Branches:
         self._has_raised = False
 
     async def run(self, call: Callable[[], Awaitable[T]], rank: Callable[[object], Rank]) -> T:
-        """Await a step or a wait. A cancellation takes effect at the caller's next ``await``."""
+        """Await a step or a wait. A cancellation takes effect at the caller's next ``await``.
+
+        ``rank`` takes the call's exception, or None, and returns its place in the delivery order.
+        """
         # Don't begin if a cancellation is due, or an exception is about to end the handler.
         await _yield_to_loop(_ITERATIONS if self._has_raised else 1)
         if self._is_aborted or self._closing_task not in {None, asyncio.current_task()}:
@@ -78,10 +86,12 @@ class Branches:
                 error: BaseException | None = asyncio.CancelledError()
             else:
                 result, error = task.result()
+            # Wait for this outcome's turn, unless it is the result of a handler without branches.
             if self.is_concurrent or error is not None:
                 was_cancelled |= await self._wait_uncancelled(self._hold(rank(error)))
             if error is None:
                 return cast("T", result)
+            # If the caller was cancelled and its call has no real outcome, cancel it right now.
             if was_cancelled and isinstance(error, Suspended | Deferred):
                 was_cancelled = False
                 raise asyncio.CancelledError
@@ -89,6 +99,7 @@ class Branches:
             raise error
         finally:
             self._calls.remove(task)
+            # Pass on the cancellation that was held back while the call ran.
             if was_cancelled:
                 task.get_loop().call_soon(_cancel_again, asyncio.current_task())
 
@@ -130,9 +141,15 @@ class Branches:
         return delivery
 
     def _deliver(self, iterations_left: int) -> None:
-        """Deliver the held outcomes in order, and give the handler time to react to each."""
+        """Deliver the held outcomes in order, and give the handler time to react to each.
+
+        This schedules itself once per iteration of the event loop, and delivers the first outcomes
+        in the order whenever ``iterations_left`` has counted down to zero.
+        """
         if not iterations_left:
             first = min(self._held_outcomes.values(), default=None)
+            # Stop if nothing is held, or if the first outcome must wait for a call that is still
+            # running. That call's _hold() starts the delivery again.
             if first is None or (
                 first[0] != NEW_RESULT and len(self._held_outcomes) < len(self._calls)
             ):
@@ -148,6 +165,7 @@ class Branches:
 
 
 async def _capture(call: Callable[[], Awaitable[Any]]) -> tuple[Any, BaseException | None]:
+    """Await a call, and return its result and its exception, one of which is None."""
     try:
         return await call_wrapper.get()(call()), None
     except BaseException as error:  # a task's SystemExit would stop the event loop
@@ -160,6 +178,7 @@ async def _yield_to_loop(count: int) -> None:
 
 
 def _cancel_again(task: asyncio.Task[Any] | None) -> None:
+    """Repeat a cancellation that was held back, if it is still requested."""
     # asyncio.timeout() has withdrawn its cancellation if its block has ended.
     if task is not None and task.cancelling():
         task.uncancel()

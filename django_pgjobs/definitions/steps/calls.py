@@ -1,4 +1,9 @@
-"""Call the function of a step, and record its result or decide what its failure means."""
+"""Call the function of a step, and record its result or decide what its failure means.
+
+The *journal* (journal.py) stores the job's steps. A *try* is one call of a step's function. A step
+with its own ``max_attempts`` gets further tries, and the job is suspended between them, which uses
+none of the job's attempts. A *free* retry doesn't count as a try either.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +48,7 @@ from .values import encode_limited
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: These end the attempt, and say nothing about the step.
+#: These exceptions end the attempt, but don't count as a failure of the step.
 _INTERRUPTIONS: Final = (AttemptError, Snooze)
 
 
@@ -101,12 +106,14 @@ class Call:
         return self.function()
 
     def _result(self) -> str:
+        """Call the function, and return its encoded result."""
         value = self._call()
         # The function may have swallowed the timeout, and skipped some of its work.
         self.journal.check_time()
         return self._encode(value)
 
     def _encode(self, value: Any) -> str:
+        """Return the function's result as JSON, or raise StepError if it can't be stored."""
         raise_if_outcome(value)
         if isawaitable(value):
             _discard(value)
@@ -117,12 +124,14 @@ class Call:
         try:
             return encode_limited(value, "result")
         except InvalidPayload as error:
-            # The work of an atomic step is rolled back.
+            # Note that the function's work is done although its result is lost. That doesn't apply
+            # to an atomic step, whose work is rolled back.
             self._is_unstorable = not self.atomic
             note = "" if self.atomic else " Its function succeeded, and a retry calls it again."
             raise StepError(f"Step {self.name!r} can't be recorded. {error}{note}") from error
 
     def _enter(self) -> Step:
+        """Validate the options and look the step up. Prepare it to run, unless it has finished."""
         _check_function(self.name, self.function)
         tries = self.max_attempts
         backoff = self.backoff
@@ -146,12 +155,15 @@ class Call:
         """Suspend the job until the step's next try, or raise its error."""
         journal = self.journal
         self._mark_call(step, error)
+        # Pass on an error that isn't the step's fault: an outage, a snooze or a timeout.
         is_interrupted = isinstance(exhaustion_in(error) or error, _INTERRUPTIONS)
         if self._is_outage(error) or is_interrupted or journal.is_late():
             raise error
         # The step may have been committed anyway, as when an on_commit hook raises.
         if self.atomic and journal.has_finished(step):
             raise error
+        # Retry for free after a shutdown signal, or if a migration is missing, unless the step or
+        # the job must run only once.
         may_repeat = 1 not in {self.max_attempts, journal.context.max_attempts}
         if may_repeat:
             self._suspend_if_signaled(step, error)
@@ -162,10 +174,12 @@ class Call:
                 raise error
             journal.free_retries = retry.counts
         tries = step.retries + 1
-        # A try that fails while the job's circuit breaker is open doesn't count.
+        # Count the try, unless the step has retries and the job's circuit breaker is open.
         counted = step.retries if self._has_retries and journal.is_breaker_open() else tries
+        # If no try is left or the error is permanent, raise it to the handler.
         if counted >= (self.max_attempts or 1) or (delay := self._delay(tries, error)) is None:
             journal.fail(step, error, is_final=self.max_attempts is not None)
+        # Slow down the uncounted tries, because max_attempts doesn't limit them.
         if counted < tries:
             retry = count_retry(journal.context, "breaker")
             delay = max(delay, slowdown(retry.number))
@@ -174,7 +188,7 @@ class Call:
         self._retry(replace(step, retries=counted), error, delay, tries)
 
     def _mark_call(self, step: Step, error: Exception) -> None:
-        """Record if ``error`` shows that the function has succeeded, or has snoozed."""
+        """Store that the step's result was unstorable, or undo its start if it has snoozed."""
         if self._is_unstorable:
             with suppress(Error, LeaseLost):
                 self.journal.open(step, is_unstorable=True)
@@ -192,6 +206,7 @@ class Call:
             self._retry(step, error, timedelta(0), step.retries + 1)
 
     def _retry(self, step: Step, error: Exception, delay: timedelta, tries: int) -> NoReturn:
+        """Store the error, and suspend the job for ``delay``, until the step's next try."""
         journal = self.journal
         journal.save_failure(replace(step, time_left=delay), error)
         journal.failed_steps += 1

@@ -1,7 +1,13 @@
-"""The objects in the errors of Django, REST framework, pydantic, requests and httpx.
+"""Store the objects in the errors of Django, REST framework, pydantic, requests and httpx.
 
-Each is taken apart into plain values, and built again by a function here. A library is imported
-only to build one of its own objects.
+When a step fails, failures.py stores its exception so that a replay can raise it again. This
+module handles the objects inside such an exception, like an HTTP response. Each class has a *form*
+in ``FORMS``: a function that takes an instance apart into plain values, its *parts*, and one that
+builds it again from them.
+
+A parameter named ``text`` is the error's message. ``Unrecorded`` is a placeholder for what isn't
+stored, such as a request's headers, and raises when it is used. A library is imported only to
+build one of its own objects.
 """
 
 from __future__ import annotations
@@ -74,7 +80,7 @@ def recover_messages(error: Any, text: str) -> None:
     def build_errors(messages: list[str]) -> list[ValidationError]:
         return [ValidationError(message, code) for message in messages]
 
-    # A very long text was shortened.
+    # The text is a Python list or dict, which can't be parsed if it was shortened for storage.
     with suppress(SyntaxError, ValueError):
         match literal_eval(text):
             case dict(fields):
@@ -115,7 +121,10 @@ def load_client_errors() -> None:
 
 
 def pydantic_parts(error: Any, text: str) -> list[Any]:
-    """Return the title and the lines of a pydantic error whose ``str()`` is ``text``."""
+    """Return the title and the lines of a pydantic error whose ``str()`` is ``text``.
+
+    A *line* is one entry of ``error.errors()``.
+    """
     lines = error.errors()
     for line in lines:
         # The text lacks the input if the model sets hide_input_in_errors.
@@ -131,7 +140,9 @@ def build_pydantic_error(kind: Any, title: str, lines: list[dict[str, Any]]) -> 
     def as_custom(line: dict[str, Any]) -> dict[str, Any]:
         return line | {"type": custom(line["type"], line["msg"], line.get("ctx"))}
 
-    # Only built-in types have a URL. pydantic writes their messages, which vary by input type.
+    # Lines with a URL have one of pydantic's built-in types, and pydantic writes their messages
+    # itself. Those differ for Python and JSON input, so try both. If neither gives the stored
+    # messages, build all lines as custom errors.
     details = [line if "url" in line else as_custom(line) for line in lines]
     for input_type in ("python", "json"):
         with suppress(KeyError, TypeError):
@@ -142,10 +153,12 @@ def build_pydantic_error(kind: Any, title: str, lines: list[dict[str, Any]]) -> 
 
 
 def _model_parts(row: Model, text: str) -> list[Any]:
+    """Return what identifies a Django model instance, and its integer attributes."""
     return [row._meta.label, row._state.db, row.pk, Unrecorded(integer_attributes(row))]
 
 
 def _build_model(label: str, alias: str | None, pk: Any, numbers: Unrecorded) -> Any:
+    """Reverse ``_model_parts``. An unsaved instance is replaced by its integer attributes."""
     if alias is None or pk is None:
         return numbers
     # The other fields are deferred: Django reads them when they are used.
@@ -166,6 +179,7 @@ def _request_parts(request: Any, text: str) -> list[Any]:
 
 
 def _response_parts(response: Any) -> list[Any]:
+    """Return a response's status, its headers without secrets, and its body if it was read."""
     headers = {
         name: REDACTED if _SECRET_HEADER.search(name) else redact(value)
         for name, value in response.headers.items()

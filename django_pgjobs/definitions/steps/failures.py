@@ -1,8 +1,16 @@
 """The stored form of a step's exception, from which a replay raises an equivalent one.
 
-``args`` and ``attributes`` hold plain values, in the form that every release reads. ``details``
-has more exact versions of the values that aren't plain, as trees of ``[kind, *parts]``. If a
-detail can't be written or read, a replay gets the plain version.
+An exception is stored as a dict with its class and bases, its message, its cause, the members of
+an exception group, and its values in up to two versions:
+
+- ``args`` and ``attributes`` have the *plain* version, which every release reads: the value
+  encoded like a job's argument or, if that is impossible, only its integer attributes.
+- ``details`` has a more exact version of the values that need one, such as an HTTP response. A
+  *detail* is *packed* as a tree of ``[kind, *parts]``. If it can't be written or read, a replay
+  gets the plain version.
+
+``FORMS`` says how to take the objects of known libraries apart and build them again. A value that
+can't be stored is replayed as ``Unrecorded``, a placeholder that raises when it is used.
 
 A stored name only selects among the classes and modules that are already loaded. It is never
 imported, nothing is unpickled, and the exception's own constructor is not called.
@@ -73,12 +81,15 @@ def rebuild_with_stand_in(stored: dict[str, Any]) -> tuple[BaseException, str | 
 
 
 class _Writer:
+    """Converts an exception to its stored form. ``is_partial`` tells if a detail was left out."""
+
     def __init__(self, message: str, room: int) -> None:
         self._message = message
         self._bytes_left = room
         self.is_partial = False
 
     def describe(self, error: BaseException, depth: int) -> dict[str, Any]:
+        """Return the stored form of an exception, and of its causes up to ``depth`` levels."""
         message = error_message_text(error)
         state = _read_state(error)
         members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
@@ -104,6 +115,11 @@ class _Writer:
         }
 
     def _pack(self, value: Any, owner: BaseException, depth: int) -> list[Any]:
+        """Return a value of the exception ``owner`` as ``[kind, *parts]``.
+
+        Raises OverflowError once the size limit is used up, so that the caller skips the detail.
+        """
+        # Count a few bytes for each node, so that even a cyclic value runs out of room.
         self._bytes_left -= 10
         if self._bytes_left < 0:
             raise OverflowError
@@ -124,6 +140,7 @@ class _Writer:
 
 
 def _read_state(error: BaseException) -> dict[str, Any]:
+    """Return an exception's attributes by name."""
     # Slots, such as OSError.errno, are not in vars().
     slots = (name for name, _ in getmembers_static(type(error), ismemberdescriptor))
     state = {name: value for name in slots if (value := getattr(error, name, None)) is not None}
@@ -134,6 +151,7 @@ def _read_state(error: BaseException) -> dict[str, Any]:
 
 
 def _plain_form(value: Any) -> str | dict[str, int]:
+    """Return a value as JSON that every release can read, or else its integer attributes."""
     with suppress(InvalidPayload):
         if not needs_guard(text := encode_limited(value, "value")):
             return text
@@ -143,7 +161,10 @@ def _plain_form(value: Any) -> str | dict[str, int]:
 def _detail_readers(
     error: BaseException, state: dict[str, Any], stored: dict[str, Any]
 ) -> dict[str, Callable[[], Any]]:
-    """Return a reader, by name, for each value that its plain form may not reproduce."""
+    """Return a function, by name, that gets each value whose plain version may be inexact.
+
+    They are functions because getting a value may raise, which must skip only that detail.
+    """
 
     def read(value: Any, plain: object) -> Any:
         return value if isinstance(plain, str) else redact(value)
@@ -183,6 +204,7 @@ def _take_apart(value: Any, message: str) -> tuple[str, Any] | None:
 
 
 def _pack_single(value: Any) -> list[Any]:
+    """Pack a value that has no parts, or raise InvalidPayload."""
     if type(value) is not bytes:
         return ["value", to_json(value, ("value",))]
     # As text, so that an erasure can search it.
@@ -193,8 +215,11 @@ def _pack_single(value: Any) -> list[Any]:
 
 
 class _Reader:
+    """Builds an exception from its stored form."""
+
     @cached_property
     def _errors(self) -> dict[str, list[type]]:
+        """All loaded exception classes, by dotted path."""
         load_relation_errors()
         return _loaded_subclasses(BaseException)
 
@@ -209,7 +234,9 @@ class _Reader:
         return next((path, kinds) for path, kinds in candidates if kinds)
 
     def rebuild(self, stored: dict[str, Any]) -> BaseException:
-        # A function that defines a class makes several with one name. The handler may catch any.
+        """Return an exception of the stored class, with the stored message."""
+        # A class that is defined inside a function exists once per call, always with the same
+        # path. The handler may catch any of these namesakes.
         _, kinds = self.find_classes(stored)
         kind, *namesakes = reversed(kinds)
         try:
@@ -218,6 +245,7 @@ class _Reader:
             raise StepError(
                 f"A step's {_dotted_path(kind)} can't be raised again. Catch it inside the step."
             ) from problem
+        # Use a new subclass that inherits from all namesakes, and prints the stored message.
         if namesakes or error_message_text(error) != stored["message"]:
             body = {"__str__": lambda _: stored["message"], "__module__": __name__}
             # Some classes of extension modules are final.
@@ -226,19 +254,22 @@ class _Reader:
         return error
 
     def _instantiate(self, kind: Any, stored: dict[str, Any]) -> BaseException:
+        """Create an instance of ``kind`` without its constructor, and restore its attributes."""
         state = {name: _read_plain(value) for name, value in stored["attributes"].items()}
         state["args"] = tuple(map(_read_plain, stored["args"]))
         state["__cause__"] = stored["cause"] and self.rebuild(stored["cause"])
         details = dict(stored.get("details", {}))
         error = None
+        # Only pydantic can fill in one of its errors, whose contents aren't attributes.
         if PYDANTIC_ERROR in stored["classes"] and "details" in stored:
             with _optional():
                 error = build_pydantic_error(kind, *self._unpack(details.pop(_LINES), None))
             if error is None:
-                # Otherwise it would claim to have no errors.
+                # Make these methods raise, or the empty instance would claim to have no errors.
                 state |= dict.fromkeys(["errors", "error_count", "json"], Unrecorded())
         if error is None:
             error = self._allocate(kind, stored)
+        # Replace the plain version of each value whose detail can be read.
         for name, packed in details.items():
             with _optional():
                 state[name] = self._unpack(packed, error)
@@ -250,17 +281,20 @@ class _Reader:
         return error
 
     def _allocate(self, kind: Any, stored: dict[str, Any]) -> BaseException:
+        """Return an empty instance, made by the nearest ``__new__`` that is not Python code."""
         native = kind
         while not isbuiltin(native.__new__):
             native = native.__base__
         try:
             error: BaseException = native.__new__(kind)
         except TypeError:
+            # An exception group can't be created without its message and its members.
             members = list(map(self.rebuild, stored["members"]))
             error = native.__new__(kind, stored["message"], members)
         return error
 
     def _unpack(self, packed: list[Any], owner: BaseException | None) -> Any:
+        """Reverse ``_Writer._pack``."""
         kind, *parts = packed
         singles: dict[str, Callable[..., Any]] = {
             "self": lambda: owner,

@@ -15,6 +15,10 @@ unreached.py can tell if a replay misses it.
 
 The main entry points are ``call``, which wraps each step or wait, ``enter``, which looks it up,
 and ``settle``, which runs after the handler. branches.py orders the calls of an async handler.
+
+A *wait* is a step that suspends the job, such as ``sleep``. A *branch* is one of the concurrent
+calls of an async handler. A failure is *final* if retrying the job is pointless: the step has used
+its own ``max_attempts``, or the failure is recorded.
 """
 
 from __future__ import annotations
@@ -43,9 +47,10 @@ from ..attempts.timeouts import has_timed_out
 from ..gates.exhaustion import exhaustion_in
 from . import branches
 from .branches import Branches, Deferred, deferrable, may_defer
+from .failure_records import FailureRecords
 from .failures import rebuild_with_stand_in
 from .raised import Failure, Halt
-from .records import Records, enclosing_step
+from .records import enclosing_step
 from .values import FAILED, name_problem
 from .withdrawals import is_withdrawn
 
@@ -66,7 +71,7 @@ _TIME_MARGIN: Final = 1.5
 _PERMANENT: Final = (StepError, Suspended)
 
 
-class Journal(Records):
+class Journal(FailureRecords):
     """The steps of one attempt.
 
     Attributes:
@@ -110,7 +115,8 @@ class Journal(Records):
                     return await self._branches.run(partial(deferrable, function), rank)
                 return await self._branches.run(function, rank)
             except Exception as error:
-                # The handler must not react to a failure while a concurrent step has tries left.
+                # If a concurrent step has suspended the job, raise that suspension instead of a
+                # new failure: the handler must not react while that step has tries left.
                 is_new = any(failure.step.result is None for failure in self._failures_with(error))
                 if is_new and self._has_paused_step and self._suspension:
                     raise self._suspension from None
@@ -124,6 +130,7 @@ class Journal(Records):
     def enter(self, name: str, kind: str, awaited_id: int | None = None) -> Step:
         """Return the stored step with this name or a new one, or raise its recorded failure."""
         self._check_call(name)
+        # Read the stored steps on first use, and note which of them have yet to be replayed.
         if not self._is_current:
             self.persist(self._load)
             finished_names = [
@@ -135,11 +142,13 @@ class Journal(Records):
         # By calling a step, the handler has continued past the failures that it has received.
         self._record_failures(self._unrecorded_failures())
         step = self._find(self._stored_name(name), kind, awaited_id)
+        # A step that saw a cancellation may have left work undone, so it runs again.
         if step.stopped_early:
             step = replace(step, result=None, error=None)
         if step.result is None:
             self._check_may_begin(step)
         self._used_names.add(step.name)
+        # Raise a recorded failure again, or one that the last attempt never passed to the handler.
         stored = self.decrypt(step.name, step.error or "{}")
         if step.result == FAILED or stored.get("is_held"):
             error, stand_in = rebuild_with_stand_in(stored)
@@ -149,7 +158,10 @@ class Journal(Records):
         return replace(step, error=None, time_left=None) if kind == "step" else step
 
     def start(self, step: Step, *, runs_once: bool) -> Step:
-        """Prepare to call a step's function. An ordinary step needs no statement."""
+        """Prepare to call a step's function. Only the unusual cases below write to the database.
+
+        ``runs_once`` means that the step must not start twice, so its start is stored first.
+        """
         if runs_once and step.is_started:
             self.context._step_error = StepError(
                 f"Step {step.name!r} of job {self.job_id} has already been started. It has "
@@ -159,6 +171,7 @@ class Journal(Records):
             # Suspend, because the handler could catch the error. settle() raises it afterward.
             self._has_paused_step = True
             self.suspend(step.name, timedelta(0))
+        # Store the start of a step that runs once, or clear an earlier attempt's flags.
         if runs_once or step.is_started or step.stopped_early or step.is_unreached:
             return self.open(replace(step, is_started=runs_once))
         return step
@@ -228,18 +241,21 @@ class Journal(Records):
         failures = self._unrecorded_failures()
         if self._suspension and isinstance(error, Suspended | None):
             self._hold_failures()
+        # The ids of the handler's exception and of the exceptions that led to it.
         causes = set() if error is None else set(map(id, error_chain(error)))
         is_interrupted = self.is_late() or not isinstance(error, Exception | Suspended | None)
         if self._halt and not isinstance(self._halt.error, Suspended):
-            # gather() may have raised the halting error instead of the failures.
+            # Concurrent steps may have failed too, while gather() raised only the exception that
+            # halts the attempt. The handler has then not continued past their failures.
             is_interrupted = True
+        # Record the failures, unless the handler was interrupted or one of them has ended it.
         if is_interrupted or any(id(failure.error) in causes for failure in failures):
             # The handler has not continued past these failures, so their steps run again.
             self._save_for_display(failures, error)
         else:
             self._record_failures(failures)
             self._replay_early()
-        # The job isn't retried if the handler has ended with a final failure.
+        # If the handler has ended with a final failure, tell the worker not to retry the job.
         raised = error.exceptions if isinstance(error, BaseExceptionGroup) else (error,)
         raised_ids = set(map(id, raised))
         if error is not None and not (is_interrupted or isinstance(error, Retry)):
@@ -252,6 +268,8 @@ class Journal(Records):
         ):
             self.context._final_error = error
         self._store_ending(error, causes)
+        # Replace the handler's outcome with a StepError or a suspension that it has caught. If it
+        # has returned although the attempt was halted, raise that too.
         if replacement := self.context._step_error or suspension:
             raise replacement
         if error is None:
@@ -278,7 +296,8 @@ class Journal(Records):
             return
         error = self._halt.error
         name = self._halt.step_name
-        # A step in a finally block, or in another branch, runs when the job is resumed.
+        # Raise the halting exception again. Calling a step in a finally block or in another branch
+        # is no mistake after a suspension: that step runs when the job is resumed.
         if not isinstance(error, Suspended) or self._branches or suspension_in(sys.exception()):
             raise error
         raise StepError(
@@ -300,7 +319,8 @@ class Journal(Records):
                 self._unreplayed.pop(failure.step.name, None)
                 self._passed = Section(failure.step.position)
                 self.failed_positions.add(failure.step.position)
-            # A timeout needs no halt, because check_time() raises it again.
+            # Any other exception halts the attempt, except a timeout: check_time() raises that
+            # again.
             if not (failures or self._halt or isinstance(error, JobTimeout)):
                 self._halt = Halt(error, name)
             if isinstance(error, Suspended):
@@ -309,12 +329,10 @@ class Journal(Records):
             raise
         stored_name = self._stored_name(name)
         self._unreplayed.pop(stored_name, None)
-        # A step that middleware has repeated keeps its first name.
+        # Direct further output to the section after this step. A step that middleware has repeated
+        # is stored under its first name, without "#2".
         if step := self._steps.get(stored_name) or self._steps.get(name):
             self._passed = Section(step.position)
-
-    def _failures_with(self, error: object) -> list[Failure]:
-        return [failure for failure in list(self._failures.values()) if failure.error is error]
 
     def _rank(self, name: str, error: object) -> branches.Rank:
         """Return the rank that decides when an async handler gets the outcome of a call."""
@@ -328,15 +346,6 @@ class Journal(Records):
         if isinstance(error, Deferred):
             return branches.NEW_WORK, 0, 0
         return branches.SUSPENSION if isinstance(error, Suspended) else branches.NEW_ERROR, 0, 0
-
-    def _unrecorded_failures(self) -> list[Failure]:
-        """Return the failures that the handler has received, and a replay wouldn't raise yet."""
-        failures = list(self._failures.values())
-        return [
-            failure
-            for failure in failures
-            if failure.has_reached_handler and failure.step.result is None
-        ]
 
     def _postponed_steps(self, error: BaseException | None) -> list[Step]:
         """Return the steps that the attempt leaves for the next one, and has not stored."""
@@ -371,31 +380,6 @@ class Journal(Records):
                 self._used_names.discard(failure.step.name)
                 failure.has_reached_handler = False
 
-    def _hold_failures(self) -> None:
-        """Keep the failures that the handler hasn't seen, for the next attempt to raise."""
-        for failure in self._failures.values():
-            if not (failure.has_reached_handler or failure.step.result):
-                self.save_failure(
-                    failure.step, failure.error, is_held=True, is_final=failure.is_final
-                )
-
-    def _replay_early(self) -> None:
-        """Resume at once if a failure was recorded only in part.
-
-        If the handler needs the missing part, its replay then fails now, not after the wait.
-        """
-        # A wait keeps its deadline, but a step would lose its backoff.
-        if self._has_partial_failure and self._suspension and not self._has_paused_step:
-            self._suspension.delay = timedelta(0)
-
-    def _record_failures(self, failures: list[Failure]) -> None:
-        """Store failures so that every replay raises them again."""
-        for failure in failures:
-            step = replace(failure.step, result=FAILED)
-            self.save_failure(step, failure.error)
-            failure.step = step
-            failure.is_final = True
-
     def _check_call(self, name: str) -> None:
         """Raise if the handler may not call this step or wait now."""
         halt = self._halt
@@ -429,6 +413,7 @@ class Journal(Records):
         return name
 
     def _find(self, name: str, kind: str, awaited_id: int | None) -> Step:
+        """Return the stored step or a new one. Raise StepError if the call contradicts it."""
         if name in self._used_names:
             raise StepError(
                 f"Job {self.job_id} uses the step name {name!r} twice. In a loop, put an id or a "
@@ -459,11 +444,14 @@ class Journal(Records):
     def _check_may_begin(self, step: Step) -> None:
         """Raise or suspend if a step without a result must not begin now."""
         context = self.context
+        # In an async handler, let the other branches replay their stored steps first.
         if may_defer.get() and self._unreplayed:
             raise Deferred
-        # The next attempt won't reach a step that responds to a cancellation or a timeout.
+        # Remember the step, so that it is stored as unfinished if it doesn't get to run. Skip a
+        # step that responds to a cancellation or a timeout: the next attempt won't reach it.
         if step.kind == "step" and not (context._has_seen_stop or self.is_late()):
             self._due_steps[step.name] = step
+        # A job is "withdrawn" if it, or a workflow that it is a child of, has been superseded.
         if self._cancel_requested or context.is_cancelled or is_withdrawn(self):
             raise Cancel(f"The job was cancelled before step {step.name!r}.")
         self.check_time()
@@ -474,9 +462,12 @@ class Journal(Records):
             )
         if step.kind != "step":
             return
+        # Suspend the job if the step's backoff isn't over, if the worker is shutting down, or if
+        # the step might not finish before the timeout.
         backoff = max(step.time_left or timedelta(0), timedelta(0))
         if backoff and not (self._branches and self._unfinished_count > 1):
-            # No other branch can have resumed the job early, so an operator has. Skip the backoff.
+            # Skip the backoff. With no other unfinished branch to resume the job early, an
+            # operator must have resumed it.
             backoff = timedelta(0)
         time_left = context.time_left if self.finished_steps else None
         may_time_out = (
@@ -487,6 +478,7 @@ class Journal(Records):
             self.suspend(step.name, backoff)
 
     def _note(self, step: Step) -> Step:
+        """Remember a step that was just stored, and simulate a crash if it is ``last_step``."""
         super()._note(step)
         if step.name == self._last_step and step.result is not None:
             self.has_reached_last_step = True

@@ -1,4 +1,13 @@
-"""The stored steps of a job. Each write checks the attempt's fencing token."""
+"""Read and write the stored steps of a job. Each write checks the attempt's fencing token.
+
+``Records`` is the storage half of the journal. Its subclass in journal.py decides which steps run.
+A step's *outcome* is its result or its recorded failure, and an *open* step has none yet. A *mark*
+is a flag stored with a step, such as that it stopped early because of a cancellation.
+
+A handler's live output is stored in *sections*: one inside each step, and one after it. A section
+between steps is *closed* once the workflow has moved past it, so that a replay doesn't add its
+text again.
+"""
 
 from __future__ import annotations
 
@@ -100,9 +109,11 @@ class Records:
         # Whether _steps matches the database. On a job's first claim, there is nothing to read.
         self._is_current = context.claims == 1
         self._last_position = 0
+        # The bytes that the stored steps take.
         self._size = 0
         self._unfinished_count = 0
         self._cancel_requested = False
+        # Whether a part of a recorded exception could not be stored.
         self._has_partial_failure = False
         self._suspension: Suspended | None = None
         # The positions of the steps that have begun and are not recorded yet.
@@ -176,22 +187,29 @@ class Records:
                 begin_record(self.connection)
                 self._save(step, started)
         except Error as error:
+            # After a conflict with another transaction, run the step again without counting it.
             if handler_transaction.may_repeat_after(error):
                 try:
                     self.suspend(step.name, timedelta(0))
                 except Suspended as suspension:
                     raise suspension from error
-            # The handler can't go on without the state that it gave its session.
+            # Go on only if the connection was lost while recording or committing. Even then, raise
+            # if the handler had changed its session, such as by taking an advisory lock: it can't
+            # go on without that state.
             had_state = session is getattr(self.connection, "pgjobs_changed_session", None)
             if had_state or not (handler_transaction.is_recording and is_unavailable(error)):
                 raise
-            # Only the response to the commit may have been lost.
+            # The commit may have succeeded and only its response been lost, so ask the database.
             if not self.has_finished(step):
                 raise
         return self._note(step)
 
     def save_failure(self, step: Step, error: BaseException, **notes: bool) -> None:
-        """Store a step's error. A replay raises it only if the step's result is FAILED."""
+        """Store a step's error. A replay raises it only if the step's result is FAILED.
+
+        It also does with the note ``is_held``, which means that the handler has yet to receive the
+        error. Only errors that will be replayed are stored with details (see failures.py).
+        """
         is_replayed = step.result == FAILED or "is_held" in notes
         has_room = is_replayed and self._size < _DETAILS_UNTIL_BYTES
         stored = describe(error, MAX_DETAIL_BYTES if has_room else 0)
@@ -258,7 +276,9 @@ class Records:
         )
 
     def _load(self) -> None:
-        # This waits for a step that an earlier attempt is committing, and rejects its later ones.
+        """Read the job's steps from the database, or raise LeaseLost."""
+        # Taking over the job's cursor fences off earlier attempts: it waits for a step that one of
+        # them is committing, and makes their later writes fail.
         if not take_cursor(self.connection, self.job_id, self.fence_token):
             raise self.lost()
         self._steps = {step.name: step for step in read_steps(self.connection, self.job_id)}
@@ -281,6 +301,7 @@ class Records:
             raise self.lost()
 
     def _save(self, step: Step, started: float | None) -> None:
+        """Write a step. If it has an outcome, give the job its full ``max_attempts`` again."""
         connection = self.connection
         duration = timedelta(seconds=0 if started is None else time.perf_counter() - started)
         if step.result is not None and (output := self.context._output):
@@ -290,7 +311,8 @@ class Records:
         if self._has_stopped_early(step):
             # The mark comes first, so that a crash can't leave the outcome without it.
             self._open(replace(step, stopped_early=True))
-        # After a failure, the step and the reset of the attempts must survive a crash together.
+        # If an earlier attempt has failed, the attempts are reset below. Do both writes in one
+        # transaction, so that a crash can't separate them.
         needs_transaction = self.context.attempt > 1 and not connection.in_atomic_block
         with transaction.atomic(using=connection.alias) if needs_transaction else nullcontext():
             saved = save_step(connection, self.job_id, self.fence_token, step, duration)
@@ -301,6 +323,8 @@ class Records:
                 with unless_changed(connection):
                     self._reset_attempts()
                     return
+                # We get here only if the reset hit a serialization failure, because the job's row
+                # has changed since this transaction's snapshot. Do it after the commit.
                 reset = partial(self.persist, self._reset_attempts)
                 transaction.on_commit(reset, using=connection.alias)
 
@@ -308,7 +332,8 @@ class Records:
         """Return whether a redrive must run a step again, although it has an outcome."""
         if step.result is None or step.name not in self.stopped_steps:
             return False
-        # Keep a returned value, which may be the cursor for the next step. A failure has no value.
+        # Without STRICT_STEPS, a step that returned a value counts as finished, because the next
+        # step may continue from that value. A failure decrypts to None, so it runs again.
         return get_settings().strict_steps or self.decrypt(step.name, step.result) is None
 
     def _reset_attempts(self) -> None:
@@ -320,6 +345,7 @@ class Records:
             time.sleep(_PAUSE)
 
     def _note(self, step: Step) -> Step:
+        """Update this object's copy and counts after a step has been stored, and return it."""
         self._steps[step.name] = step
         if step.error is None:
             # The step may have failed earlier, if middleware has called the handler again.

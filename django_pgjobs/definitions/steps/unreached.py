@@ -1,6 +1,9 @@
 """Notice that a handler has returned without reaching a step that an earlier attempt left open.
 
 Waits don't count: a handler may return early after one, and a deploy may remove one.
+
+A step is *open* if it was stored without an outcome, because it failed or was postponed. The
+*journal* has the steps of this attempt, and is None until the handler calls a step or a wait.
 """
 
 from __future__ import annotations

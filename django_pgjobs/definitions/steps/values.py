@@ -1,4 +1,8 @@
-"""The names and stored values of steps and messages."""
+"""The names and stored values of steps and messages.
+
+Values are encrypted like a job's arguments. The *guard* around some of them makes a worker of an
+older release requeue the job, instead of failing on a type that it can't read.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,12 @@
 """Waits: steps that suspend the job until a time, a message, or the end of other jobs.
 
-A wait that isn't over ends the attempt like a snooze until its deadline, so the stager handles
-timeouts. The sender of a message and maintenance/unblocking/steps.py make the job pending earlier.
+A wait that isn't over ends the attempt like a snooze until its deadline, so a timeout resumes the
+job as it would any delayed job. The sender of a message and maintenance/unblocking/steps.py make
+the job pending earlier. The handler then runs again from the top, and calls the wait again.
+
+So each function here has the same outline. It looks its step up in the *journal*, which stores the
+job's steps. If the step has no result yet, it either suspends the job, which raises, or stores the
+result. A *topic* is a message name that ``receive(on=…)`` listens to.
 """
 
 from __future__ import annotations
@@ -93,20 +98,24 @@ def receive(
             step.topics = None if on is None else _parse_topics(name, on)
         wait = _begin(journal, step, timeout)
         if wait.message is None:
+            # Suspend until the deadline, or until it is time to review an unread message.
             at_most = LONGEST_DURATION if wait.unread_for is None else wait.unread_for
             _suspend_until_deadline(journal, step, wait, max(at_most, _REVIEW_UNREAD_AFTER))
+            # The deadline has passed. Let open transactions commit their messages, and look again.
             journal.persist(lambda: _wait_for_senders(journal, step))
             wait = _begin(journal, step, timeout)
         step = replace(step, message=wait.message, timed_out=wait.message is None)
         try:
             text = encode(journal.decrypt(wait.message or name, wait.payload or "null"))
         except EncryptionKeyMissing:
-            # The job is requeued with a delay, which an open wait would end at once.
+            # Store that the wait has ended. The worker requeues the job with a delay, and a wait
+            # that is still open would resume it at once, because its message is there.
             journal.write(step)
             raise
         step = journal.finish(step, text)
     if step.timed_out:
         return Message(False)
+    # A further message on a topic is stored as "topic#key", so strip that suffix.
     sent_name = step.message or name
     topic = sent_name if sent_name in (step.topics or [name]) else sent_name.rpartition("#")[0]
     return Message(True, journal.read(step), topic)
@@ -123,6 +132,7 @@ def wait_for(
             _refuse(step, f"the outcome that it returned was erased. {_ENQUEUE_AGAIN}")
         shard, outcomes = _read_outcomes(journal, step, awaited_id)
         is_here = shard == journal.connection.alias
+        # Store the wait if it must go on, is new, or has moved to the awaited job's successor.
         if outcomes is None or not step.is_stored or step.awaited_id != awaited_id:
             wait = _begin(journal, step, timeout, is_watched=is_here)
             if outcomes is None:
@@ -157,6 +167,11 @@ def _parse_deadline(step: Step, deadline: Deadline | None) -> timedelta | dateti
 def _begin(
     journal: Journal, step: Step, deadline: Deadline | None, *, is_watched: bool = False
 ) -> Wait:
+    """Store a wait unless it exists, and return its remaining time and any message for it.
+
+    ``is_watched`` means that the awaited job or batch is on this shard, whose maintenance process
+    resumes the job when that has finished.
+    """
     timeout = _parse_deadline(step, deadline)
     attempt = journal.job_id, journal.fence_token
     wait = journal.persist(
@@ -170,13 +185,18 @@ def _begin(
 def _suspend_until_deadline(
     journal: Journal, step: Step, wait: Wait, at_most: timedelta = LONGEST_DURATION
 ) -> None:
+    """Suspend the job for up to ``at_most``. Return only if the wait's deadline has passed."""
     delay = at_most if wait.time_left is None else min(wait.time_left, at_most)
     if delay > timedelta(0):
         journal.suspend(step.name, delay)
 
 
 def _wait_for_senders(journal: Journal, step: Step) -> None:
-    """Return once each message that was accepted before the deadline is committed or gone."""
+    """Return once each message that was accepted before the deadline is committed or gone.
+
+    This also *closes* the message's name, so that a later ``send()`` is refused. If a sender's
+    transaction stays open for too long, the job is suspended and checks again.
+    """
     connection, topics = journal.connection, step.topics or [step.name]
     try:
         with transaction.atomic(using=connection.alias):
@@ -186,7 +206,7 @@ def _wait_for_senders(journal: Journal, step: Step) -> None:
                     raise journal.lost()
             wait_for_streams(connection, journal.job_id, topics)
             limit_lock_wait(connection, timeout=previous)
-            # With ``on``, the names stay open for later waits.
+            # With ``on``, undo the closing, because later waits may receive on the same topics.
             transaction.set_rollback(step.topics is not None, using=connection.alias)
     except OperationalError as error:
         if not isinstance(error.__cause__, LockNotAvailable):
@@ -206,7 +226,8 @@ def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str |
 
     def read() -> tuple[str, Awaited] | None:
         alias = get_settings().database
-        # Planning a query of every history partition takes longer than the rest of a wait.
+        # Try the cheap check for unfinished jobs first. read_awaited() queries every history
+        # partition, and planning that takes longer than the rest of a wait.
         awaited = check_awaited(connections[alias], journal.job_id, step) or read_awaited(
             connections[alias], step, max_bytes=MAX_OUTCOME_BYTES
         )

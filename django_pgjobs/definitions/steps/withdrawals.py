@@ -1,4 +1,10 @@
-"""``FULL_REPLACE``: a superseded workflow and its children start no further step."""
+"""``FULL_REPLACE``: a superseded workflow and its children start no further step.
+
+A *workflow* is a job with steps, and its *children* are jobs that it has enqueued. With this
+setting, an enqueue that supersedes a workflow stores a *request* to cancel its children. The
+workflow and those children are then *withdrawn*. A *forward* is a request that has yet to be sent
+to the other shards, where children may be too.
+"""
 
 from __future__ import annotations
 
