@@ -1,4 +1,9 @@
-"""Read, write and compare the state of pydantic models and dataclasses."""
+"""Read, write and compare the state of pydantic models and dataclasses.
+
+In this package, a *model* is always a pydantic model, and ``kind`` is a class. An object's *data*
+is a dict of the fields that it is constructed from, which is what a job stores. Its *state* is all
+of its attributes. A *plain* value can be stored without the help of an annotation.
+"""
 
 from __future__ import annotations
 
@@ -32,6 +37,7 @@ class Unhashables(list[Any]):
 
 
 def is_model(kind: Any) -> bool:
+    """Return whether a class is a pydantic model."""
     return hasattr(kind, "model_fields")
 
 
@@ -41,6 +47,7 @@ def has_fields(kind: Any) -> bool:
 
 
 def is_root_model(kind: Any) -> bool:
+    """Return whether a class is a pydantic ``RootModel``, which wraps a single value."""
     return bool(getattr(kind, "__pydantic_root_model__", False))
 
 
@@ -134,6 +141,7 @@ def constructor_inputs(instance: Any) -> dict[str, Any]:
 
 
 def _is_input(field: Field[Any], instance: Any) -> bool:
+    """Return whether a dataclass's field belongs in its data. See ``ADDED_FIELD``."""
     if dict(field.metadata) == ADDED_FIELD:
         return not is_equal(getattr(instance, field.name), field.default)
     return field.init
@@ -154,6 +162,8 @@ def to_data(value: Any, leaf: Callable[[Any], Any] = lambda value: value) -> Any
     """Replace models and dataclasses with dicts, and enum members with their values.
 
     Unique keys are made of this data, so its form must not change.
+
+    ``leaf`` converts each value that is neither one of these nor a collection.
     """
     kind = type(value)
     if isinstance(value, Enum):
@@ -173,6 +183,7 @@ def to_data(value: Any, leaf: Callable[[Any], Any] = lambda value: value) -> Any
     try:
         return kind(items)
     except TypeError:
+        # The members of a set, or the keys of a dict, have become dicts, which can't be hashed.
         return Unhashables(sorted(items, key=repr))
 
 
@@ -232,6 +243,7 @@ def find_change(sent: Any, arrived: Any, seen: set[tuple[int, int]] | None = Non
 
 
 def _pair_parts(sent: Any, arrived: Any) -> Iterator[tuple[str, Any, Any]]:
+    """Yield the label and both versions of each attribute or item of two values of one type."""
     if has_fields(type(sent)):
         first = read_attributes(sent)
         second = read_attributes(arrived)
@@ -250,6 +262,10 @@ def _pair_parts(sent: Any, arrived: Any) -> Iterator[tuple[str, Any, Any]]:
 
 
 def _is_same_scalar(sent: Any, arrived: Any) -> bool:
+    """Return whether two values without parts are equal and have the same type.
+
+    A lazy text may arrive as a string, and a float from a form as an ordinary float.
+    """
     if isinstance(sent, date | time | Decimal) and is_plain(sent) and is_plain(arrived):
         # == ignores time zones and trailing zeros.
         return bool(to_json(sent, ("sent",)) == to_json(arrived, ("arrived",)))

@@ -1,4 +1,16 @@
-"""Construct models, dataclasses and enum members from their data, by an annotation."""
+"""Construct pydantic models, dataclasses and enum members from their data, by an annotation.
+
+An object's *data* is what a job stores for it: a dict of its fields, or an enum member's value. It
+doesn't name a class, so the handler's annotation decides what to build. For a union, that is the
+first *member* (alternative) that fits. Here, a *model* is a pydantic model, and ``kind`` is a
+class.
+
+*Notes* are extra entries stored with the data (see objects.py). One of them selects
+``LenientBuilder`` instead of ``Builder``.
+
+The same code builds a job's result, whose classes may have changed since it was stored. ``former``
+then decides which unknown keys are removed fields, and can be ignored. It is None for arguments.
+"""
 
 from __future__ import annotations
 
@@ -40,10 +52,9 @@ class Misfit(TypeError):
 class Builder:
     """Builds one argument that was stored without notes.
 
-    Workers of 0.9 read the same data, so this must give the same object. If it accepted more, a
-    waiting job could become an earlier member of its union. Extend LenientBuilder instead.
-
-    Only a result has ``former`` fields, which its classes may have lost.
+    Workers of 0.9 read the same data, so this must give the same object as they do. If it accepted
+    more, the data of a waiting job could fit an earlier member of its union, and arrive as another
+    class. Extend LenientBuilder instead.
     """
 
     def __init__(self, *, former: FormerFields | None = None) -> None:
@@ -52,6 +63,7 @@ class Builder:
         self._outcomes: dict[tuple[int, Any], Any] = {}
 
     def build(self, data: Any, annotation: Any) -> Any:
+        """Return the annotated object for ``data``. Raise TypeError or ValueError if none fits."""
         if data is None or not classes_in(annotation):
             return data
         if is_union(annotation):
@@ -59,6 +71,7 @@ class Builder:
         return self._build_as(data, annotation)
 
     def _build_first(self, data: Any, members: list[Any]) -> Any:
+        """Build the first member of a union that fits, or raise the last member's error."""
         if self._former is not None:
             return self._build_result(data, members, self._former)
         for member in members[:-1]:
@@ -69,7 +82,8 @@ class Builder:
     def _build_result(self, data: Any, members: list[Any], former: FormerFields) -> Any:
         """Build the first member that fits, or raise the error of the one that comes closest."""
         failures: list[tuple[Any, Exception]] = []
-        # After a change, the data may also fit a member that it didn't come from.
+        # Try last the classes of which the result is known to have had no instance. After a change
+        # to the code, the data may also fit a member that it didn't come from.
         for member in sorted(members, key=lambda member: former.lacks_class(unwrapped(member))):
             try:
                 return self.build(data, member)
@@ -79,6 +93,7 @@ class Builder:
         raise closest
 
     def _build_as(self, data: Any, annotation: Any) -> Any:
+        """Build ``data`` as an annotation that is not a union."""
         kind = get_origin(annotation) or annotation
         parts = get_args(annotation)
         if is_dataclass(kind) and isinstance(data, dict):
@@ -95,7 +110,10 @@ class Builder:
         raise _not_valid(data, kind)
 
     def _build_once(self, data: dict[str, Any], kind: Any) -> Any:
-        """Remember each outcome, or nested unions would take exponential time."""
+        """Build a dataclass, and cache the instance or the error.
+
+        Without the cache, nested unions would take exponential time.
+        """
         key = (id(data), kind)
         if key not in self._outcomes:
             try:
@@ -108,6 +126,7 @@ class Builder:
         return instance
 
     def _build_dataclass(self, data: dict[str, Any], kind: Any) -> Any:
+        """Call a dataclass's constructor. A result's removed fields are dropped first."""
         if self._former is not None and (unknown := _unknown_keys(data, kind)):
             supplied = {*data, *_aliases_in(data, kind).values()}
             _check_removed(kind, data, unknown, supplied, self._former)
@@ -126,6 +145,7 @@ class Builder:
             raise
 
     def _build_model(self, data: Any, kind: Any) -> Any:
+        """Validate a model, and raise Misfit if it has silently ignored a part of the data."""
         model = kind.model_validate(data, strict=False)
         if not _has_kept_data(data, to_data(model)):
             if self._former is None:
@@ -180,6 +200,7 @@ class LenientBuilder(Builder):
         return super()._build_as(data, annotation)
 
     def _build_union(self, data: Any, annotation: Any) -> Any:
+        """Build a member of a union that has objects, or else fall back to a plain member."""
         members = [part for part in get_args(annotation) if part is not type(None)]
         if len(members) == 1:
             return self.build(data, members[0])
@@ -189,6 +210,7 @@ class LenientBuilder(Builder):
         try:
             return self._build_first(data, classes)
         except (TypeError, ValueError):
+            # No class fits. Accept the data as it is, or converted to one of the plain members.
             if has_type(data, annotation):
                 return data
             for member in members:
@@ -219,7 +241,9 @@ def input_fields(kind: Any) -> dict[str, Any]:
 
 
 def unknown_field(kind: Any) -> Misfit:
-    # The unknown name may be a key of what used to be a dict.
+    """Return the error for data with a key that the class has no field for."""
+    # List the valid names instead of the unknown one, which may be private: it could be a key of
+    # what used to be a dict.
     names = ", ".join(stored_name(kind, name) for name in input_fields(kind)) or "none"
     return Misfit(f"{kind.__name__} has no field for a part of the data. Valid fields: {names}.")
 
@@ -229,6 +253,7 @@ def _not_valid(data: Any, kind: Any) -> Misfit:
 
 
 def _choose(data: Any, choices: tuple[Any, ...]) -> Any:
+    """Return the literal or the enum member whose value is ``data``, or raise Misfit."""
     for choice in choices:
         if data == (choice.value if isinstance(choice, Enum) else choice):
             return choice
@@ -238,7 +263,8 @@ def _choose(data: Any, choices: tuple[Any, ...]) -> Any:
 def _has_kept_data(stored: Any, rebuilt: Any) -> bool:
     """Return False if a model has ignored stored data, as it would after a field's rename."""
     if isinstance(rebuilt, Unhashables):
-        # A worker of 0.9 fails here, and would try the next member of a union.
+        # A worker of 0.9 fails on a set of objects or a dict with objects as keys, and would try
+        # the next member of a union. We must do the same.
         return False
     if isinstance(stored, dict) and isinstance(rebuilt, dict):
         has_keys = set(map(str, stored)) <= set(map(str, rebuilt))
@@ -276,7 +302,10 @@ def _check_removed(
 
 
 def _check_used(data: Any, built: Any, former: FormerFields | None) -> None:
-    """Like ``_has_kept_data``, but raise Misfit. The data may use a field's name or an alias."""
+    """Raise Misfit if ``built`` has ignored a key of its data, other than a removed field.
+
+    Unlike in ``_has_kept_data``, the data may use either a field's name or an alias.
+    """
     kind = type(built)
     if is_root_model(kind):
         _check_used(data, built.root, former)
@@ -296,6 +325,7 @@ def _check_used(data: Any, built: Any, former: FormerFields | None) -> None:
 
 
 def _used_inputs(instance: Any) -> dict[str, Any]:
+    """Return the values that an object took from its data, under each key they may have had."""
     kind = type(instance)
     if not is_model(kind):
         return constructor_inputs(instance)

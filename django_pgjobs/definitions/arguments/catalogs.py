@@ -1,4 +1,12 @@
-"""The classes that an annotation leads to, and the fields of theirs that can't be stored."""
+"""Find the classes that a type annotation leads to, and which of their fields can't be stored.
+
+An annotation *leads to* the classes that it names, to those in the annotations of their fields,
+and so on. Its *catalog* lists them all. A worker builds an argument only from the classes in its
+catalog, so stored data can't make it import anything.
+
+Here, a *model* is a pydantic model, an *object* is an instance of a model, a dataclass or an enum,
+and ``kind`` is a class.
+"""
 
 from __future__ import annotations
 
@@ -42,8 +50,11 @@ class Catalog:
     classes: dict[str, Any] = field(default_factory=dict)
     #: The declared names and aliases of fields, which an error may quote.
     names: set[str] = field(default_factory=set)
+    # A message for each field that can't be stored.
     problems: list[str] = field(default_factory=list)
+    # Whether any of the classes is a model, a dataclass or an enum.
     has_objects: bool = False
+    # False if an annotation could not be evaluated.
     is_complete: bool = True
 
 
@@ -108,6 +119,7 @@ def field_annotations(kind: Any) -> dict[str, Any]:
         return {name: info.annotation for name, info in kind.model_fields.items()}
     with suppress(Exception):
         return get_type_hints(kind)
+    # Evaluate each annotation separately, and mark those that fail as _Unresolved.
     hints = {}
     for base in reversed(kind.__mro__):
         module = getattr(sys.modules.get(base.__module__), "__dict__", {})
@@ -134,6 +146,7 @@ def field_aliases(info: Any) -> list[str]:
 
 
 def get_catalog(annotation: Any) -> Catalog:
+    """Return an annotation's catalog. It is read again each time while it is incomplete."""
     roots = tuple(_types_in(annotation))
     catalog = _cached_catalog(roots)
     # A module that was still being imported may have defined the missing name since.
@@ -141,6 +154,7 @@ def get_catalog(annotation: Any) -> Catalog:
 
 
 def _read_catalog(roots: tuple[Any, ...]) -> Catalog:
+    """Collect the classes ``roots``, and all classes that their fields lead to."""
     catalog = Catalog()
     waiting = list(roots)
     seen = set()
@@ -180,6 +194,7 @@ def _parts_in(annotation: Any, enclosing: list[Any]) -> Iterator[Any]:
 
 
 def _types_in(annotation: Any) -> Iterator[Any]:
+    """Yield the classes in an annotation. An enum member in a Literal stands for its class."""
     for part in _parts_in(annotation, []):
         kind = get_origin(part) or part
         if isinstance(kind, Enum):
@@ -198,6 +213,7 @@ def has_alternatives(annotation: Any) -> bool:
 
 
 def _is_choice(annotation: Any) -> bool:
+    """Return whether this is a union of a model or a dataclass and anything but None."""
     members = [part for part in get_args(annotation) if part is not NoneType]
     if not is_union(annotation) or len(members) == 1:
         return False
@@ -205,8 +221,9 @@ def _is_choice(annotation: Any) -> bool:
 
 
 def _field_problems(owner: Any, name: str, types: list[Any]) -> Iterator[str]:
+    """Yield a message for each of ``types`` that can't be stored in a field of ``owner``."""
     if is_dataclass(owner) and name not in {field.name for field in fields(owner) if field.init}:
-        # The constructor may supply it.
+        # The field isn't passed to the constructor, which may compute it, so it needn't be stored.
         return
     label = f"the field {owner.__name__}.{name}"
     for kind in types:
@@ -217,16 +234,20 @@ def _field_problems(owner: Any, name: str, types: list[Any]) -> Iterator[str]:
 
 
 def _can_store(kind: Any, owner: Any, name: str) -> bool:
+    """Return whether an instance of ``kind`` can be stored in the field ``name`` of ``owner``."""
     if kind is Any or has_fields(kind) or isinstance(kind, EnumType) or is_typed_dict(kind):
         return True
     # A protocol says nothing about the class, and doesn't support issubclass().
     if getattr(kind, "_is_protocol", False) or any(issubclass(plain, kind) for plain in _PLAIN):
         return True
+    # Any other class needs pydantic to convert it, which a dataclass doesn't use. Secrets,
+    # functions and classes are never stored.
     if is_dataclass(owner) or hasattr(kind, "get_secret_value") or kind in (Callable, type):
         return False
+    # Without arbitrary_types_allowed, assume that pydantic handles all but a Django model.
     if not is_model(owner) or not owner.model_config.get("arbitrary_types_allowed"):
         return not issubclass(kind, Model)
-    # A validator may read any class from text.
+    # An arbitrary class needs a validator, which may read it from text, or pydantic's own support.
     info = owner.model_fields[name]
     validators = owner.__pydantic_decorators__.field_validators.values()
     is_validated = any(name in validator.info.fields for validator in validators)

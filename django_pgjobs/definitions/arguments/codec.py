@@ -1,4 +1,9 @@
-"""Convert single values to and from their tagged JSON form, which ``payloads`` describes."""
+"""Convert single values to and from their tagged JSON form, which payloads.py describes.
+
+A value that JSON lacks is stored as an object with one key, its *tag*, such as ``{"$decimal":
+"12.50"}``. A ``path`` is an argument's name followed by the keys and indexes that lead to a value,
+and is used in error messages.
+"""
 
 from __future__ import annotations
 
@@ -30,12 +35,16 @@ _MAX_INT_BITS: Final = 14_000
 #: Suffix for a naive time that is the second occurrence of a repeated time (DST).
 _FOLD: Final = "[fold=1]"
 
+#: Replaces a result that couldn't be stored. It also wraps results that old releases can't read.
 UNKEPT: Final = "$unkept"
+#: The data of a pydantic model, a dataclass or an enum member. See ``Typed``.
 TYPED: Final = "$typed"
-#: Only inside TYPED: its data with notes, and a dict with keys of any type.
+#: These two occur only inside TYPED. NOTED holds ``[data, notes]``, and PAIRS holds a dict whose
+#: keys may have any type, as a list of pairs.
 NOTED: Final = "$noted"
 PAIRS: Final = "$pairs"
-#: The only note that counts for a job's keys.
+#: The note with a hash that tells apart unequal objects with the same data. It is the only note
+#: that affects a job's unique, group and limit keys, and is unrelated to error fingerprints.
 FINGERPRINT: Final = "@fingerprint"
 
 TUPLE: Final = "$tuple"
@@ -47,7 +56,8 @@ INT_KEYS: Final = "$intkeys"
 ARRAY_TAGS: Final = (TUPLE, SET, FROZENSET)
 COLLECTION_TAGS: Final = (*ARRAY_TAGS, INT_KEYS)
 
-#: In a dict with integer keys, a string key that matches this gets one more apostrophe.
+#: JSON has only string keys, so the key 7 is stored as "7". In such a dict, a string key that
+#: matches this pattern is escaped with a leading apostrophe: "7" is stored as "'7".
 _NUMERIC: Final = re.compile("'*-?[0-9]+")
 
 _HINTS: Final[dict[type, str]] = {bytes: "Pass a string instead, such as base64."}
@@ -64,7 +74,8 @@ class Typed:
     """The data of an argument that is to be rebuilt from its annotation. See ``objects``."""
 
     data: Any
-    #: What else it takes to get the same object.
+    # Extra entries for when the data alone doesn't give the same object, such as its private
+    # attributes.
     notes: dict[str, Any] = field(default_factory=dict)
 
     def __repr__(self) -> str:
@@ -82,7 +93,7 @@ class EnteredFloat(float):
 
 
 class _TypedName(str):
-    """The start of a path that leads into Typed."""
+    """An argument's name at the start of a path, as a sign that the path is inside a ``Typed``."""
 
     __slots__ = ()
 
@@ -149,6 +160,7 @@ def _encode_members(value: set[Any] | frozenset[Any], path: Path) -> list[Any]:
 
 
 def _encode_dict(value: dict[Any, Any], path: Path) -> dict[str, Any]:
+    """Encode a dict, with a tag if it has keys other than strings or looks like a tagged value."""
     _check_depth(path)
     if type(path[0]) is _TypedName and not all(map(_is_plain_key, value)):
         return {PAIRS: _encode_list(map(list, value.items()), path)}
@@ -282,6 +294,7 @@ def _reject_django_objects(value: Any, path: Path) -> None:
 
 
 def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
+    """Return the encoder for a value whose exact type has none, or raise InvalidPayload."""
     _reject_django_objects(value, path)
     if isinstance(value, LazyObject):
         # json rejects the proxy, so encode the value in it, which isinstance() has made it load.
@@ -395,6 +408,7 @@ _DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
     SET: lambda items: set(_decode_items(items)),
     FROZENSET: lambda items: frozenset(_decode_items(items)),
     INT_KEYS: lambda items: {_read_key(key): from_json(element) for key, element in items.items()},
-    # The reason, or the result itself: see old_workers.guard_result.
+    # A string is the reason why a result wasn't stored, and decodes to None. A list or a dict is
+    # the result itself, wrapped by old_workers.guard_result.
     UNKEPT: lambda content: from_json(content) if isinstance(content, list | dict) else None,
 }

@@ -38,6 +38,7 @@ def describe_key_order(payload: str, *, has_kwargs: bool) -> str | None:
     objects: list[tuple[str, ...]] = []
     _collect_keys(arguments, objects)
     stored = {keys: _as_in_jsonb(keys) for keys in set(objects)}
+    # Without **kwargs, the handler can't see the order of the outermost object, so skip it.
     visible = objects[1:] if len(arguments) > 1 and not has_kwargs else objects
     if all(stored[keys] == keys for keys in visible):
         return None
@@ -77,6 +78,7 @@ def _as_in_jsonb(keys: Iterable[str]) -> tuple[str, ...]:
 
 
 def _collect_keys(value: Any, objects: list[tuple[str, ...]]) -> None:
+    """Append the keys of each dict that has several to ``objects``, in the order of the text."""
     if type(value) is dict:
         if len(value) > 1:
             objects.append(tuple(value))
@@ -87,6 +89,7 @@ def _collect_keys(value: Any, objects: list[tuple[str, ...]]) -> None:
 
 
 def _describe(keys: Iterable[str], stored: Iterable[str]) -> str:
+    """Return the position of each key in jsonb's order, ``stored``, such as "2,0,1"."""
     positions = {key: str(position) for position, key in enumerate(stored)}
     return ",".join(positions[key] for key in keys)
 
@@ -103,6 +106,7 @@ def _parse(order: str) -> Iterator[list[int]]:
 
 
 def _reordered(value: Any, remaining: Iterator[list[int]]) -> Any:
+    """Copy a value with its dicts reordered. Each takes the next positions from ``remaining``."""
     if type(value) is list:
         return [_reordered(child, remaining) for child in value]
     if type(value) is not dict:

@@ -2,6 +2,10 @@
 
 An encrypted argument is unknown, like a missing one, so neither ``filter()`` nor ``exclude()``
 selects its job. Because that is not what the caller meant, the query also warns or is refused.
+
+*Unknown* is SQL's NULL. To tell which jobs a query is about, this module reads the *conditions*
+that are joined to the lookup by AND, such as one on ``job_name``. A *task* is a task of
+``django.tasks``, whose payload has only the two keys in ``WRAPPER``: ``args`` and ``kwargs``.
 """
 
 from __future__ import annotations
@@ -48,6 +52,7 @@ def reads_arguments(as_postgresql: _Compile) -> _Compile:
 
         if not (names and isinstance(column, Col)):
             return compile_lookup(lookup)
+        # Collect the query's conditions on the other columns of the same row.
         conditions = [
             condition
             for condition in _conditions_on_rows(lookup, compiler.query.where)
@@ -56,6 +61,7 @@ def reads_arguments(as_postgresql: _Compile) -> _Compile:
         if get_settings().encryption_keys:
             for name in names:
                 _check_argument(name, conditions, column, compiler)
+        # If the query names Django tasks, look the arguments up inside args and kwargs.
         if tasks := find_tasks(names, _job_names_in(conditions)):
             return compile_for_tasks(compile_lookup, lookup, column, tasks, compiler)
         return compile_lookup(lookup)
@@ -64,6 +70,7 @@ def reads_arguments(as_postgresql: _Compile) -> _Compile:
 
 
 def _unless_encrypted(sql: str, params: Any, column: tuple[str, Any], names: list[str]) -> Any:
+    """Wrap a condition so that it is NULL for rows in which any of ``names`` is encrypted."""
     payload, payload_params = column
     is_encrypted = f"{payload} @> ANY (%s::jsonb[])"
     marks = (*payload_params, [json.dumps({name: {ENCRYPTED: []}}) for name in names])
@@ -88,6 +95,10 @@ def _compared_arguments(lookup: Any) -> tuple[Any, list[str]]:
 
 
 def _check_argument(name: str, conditions: list[Any], column: Any, compiler: SQLCompiler) -> None:
+    """Warn or raise if the argument ``name`` is encrypted in jobs that the query may be about.
+
+    It is if a declaration or ``ENCRYPT`` says so, or if such jobs were stored encrypted earlier.
+    """
     job_names = _job_names_in(conditions)
     tasks = find_tasks([name], job_names)
     stored_names = [name, *WRAPPER] if tasks else [name]
@@ -144,6 +155,7 @@ def _compares_other_column(condition: Any, payload: Any) -> bool:
 
 
 def _job_names_in(conditions: list[Any]) -> set[str]:
+    """Return the job names that all conditions allow. Empty if none of them names a job."""
     choices = [
         set(condition.rhs) if condition.lookup_name == "in" else {condition.rhs}
         for condition in conditions
@@ -181,6 +193,7 @@ def _has_encrypted_rows(
 
 
 def _report(problem: str) -> None:
+    """Raise OperationError if the settings ask for it, or else warn at the project's own line."""
     if get_settings().refuse_encrypted_filters:
         raise OperationError(problem)
     level = 1

@@ -5,6 +5,10 @@ token. Fernet has no associated data, so a token copied into another job would d
 prevent that, the tenant, job name and argument name are encrypted with the value and verified.
 
 The first key in ``PGJOBS["ENCRYPTION_KEYS"]`` encrypts. All of them can decrypt.
+
+A *token* is Fernet's ciphertext, and its *owner* is the job name inside it. A *hook* is an
+``on_failure`` job. It inherits the payload of the job that failed, so it may read that job's
+tokens.
 """
 
 from __future__ import annotations
@@ -261,6 +265,7 @@ def _is_encrypted(value: Any) -> bool:
 
 
 def _decrypt(value: Any, name: str, job_name: str, tenant_id: int) -> Any:
+    """Decrypt one argument, or raise UndecodablePayload if it belongs to another job."""
     owner, plain = _decrypt_token(value, name, job_name, tenant_id)
     if not _may_read(owner, job_name):
         raise _wrong_owner_error(_describe(name, job_name), name, owner, tenant_id)

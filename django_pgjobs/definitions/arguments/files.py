@@ -7,6 +7,10 @@ have contained, so an encrypted argument stays encrypted.
 A file is written before its job and never modified. No row or database owns it: copying a payload
 copies the reference, and ``pgjobs_sweep`` deletes the files that no job needs. Its name starts
 with the ids of the installation that wrote it, because several may share a storage.
+
+An *installation* is one site's database, as opposed to a copy such as staging. It has two kinds of
+ids, which are both hashes: a *route* for each address at which it is configured, and a *server*
+id, which is the same at any address but changes when the server restarts.
 """
 
 from __future__ import annotations
@@ -158,6 +162,7 @@ def select_foreign(names: set[str]) -> set[str]:
         return set()
     servers = tuple(installation.server for installation in _installations(fresh=True))
     with suppress(StorageUnavailable), _storage("find its files") as storage:
+        # Find the routes that have been used to reach our running server, and drop their files.
         stems = map(_base_name, others | list_files(since=datetime.now(UTC).date() - timedelta(1)))
         routes = {stem[:ROUTE_DIGITS] for stem in stems if stem.startswith(servers, ROUTE_DIGITS)}
         others = {name for name in others if _base_name(name)[:ROUTE_DIGITS] not in routes}
@@ -196,6 +201,7 @@ def _write(value: Any) -> PayloadFile:
 
 
 def _new_stem() -> str:
+    """Return a new file's name without its extension: route id, server id and random digits."""
     # Earlier releases read only names of 32 hexadecimal digits.
     ids = next(
         (installation.routes[0] + installation.server for installation in _installations()), ""
@@ -208,8 +214,9 @@ def _base_name(name: str) -> str:
 
 
 def _installations(*, fresh: bool = False) -> Iterator[Installation]:
+    """Yield the ids of each shard that can be reached. ``fresh`` bypasses their cache."""
     for alias in get_shards():
-        # Without an id, a file is merely kept for too long.
+        # Skipping a shard is safe: a file that isn't recognized as ours is only kept for longer.
         with suppress(psycopg.Error, ImproperlyConfigured):
             yield read_installation(alias, fresh=fresh)
 

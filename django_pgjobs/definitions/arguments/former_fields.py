@@ -7,6 +7,10 @@ The same rule lets an old process read a result with an added field.
 The data alone can't always show what is new: a model leaves out the fields that have their
 defaults or adds extra ones, and a union's data doesn't name its class. Such a result is stored
 with a note that lists the fields of its classes.
+
+A *model* is a pydantic model, and ``kind`` is a class. An object's *data* is the dict of its
+fields that was stored. A *noted* class is one that the note lists; ``noted`` is None without a
+note. An *extra* field is an undeclared one, which a model with ``extra="allow"`` accepts.
 """
 
 from __future__ import annotations
@@ -56,6 +60,8 @@ class FormerFields:
 
         ``lacking`` has the fields of today's class that the data has no value for.
         """
+        # Without a note, any field that the data lacks may be a renamed one. With a note, the
+        # class must already have had both the unknown and the lacking fields.
         if self._noted is None:
             is_removed = not lacking and self._is_evident(kind, data)
         else:
@@ -66,7 +72,11 @@ class FormerFields:
         return is_removed
 
     def find_renamed_extra(self, built: Any) -> Any:
-        """Return the class of a model that has taken a renamed field for an extra one, if any."""
+        """Return the class of a model that has taken a renamed field for an extra one, if any.
+
+        The sign is a model that holds a formerly declared field as an extra one, and also has a
+        new field that the data didn't set.
+        """
         if self._noted is None or not any(map(_allows_extras, self._classes)):
             return None
         for instance, _ in _objects_in(built):

@@ -1,7 +1,12 @@
-"""Find the values that a class generates, such as a random key, where no enqueue stores them.
+"""Find the fields whose values a class would generate, such as a random key, but no job stores.
 
-A schedule would give the same one to all of its runs, and a worker a new one to each attempt.
-``EXACT_TYPES`` refuses both.
+An ordinary enqueue stores such a value, so every attempt sees the same one. That fails in two
+cases. A schedule stores its arguments once, so all of its runs would share the value. And if the
+stored data lacks the field, as after ``upcast``, each attempt would generate a new one.
+``EXACT_TYPES`` refuses both, and without it they are logged.
+
+A *factory* is a field's ``default_factory``, and a *model* is a pydantic model. The *receiver* is
+the handler, or its schema if it has one. ``Typed`` wraps the stored data of an object.
 """
 
 from __future__ import annotations
@@ -68,6 +73,7 @@ def check_attempt(
 
     ``is_converted`` means that the arguments come from a schedule or ``upcast``, not an enqueue.
     """
+    # First find the arguments that may have generated values. Without EXACT_TYPES, only warn.
     suspects = []
     for name, value in arguments.items():
         annotation = annotation_of(receiver, name)
@@ -87,6 +93,7 @@ def check_attempt(
 
 
 def _find_in_schema(schema: Any, arguments: Arguments) -> str | None:
+    """Return the first field that a job's schema generates for these arguments, if any."""
     if not _has_factories(schema):
         return None
     # Binding the arguments reports what is invalid.
@@ -101,6 +108,7 @@ def _find_in_schema(schema: Any, arguments: Arguments) -> str | None:
 
 
 def _find_in_argument(receiver: Receiver, name: str, passed: Any) -> str | None:
+    """Return the first generated field in one of a schedule's arguments, if any."""
     annotation = annotation_of(receiver, name)
     if not get_catalog(annotation).has_objects:
         return None
@@ -113,6 +121,7 @@ def _find_in_argument(receiver: Receiver, name: str, passed: Any) -> str | None:
         if data == passed and not lacks_objects(passed, annotation):
             # The annotation allows plain data, so nothing is built.
             return None
+        # Build the object twice, as two runs would. Whatever differs was generated.
         typed = edited(receiver, name, data)
         first = rebuild(receiver, name, deepcopy(typed))
         if where := find_change(first, rebuild(receiver, name, deepcopy(typed))):
@@ -140,6 +149,7 @@ def _find_defaults(value: Any, passed: Any, seen: set[int]) -> Iterator[str]:
 
 
 def _find_in_object(instance: Any, passed: Arguments, seen: set[int]) -> Iterator[str]:
+    """Like ``_find_defaults``, for one model or dataclass and the dict that it was built from."""
     kind = type(instance)
     state = read_attributes(instance)
     for name, info in input_fields(kind).items():

@@ -1,4 +1,13 @@
-"""Prepare the objects among a job's arguments, by source: code, people, schedules, upcast."""
+"""Prepare the objects among a job's arguments for storage, by where the arguments come from.
+
+They come from code, from a person in a form or a command, from a schedule, or from ``upcast``. An
+*object* is an instance of a pydantic model, a dataclass or an enum. It is stored as its *data*,
+such as a dict of its fields. To *tag* data is to wrap it in ``Typed``, which makes the worker
+build the annotated class from it. Untagged data reaches the handler as it is.
+
+A ``Typed`` may also have *notes*, with what the data lacks to give the same object. *Patches* are
+the notes that hold its other attributes. objects.py describes both.
+"""
 
 from __future__ import annotations
 
@@ -32,6 +41,7 @@ Arguments = Mapping[str, Any]
 
 def encode_call(receiver: Receiver, arguments: Arguments, *, max_bytes: int, setting: str) -> str:
     """Like ``encode_payload``, for arguments that may have objects."""
+    # Most calls have only plain values, so try that first. Enum members need a closer look.
     try:
         payload = encode_payload(arguments, max_bytes=max_bytes, setting=setting)
         if next(members_in(arguments), None) is None:
@@ -43,6 +53,7 @@ def encode_call(receiver: Receiver, arguments: Arguments, *, max_bytes: int, set
     stored = {name: to_storable(receiver, name, value) for name, value in arguments.items()}
     with suppress(PayloadTooLarge):
         return encode_payload(stored, max_bytes=max_bytes, setting=setting)
+    # The payload is too large, so try again without the patches that may be left out.
     reason = "it is too large"
     bare = {name: without_patches(receiver, name, stored[name], reason) for name in stored}
     return encode_payload(bare, max_bytes=max_bytes, setting=setting)
@@ -63,6 +74,8 @@ def from_person(receiver: Receiver, arguments: Arguments, stored: Arguments) -> 
         else:
             # A pydantic schema converts its own input.
             value = entered if is_model(receiver) else _tag_plain_data(receiver, name, entered)
+        # Build the object to validate it. With EXACT_TYPES, a changed argument is returned as that
+        # object, and otherwise as its data.
         is_changed = value != former
         built = (rebuild_input if is_changed else rebuild)(receiver, name, _copy_if_typed(value))
         converted[name] = built if is_changed and get_settings().exact_types else value
@@ -112,6 +125,7 @@ def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> d
     converted = {}
     for name, value in upcasted.items():
         annotation = annotation_of(receiver, name)
+        # The stored object that this argument was made from, if there is one.
         former = typed.get(name) if name in stored else _find_renamed(value, removed)
         is_added = bool(typed) and name not in stored
         if not get_catalog(annotation).has_objects:
@@ -123,6 +137,7 @@ def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> d
                 with suppress(InvalidPayload):
                     converted[name] = to_storable(receiver, name, value)
         elif former or (is_added and classes_in(annotation)):
+            # Data that replaces a stored object, or that upcast has added beside one, is tagged.
             converted[name] = edited(receiver, name, to_data(value), former)
         else:
             converted[name] = _tag_plain_data(receiver, name, value)

@@ -2,6 +2,11 @@
 
 ``exact``, ``in`` and ``contains`` compare with each form in which the value may be stored. One of
 them is always its plain JSON, if it has any, so a filter can also spell out the stored form.
+
+A *form* is one JSON value that may stand for the argument. A UUID, for example, is stored with a
+*tag*, as ``{"$uuid": …}``. An *object* (a pydantic model, a dataclass or an enum member) is stored
+as ``{"$typed": data}``, or as ``{"$typed": {"$noted": [data, notes]}}`` if it needs extra *notes*.
+``keys`` are the parts of a lookup after ``payload``, starting with the argument's name.
 """
 
 from __future__ import annotations
@@ -108,6 +113,8 @@ class PayloadExact(JSONExact):
         if keys or not _is_arguments(self.rhs):
             return self.as_sql(compiler, connection)
         sql, params = column
+        # Nothing may remain after removing the given arguments and the entry that we add for older
+        # workers.
         others = f"CASE jsonb_typeof({sql}) WHEN 'object' THEN {sql} - %s::text[] END = '{{}}'"
         has_no_others = others, (*params, *params, [*self.rhs, GUARD_NAME])
         equal = [_equals(column, [name], [value]) for name, value in self.rhs.items()]
@@ -151,19 +158,22 @@ def _split(expression: Any, compiler: SQLCompiler) -> tuple[Sql, list[str]]:
 
 
 def _equals(column: Sql, keys: Sequence[str], values: Sequence[Any]) -> Sql:
+    """Return the condition that the value at ``keys`` equals one of ``values``, in any form."""
     forms = [form for value in values for form in _stored_forms(value, keys[0])]
     if len(keys) > 1:
         return _compare(_find(column, _paths(keys)), "=", forms)
     typed = [{TYPED: form} for form in forms]
     matches = _compare(_find(column, [keys]), "=", forms + typed)
     if all(to_data(value) == value for value in values):
-        # Only objects have notes. An index on the argument can't serve a search of those.
+        # Only objects have notes, and none of the values is an object. So skip the search below,
+        # which an index on the argument couldn't serve.
         return matches
     noted = _compare(_find(column, [[*keys, *_TO_DATA[-1]]]), "=", forms)
     return _join("OR", [matches, _or_false(noted)])
 
 
 def _has_argument(column: Sql, name: str, value: Any) -> Sql:
+    """Return the condition that the argument ``name`` contains ``value``, in any form."""
     forms = [
         {name: stored}
         for form in _stored_forms(value, name)
@@ -174,14 +184,17 @@ def _has_argument(column: Sql, name: str, value: Any) -> Sql:
 
 
 def _part_contains(column: Sql, keys: Sequence[str], value: Any) -> Sql:
+    """Return the condition that the value at ``keys`` contains ``value``, in any form."""
     forms = _stored_forms(value, keys[0])
     if isinstance(value, COLLECTIONS):
         members = _stored_forms(list(value), keys[0])
     else:
         # PostgreSQL finds a single number or string in an array. A UUID must be found there too.
         members = [] if isinstance(value, Mapping) else [[form] for form in forms]
+    # The stored collection may be a list, or a tagged tuple or set.
     forms += members + [{tag: items} for tag in ARRAY_TAGS for items in members]
     conditions = [_compare(_find(column, _paths(keys)), "@>", forms)]
+    # Also look inside an object's data. With more keys, _paths() already covers that.
     if len(keys) == 1:
         typed = [_find(column, [[*keys, *path]]) for path in _TO_DATA[1:]]
         conditions += [_or_false(_compare(data, "@>", forms)) for data in typed]
@@ -243,6 +256,7 @@ def _equal_values(value: Any) -> Iterator[Any]:
 def _paths(keys: Sequence[str]) -> list[list[str]]:
     """Return where the keys may lead in a stored payload. The first path takes them literally."""
     name, *inner = keys
+    # A numeric key may also index a tuple or a dict with integer keys, which each have a tag.
     steps = [
         [(key,), (TUPLE, key), (INT_KEYS, key)] if re.fullmatch("-?[0-9]+", key) else [(key,)]
         for key in inner
@@ -261,12 +275,14 @@ def _find(column: Sql, paths: Sequence[Sequence[str]]) -> Sql:
 
 
 def _compare(left: Sql, operator: str, forms: Iterable[Any]) -> Sql:
+    """Return the condition that ``left`` matches any of ``forms`` under ``operator``."""
     sql, params = left
     texts = list(dict.fromkeys(map(json.dumps, forms)))
     return f"{sql} {operator} ANY (%s::jsonb[])", (*params, texts)
 
 
 def _or_false(condition: Sql) -> Sql:
+    """Make a condition false where it would be NULL."""
     sql, params = condition
     return f"({sql}) IS TRUE", params
 

@@ -1,17 +1,23 @@
 """Store pydantic models, dataclasses and enum members as data, and rebuild them by annotation.
 
-A handler gets the object that the caller passed. To ensure that, the enqueue builds a copy from
-the data and compares their state. If the data isn't enough, it is stored with *notes*:
+Such an *object* is stored as its *data*: a dict of the fields that it is constructed from, or a
+member's value. The data is *tagged*, which means wrapped in ``Typed``, so that the worker knows to
+build the annotated class. A *plain* value needs none of this. A ``Catalog`` lists the classes that
+a parameter's annotation leads to.
 
-- ``@lenient``: it takes the LenientBuilder.
-- ``@patches``: the attributes to set afterward. See ``patches``.
-- ``@snapshot``: the whole value, if it can't be built at all. See ``snapshots``.
-- ``@fingerprint``: an addition to its keys, if an unequal object may have the same data.
-- ``@fields``: the fields that a result's classes had. See ``former_fields``.
+A handler gets the object that the caller passed. To ensure that, the enqueue builds a copy from
+the data and compares their attributes. If the data isn't enough, it is stored with *notes*:
+
+- ``@lenient``: the object must be built by LenientBuilder, because Builder can't.
+- ``@patches``: the attributes to set after building it. See patches.py.
+- ``@snapshot``: the whole value, attribute by attribute, if patches don't help. See snapshots.py.
+- ``@fingerprint``: a hash that is added to the job's unique, group and limit keys, if an unequal
+  object may have the same data. It is unrelated to an error's fingerprint.
+- ``@fields``: the fields that a result's classes had. See former_fields.py.
 
 Without ``EXACT_TYPES``, an argument whose data gives an equal object gets its other attributes
-from its constructor in the worker. A generated key looks just like a temporary path or a session's
-token, which must not travel, so the project has to choose.
+from its constructor in the worker. We can't tell a generated key, which should be stored, from a
+temporary path or a session's token, which must not be. So the project chooses with that setting.
 """
 
 from __future__ import annotations
@@ -61,7 +67,7 @@ _SNAPSHOT: Final = "@snapshot"
 _FIELDS: Final = "@fields"
 #: The data comes from a person or from ``upcast``, so its scalars may still be text.
 _ENTERED: Final = "@entered"
-#: The data was edited, and the former notes don't apply to it.
+#: The data was edited, and the notes that completed it no longer apply. Building it raises.
 _LOST: Final = "@lost"
 
 
@@ -90,6 +96,10 @@ def to_storable(
 
 
 def _stays_plain(function: Callable[..., Any], name: str, value: Any, catalog: Catalog) -> bool:
+    """Return whether a value with enum members is stored with only their plain values.
+
+    It is if the annotation doesn't name their class, or ``EXACT_TYPES`` is off.
+    """
     if not is_plain(value):
         return False
     if not any(qualified_name(type(member)) in catalog.classes for member in members_in(value)):
@@ -102,7 +112,13 @@ def _stays_plain(function: Callable[..., Any], name: str, value: Any, catalog: C
 def _to_typed(
     function: Callable[..., Any], name: str, value: Any, catalog: Catalog, *, is_result: bool
 ) -> Typed:
+    """Return an object's data, with the smallest notes that make it arrive unchanged.
+
+    If no notes achieve that, raise InvalidPayload. But without ``EXACT_TYPES``, only warn if the
+    data gives an object that is equal by ``==``.
+    """
     annotation = annotation_of(function, name)
+    # Build a copy from the data alone, as a worker would, and see how it differs.
     stored = _encode_data(name, value, is_result=is_result)
     built, notes = _build_copy(name, value, stored, annotation)
     arrives_equal = is_equal(built, value)
@@ -111,8 +127,10 @@ def _to_typed(
         notes[FINGERPRINT] = fingerprint(value)
     data = from_json(stored).data
     closest = None
+    # "where" is the path of an attribute that differs, or None if the copy is exact.
     where = _locate_change(value, built)
     reason = "Keep data in fields of the annotated types, and the rest in cached properties."
+    # Try each set of additional notes, until a copy that is built with them is exact.
     only_inputs = is_tolerated and not is_result
     ways = _ways_to_store(value, built, catalog, keeps_equal=is_tolerated, only_inputs=only_inputs)
     try:
@@ -123,11 +141,13 @@ def _to_typed(
                 where = _locate_change(value, copy)
             if where is None:
                 return typed
+            # An equal copy is good enough, so keep these notes instead of trying larger ones.
             if is_tolerated:
                 closest = typed
                 break
     except (TypeError, ValueError, AttributeError, InvalidPayload) as error:
         reason = f"The cause is that {_describe(error, catalog)}"
+    # No notes gave an exact copy.
     problem = f"would not arrive equal in type and state: {name}{where or ''} changes. {reason}"
     if not is_tolerated:
         raise _invalid(name, problem)
@@ -144,6 +164,7 @@ def _encode_data(name: str, value: Any, *, is_result: bool) -> Any:
 
 
 def _locate_change(sent: Any, arrived: Any) -> str | None:
+    """Return the path of a difference, "" if it has no name, or None if there is none."""
     try:
         return find_change(sent, arrived)
     except RecursionError:
@@ -152,7 +173,10 @@ def _locate_change(sent: Any, arrived: Any) -> str | None:
 
 
 def _build_copy(name: str, value: Any, stored: Any, annotation: Any) -> tuple[Any, dict[str, Any]]:
-    """Return what a worker would build from the data alone, and the notes that it would need."""
+    """Return what a worker would build from the data alone, and the notes that it would need.
+
+    The copy is ABSENT if neither builder can make one, so that a snapshot is tried next.
+    """
     # Validators may raise anything, and may change the data that they are given.
     with suppress(Exception):
         return Builder().build(from_json(stored).data, annotation), {}
@@ -222,10 +246,13 @@ def edited(function: Callable[..., Any], name: str, data: Any, former: Any = Non
     new_notes: dict[str, Any] = {_LENIENT: True} if _LENIENT in notes else {}
     if get_settings().exact_types:
         new_notes[_ENTERED] = True
+    # Keep the patches that still apply. None means that one of them no longer finds its object.
     patches = carry_patches(notes[_PATCHES], former.data, data) if _PATCHES in notes else []
     if patches:
         new_notes[_PATCHES] = patches
     elif patches is None or notes.keys() & {_SNAPSHOT, _LOST}:
+        # Attributes are lost. Refuse to build the object if they affect its equality, or if
+        # EXACT_TYPES is on.
         if FINGERPRINT in notes or get_settings().exact_types:
             new_notes[_LOST] = True
         else:
@@ -264,6 +291,7 @@ def _rebuild_or_explain(
     *,
     is_result: bool = False,
 ) -> Any:
+    """Rebuild a tagged value, or raise InvalidPayload with the message from ``explain``."""
     if not isinstance(value, Typed):
         return value
     problem = "the parameter is missing, or its class is not imported at run time."
@@ -277,6 +305,7 @@ def _rebuild_or_explain(
 
 
 def _rebuild(typed: Typed, annotation: Any, *, is_result: bool = False) -> Any:
+    """Restore an object from its snapshot, or build it from its data and apply its patches."""
     notes = typed.notes
     former = FormerFields(notes.get(_FIELDS), annotation) if is_result else None
     if not notes or not (catalog := get_catalog(annotation)).has_objects:

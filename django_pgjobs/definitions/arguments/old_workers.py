@@ -5,6 +5,9 @@ lack. So such values are stored with a *guard*, which looks like a value that is
 key that nobody has. Its key id, which they log, says what to do.
 
 A result can't wait for a newer reader, so its guard makes it look like one that wasn't stored.
+
+A *tag* is the key that marks a type in stored JSON, as in ``{"$tuple": [1, 2]}``. Pydantic models,
+dataclasses and enum members have the tag ``$typed``, and get guards that name later releases.
 """
 
 from __future__ import annotations

@@ -1,10 +1,16 @@
-"""Record the state that an object's data lacks, and put it back after the object is built.
+"""Record the attributes that an object's data lacks, and put them back after it is built.
+
+A pydantic model or a dataclass is stored as its *data*, the fields that it is constructed from.
+The enqueue compares the caller's object (``sent``) with a copy made from that data (``built``),
+and stores the differences as *patches*. A value in a patch is a *snapshot*, a copy as plain data
+(see snapshots.py). ``Misfit`` means that a value can't be stored or restored.
 
 A patch belongs to one model or dataclass in an argument, and has these entries:
 
-- ``@at``: the keys and indexes that lead to the object.
-- ``@own``: snapshots of the attributes that came out differently, such as a generated key.
-- ``@derived``: those that came out the same, but may not on another day or in another process.
+- ``@at``: the path to the object. Here, a *step* is one key or index of a path.
+- ``@own``: the attributes that differ in the copy, such as a generated key.
+- ``@derived``: the attributes that the constructor reproduced, but may compute differently on
+  another day or in another process.
 - ``@unset``: the fields that a model's caller didn't set, although they are in its data.
 """
 
@@ -51,8 +57,9 @@ Patch = dict[str, Any]
 class Comparison:
     """Collects the patches that turn a built copy into the value that was sent.
 
-    With ``keeps_equal``, a plain value that became an equal one, such as a choice, stays so.
-    With ``only_inputs``, the attributes that aren't in the data are left to the constructor.
+    With ``keeps_equal``, a plain value needs no patch if the copy has an equal one of another
+    type, as when a string became a member of ``TextChoices``. With ``only_inputs``, the attributes
+    that aren't in the data get no patches, and are left to the constructor.
     """
 
     def __init__(self, snapshots: Snapshots, *, keeps_equal: bool, only_inputs: bool) -> None:
@@ -77,33 +84,40 @@ class Comparison:
         return len(sent) == len(built) and self._compare_items(sent, built, path)
 
     def _is_same(self, sent: Any, built: Any) -> bool:
+        """Return whether the copy of a value that can't be patched is good enough as it is."""
         is_kept = self._keeps_equal and is_plain(sent) and is_equal(sent, built)
         if is_kept and next(members_in(sent), None) is None:
             return True
         return find_change(sent, built) is None
 
     def _compare_items(self, sent: Any, built: Any, path: list[Any]) -> bool:
+        """Like ``compare``, for two dicts, lists or tuples of the same length."""
         if type(sent) is dict and not all(map(self._is_same, sent, built)):
             return False
         count = len(self.patches)
         copies = _parts_by_step(built)
         for step, part in _parts_by_step(sent).items():
             if not self.compare(part, copies.get(step, ABSENT), [*path, step]):
+                # The whole collection will be replaced, so drop the patches of its items.
                 del self.patches[count:]
                 return False
         return True
 
     def _compare_objects(self, sent: Any, built: Any, path: list[Any]) -> None:
+        """Add the patch for a model or a dataclass, and those of the objects inside it."""
         self._visited.add(id(sent))
         patch: Patch = {_OWN: {}, _DERIVED: {}, _REPLACED: []}
         inputs = constructor_inputs(sent)
         copies = read_attributes(built)
+        # First the fields that are in the data. Store the whole value of any that can't be
+        # patched.
         for name, value in inputs.items():
             step = stored_name(type(sent), name)
             if not self.compare(value, copies.get(name, ABSENT), [*path, step]):
                 with suppress(Misfit, RecursionError):
                     patch[_OWN][name] = self._snapshots.take(value)
                     patch[_REPLACED].append(step)
+        # Then the other attributes, such as private ones.
         for name, value in read_attributes(sent).items():
             if name not in inputs and not self._only_inputs:
                 # What can't be stored is left to the constructor. The caller checks the result.
@@ -116,6 +130,7 @@ class Comparison:
 
     def _add_attribute(self, patch: Patch, kind: Any, name: str, value: Any, copy: Any) -> None:
         """Add an attribute that isn't in the data."""
+        # Skip a reference to an object of the same argument, such as a link to its parent.
         if id(value) in self._visited:
             return
         is_derived = find_change(value, copy) is None
@@ -132,7 +147,8 @@ class Comparison:
         is_field = name in field_names(kind)
         if not self._settings.exact_types and (is_model(kind) or not is_field):
             return False
-        # Anything else may be shared with the rest of the process, like a client or a registry.
+        # Store only scalars and plain fields. Any other value may be shared with the rest of the
+        # process, like a client or a registry, and must not be replaced by a copy.
         return isinstance(value, (*SCALARS, Enum)) or (is_field and is_plain(value))
 
 
@@ -191,6 +207,7 @@ def apply_patches(
 def _restore_derived(
     instance: Any, state: dict[str, Any], patch: Patch, snapshots: Snapshots
 ) -> None:
+    """Set each ``@derived`` attribute that the constructor has now computed differently."""
     for name, snapshot in patch.get(_DERIVED, {}).items():
         # The class may have lost the attribute, or its enum the member.
         with suppress(Misfit, ValueError):
@@ -205,6 +222,7 @@ def adds_attributes(patch: Patch) -> bool:
 
 
 def without_derived(patches: list[Patch]) -> list[Patch]:
+    """Return the patches without their ``@derived`` entries, and drop those that become empty."""
     kept = ({key: patch[key] for key in patch if key != _DERIVED} for patch in patches)
     return [patch for patch in kept if patch.keys() != {_AT}]
 
@@ -225,6 +243,8 @@ def carry_patches(patches: list[Patch], old: Any, new: Any) -> list[Patch] | Non
         list_paths = [
             path[: index + 1] for index, step in enumerate(path) if isinstance(step, int)
         ]
+        # Drop the patch if its object is gone or may be another one. If the patch has own
+        # attributes, which nothing can restore, give up instead.
         is_found = isinstance(old_data, dict) and isinstance(new_data, dict)
         if not (
             is_found
@@ -238,7 +258,8 @@ def carry_patches(patches: list[Patch], old: Any, new: Any) -> list[Patch] | Non
             carried.append(patch)
         elif _OWN in patch:
             for key in patch.get(_REPLACED, ()):
-                # Data alone didn't give this field's value, so it may not give the new one.
+                # Give up if the edit changed a field that the patch replaces. Its data didn't give
+                # the right value before, so the new data may not either.
                 if old_data.get(key) != new_data.get(key, ABSENT):
                     return None
             carried.append({_AT: path, _OWN: patch[_OWN]})

@@ -1,4 +1,8 @@
-"""The ``encrypt`` and ``redact`` options: which of a job's arguments are encrypted or hidden."""
+"""The ``encrypt`` and ``redact`` options: which of a job's arguments are encrypted or hidden.
+
+Here, a job's *keys* are the values derived from its arguments for uniqueness, groups, limits and
+circuit breakers. They are not encryption keys.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,12 @@
-"""Copy a value attribute by attribute, for what its class can't construct from data.
+"""Store a value attribute by attribute, when its constructor can't rebuild it from its fields.
 
-Unlike a pickle, a snapshot imports nothing: it can name only the classes of a catalog. Restoring
-a model or a dataclass runs neither its constructor nor its validators.
+The result is a *snapshot*: plain data, in which an object is a dict with the key ``@class``.
+Unlike a pickle, it imports nothing: it can name only the classes that the handler's type
+annotations lead to, which a ``Catalog`` lists. Restoring a pydantic model or a dataclass runs
+neither its constructor nor its validators.
+
+In this module, *model* always means a pydantic model, and ``kind`` is a class. ``Misfit`` is the
+error for a value that can't be stored, or a snapshot that no longer fits its class.
 """
 
 from __future__ import annotations
@@ -30,11 +35,15 @@ from .builders import Misfit, unknown_field
 from .catalogs import SCALARS, Catalog, get_type_adapter, qualified_name
 from .codec import to_json
 
-# No field has such a name, so a search by field can't match these keys.
+#: The keys of an object's snapshot. No field has such a name, so a search by field can't match
+#: them. _CONTENT has the declared fields, or the value of an object that has no fields.
 _CLASS: Final = "@class"
 _CONTENT: Final = "@content"
+#: The attributes that are not fields, such as private ones.
 _OTHERS: Final = "@others"
+#: A pydantic model's undeclared fields (``model_extra``).
 _EXTRA: Final = "@extra"
+#: The names of the fields that were set explicitly (``model_fields_set``).
 _GIVEN: Final = "@given"
 
 _BUILT_IN: Final[dict[str, Any]] = {
@@ -46,9 +55,11 @@ _BUILT_IN: Final[dict[str, Any]] = {
 
 
 class Snapshots:
-    """Takes and restores the snapshots of one argument, of at most ``budget`` values in all.
+    """Takes and restores the snapshots of one argument or result.
 
-    The snapshot of a result may have fields that were removed since. See ``former_fields``.
+    ``budget`` limits how many nested values ``take`` may copy in all. The default of 0 suits only
+    ``restore``. With ``is_result``, a snapshot may have fields that its class has lost since, and
+    ``_without_removed`` drops them.
     """
 
     def __init__(self, catalog: Catalog, budget: int = 0, *, is_result: bool = False) -> None:
@@ -57,7 +68,10 @@ class Snapshots:
         self._budget = budget
 
     def take(self, value: Any, shared: Container[int] = ()) -> Any:
-        """Return a value as plain data. ``shared`` has the ids of objects that mustn't be copied.
+        """Return a value as plain data.
+
+        ``shared`` has the ids of objects that are stored elsewhere in the argument, such as the
+        one that contains this value. A copy would be a second object, so meeting one is an error.
 
         Raises:
             Misfit: the value can't be copied.
@@ -82,6 +96,7 @@ class Snapshots:
         return {_CLASS: qualified_name(kind)} | self._take_state(value, shared)
 
     def _take_state(self, instance: Any, shared: Container[int]) -> dict[str, Any]:
+        """Return the entries of the snapshot of an enum member, a model or a dataclass."""
         if isinstance(instance, Enum):
             return {_CONTENT: to_data(instance)}
         state = read_attributes(instance)
@@ -96,6 +111,11 @@ class Snapshots:
         return {key: self.take(part, shared) for key, part in parts.items() if part}
 
     def _take_scalar(self, value: Any) -> Any:
+        """Return the snapshot of a value that has no fields, such as a number or a URL.
+
+        If an annotation names its class or a base class, and pydantic can read that class, record
+        the class so that pydantic can restore the value.
+        """
         if type(value) is bytes:
             return {_CLASS: "bytes", _CONTENT: value.hex()}
         for base in type(value).__mro__[:-1]:
@@ -127,6 +147,7 @@ class Snapshots:
         return get_type_adapter(kind).validate_python(parts[_CONTENT])
 
     def _find_class(self, name: str) -> Any:
+        """Return the catalog's class with this ``module:name``, or raise Misfit."""
         if (kind := _BUILT_IN.get(name, self._classes.get(name))) is not None:
             return kind
         # It may have moved to another module.
@@ -142,7 +163,10 @@ def _without_module(name: str) -> str:
 
 
 def _without_removed(kind: Any, snapshot: dict[str, Any]) -> dict[str, Any]:
-    """Drop the fields that a class has lost, unless it has also gained one."""
+    """Drop the fields that a class has lost, unless it has also gained one.
+
+    A lost and a new field may be one that was renamed, so dropping it would lose data.
+    """
     content = snapshot.get(_CONTENT, {})
     names = field_names(kind)
     if not content.keys() > set(names):
@@ -153,11 +177,13 @@ def _without_removed(kind: Any, snapshot: dict[str, Any]) -> dict[str, Any]:
 
 
 def _restore_object(kind: Any, parts: dict[str, Any]) -> Any:
+    """Create a model or a dataclass without its constructor, and set its attributes."""
     content = parts.get(_CONTENT, {})
     names = field_names(kind)
     if content.keys() - names:
         raise unknown_field(kind)
     instance = object.__new__(kind)
+    # Set the internal attributes that pydantic's constructor would have set.
     if is_model(kind):
         object.__setattr__(instance, "__pydantic_fields_set__", set(parts.get(_GIVEN, ())))
     if is_model(kind) and not is_root_model(kind):
@@ -189,7 +215,11 @@ def _field_default(kind: Any, name: str) -> Any:
 
 
 def fingerprint(value: Any) -> str:
-    """Return a hash of what ``==`` compares, to tell apart objects that have the same data."""
+    """Return a hash of what ``==`` compares, to tell apart objects that have the same data.
+
+    It becomes part of a job's unique, group and limit keys, and has nothing to do with the
+    fingerprint of an error.
+    """
     kind = type(value)
     parts: list[Any] = []
     if has_fields(kind):

@@ -1,6 +1,10 @@
 """Let a filter on ``payload`` read the arguments of the Django tasks that its query names.
 
 Other queries keep their SQL, so an index on an argument still serves them.
+
+A Django task stores its arguments under ``args`` and ``kwargs``, so ``payload__order_id=7`` would
+find nothing. For the rows of such tasks, the lookup is therefore applied to an SQL expression that
+arranges the arguments by parameter name.
 """
 
 from __future__ import annotations
@@ -20,7 +24,9 @@ from .encryption import MARK
 from .files import FILE_MARK
 from .task_arguments import ARGS, KWARGS, WRAPPER
 
-# In these templates, {0} is the payload column.
+#: In these SQL templates, {0} is the payload column. _ARGS and _KWARGS read its two parts.
+#: _IS_READABLE is false if either is encrypted or in a file. _BY_NAME pairs the positional
+#: arguments with the names of the parameters, and adds the keyword arguments.
 _ARGS: Final = f"coalesce({{0}} -> '{ARGS}' -> '{TUPLE}', {{0}} -> '{ARGS}', '[]')"
 _KWARGS: Final = f"coalesce(nullif({{0}} -> '{KWARGS}', 'null'), jsonb_build_object())"
 _IS_READABLE: Final = f"jsonb_typeof({_ARGS}) = 'array' AND NOT {_KWARGS} @> ANY (%s::jsonb[])"
@@ -78,6 +84,7 @@ def compile_for_tasks(
     cases = []
     params: list[Any] = []
     is_readable = _IS_READABLE.format(payload)
+    # Add one WHEN for all tasks that have the same parameters. Other jobs get the usual lookup.
     for parameters in dict.fromkeys(tasks.values()):
         named = lookup.replace_expressions({column: _ByName(column, parameters)})
         sql, own_params = compile_lookup(named)

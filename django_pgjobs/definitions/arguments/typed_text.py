@@ -2,6 +2,9 @@
 
 ``88412`` is a number for ``order_id: int`` and a string for ``code: str``. Without an annotation,
 the type of the current value or the default is used. Without these, valid JSON is read as JSON.
+
+``options`` are the types that a value may have: the members of a union, or a single type.
+``Typed`` wraps the stored data of a pydantic model, a dataclass or an enum member.
 """
 
 from __future__ import annotations
@@ -34,6 +37,7 @@ from .signatures import annotation_of, read_signature
 
 _LISTS: Final = (list, Sequence, Collection, Iterable)
 _NULLS: Final = ("null", "None")
+#: An id as a page may show it, such as "#88412" or "88,412".
 _DISPLAYED_ID: Final = re.compile("#[0-9]{1,19}|#?-?[0-9]{1,3}(?:[, ][0-9]{3}){1,6}")
 
 
@@ -43,6 +47,7 @@ def read_json(text: str) -> Any:
 
 
 def _keep_digits(text: str) -> float:
+    """Parse a JSON float and keep its text, so that it can still become an exact Decimal."""
     number = EnteredFloat(text)
     number.text = text
     # Beyond the range of floats, the exponent may be too large to calculate with.
@@ -74,6 +79,7 @@ def read_argument(function: Callable[..., Any], name: str, text: str, current: A
     options = _argument_types(function, name, current)
     if not options or text.startswith(f'{{"{TYPED}"'):
         return _guess(text)
+    # Try the type of the current value first.
     if type(current) in options and len(options) > 1:
         options.sort(key=lambda option: option is not type(current))
     if str in options and type(current) is not str:
@@ -117,6 +123,7 @@ def read_alternatives(function: Callable[..., Any], name: str, text: str) -> lis
 
 
 def _argument_types(function: Callable[..., Any], name: str, current: Any = None) -> list[Any]:
+    """Return an argument's types: from its annotation, or else its current value or default."""
     if options := _readable_types(annotation_of(function, name)):
         return options
     parameter = read_signature(function).parameters.get(name)
@@ -157,6 +164,7 @@ def read_value(value: Any, annotation: Any) -> Any:
 
 
 def _read(value: Any, options: list[Any]) -> Any:
+    """Convert a value to the first of ``options`` that accepts it, or raise the first error."""
     if isinstance(value, EnteredFloat) and float in options:
         return float(value)
     if type(value) in options and (type(value) is not datetime or value.tzinfo):
@@ -174,6 +182,7 @@ def _read(value: Any, options: list[Any]) -> Any:
 
 
 def _read_as(value: Any, annotation: Any) -> Any:
+    """Convert a value to a single type: a scalar, a choice, a list or a dict."""
     kind = get_origin(annotation) or annotation
     members = get_args(annotation)
     if isinstance(value, EnteredFloat) and kind in (Decimal, int):
@@ -203,12 +212,15 @@ def _split(text: str, member: Any) -> Any:
 
 
 def _choose(value: Any, choices: tuple[Any, ...]) -> Any:
+    """Return the plain value of the literal or enum member that has this value or name."""
     values = [choice.value if isinstance(choice, Enum) else choice for choice in choices]
     text = str(float(value) if isinstance(value, EnteredFloat) else value).strip()
+    # Prefer an exact match to one that ignores case.
     for fold in (str, str.casefold):
         for choice, plain in zip(choices, values, strict=True):
             if fold(text) in {fold(str(plain)), fold(getattr(choice, "name", str(plain)))}:
                 return plain
+    # Also accept "Color.RED". A choice's label is refused, with its value as a hint.
     for choice in choices:
         if isinstance(choice, Enum) and text == f"{type(choice).__name__}.{choice.name}":
             return choice.value
@@ -228,6 +240,7 @@ def _decode(text: str) -> Any:
 
 
 def _guess(text: str) -> Any:
+    """Read text of an unknown type as JSON, or else keep it as a string."""
     try:
         return _decode(text)
     except ParseError:
