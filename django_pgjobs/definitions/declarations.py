@@ -31,12 +31,17 @@ def list_declarations(definitions: Iterable[JobDefinition]) -> list[Declaration]
 
 
 def _build_declaration(definition: JobDefinition, name: str) -> Declaration:
+    """Return the row for one job name.
+
+    Without ``SQL_DECLARED_OPTIONS``, it only says whether the job must start at most once.
+    """
     settings = get_settings()
     attempts = _max_attempts(definition)
     if not settings.sql_declared_options:
         return Declaration(job_name=name, max_attempts=1 if attempts == 1 else None)
-    # With a key, the waiting job of a debounced definition would swallow the newer arguments.
-    # SQL doesn't know the names of a Django task's arguments, so all its jobs would get one key.
+    # Store no unique key for two kinds of jobs. With a key, the waiting job of a debounced
+    # definition would swallow the newer arguments. And SQL doesn't know the names of a Django
+    # task's arguments, so all its jobs would get one key.
     has_no_key = definition.debounce or isinstance(definition, DjangoTaskDefinition)
     unique_by = None if has_no_key else definition.unique_by
     defaults = definition.encoded_arguments("{}")
@@ -81,9 +86,11 @@ def apply_declaration(
 
 
 def settle_attempts(job: ClaimedJob, definition: JobDefinition | None) -> None:
-    """Let a claimed job start only once if it is declared so, and nobody asked for more.
+    """Limit a claimed job to one attempt if it is declared so, and nobody asked for more.
 
-    Its row changes when the start is recorded, before the handler is called.
+    This applies only if its ``max_attempts`` is marked as *provisional*, as when it was enqueued
+    without its code. Only ``job`` changes here. Its row changes when the start is recorded, before
+    the handler is called.
     """
     is_provisional = read_entry(job.meta, PROVISIONAL_ATTEMPTS) is not None
     if is_provisional and definition is not None and _max_attempts(definition) == 1:

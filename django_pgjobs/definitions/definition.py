@@ -143,12 +143,15 @@ class JobDefinition:
     lifecycle: ClassVar[Lifecycle] = Lifecycle()
 
     def __post_init__(self) -> None:
+        # The dataclass is frozen, so each attribute is set through object.__setattr__(). First
+        # check the handler and read its signature.
         make_plain(self)
         object.__setattr__(self, "former_names", _plain_names(self.former_names))
         check_function(self.name, self.function)
         object.__setattr__(self, "receiver", self.schema or self.function)
         signature, context_parameter = _enqueue_signature(self)
         check_signature(self.name, signature)
+        # Normalize the options. timeout=False means no timeout, not even the default one.
         is_unlimited = self.timeout is None and self.progress_timeout is None
         object.__setattr__(self, "_takes_default_timeout", is_unlimited)
         if cast(object, self.timeout) is False:
@@ -171,12 +174,14 @@ class JobDefinition:
         object.__setattr__(self, "has_implied_key", is_implied)
         if self.unique_by is not None or is_implied:
             object.__setattr__(self, "unique_by", unique_names(self.unique_by, signature))
+        # Validate the normalized options.
         _reject(self, option_problems(self))
         object.__setattr__(self, "signature", signature)
         _reject(self, redact_problems(self, signature))
         _reject(self, tenant_by_problems(self))
         _reject(self, encrypt_problems(self, signature))
         _reject(self, hook_argument_problems(self))
+        # Precompute what each enqueue and each attempt needs.
         object.__setattr__(self, "_defaults", self._key_defaults())
         object.__setattr__(self, "_keywords", keyword_parameters(signature))
         object.__setattr__(self, "_positionals", positional_parameters(signature))
@@ -291,6 +296,7 @@ class JobDefinition:
         return named_key(self.encoded_arguments(payload), self.unique_by)
 
     def _key_defaults(self) -> dict[str, Any]:
+        """Return the encoded default of each argument that a key or a limit's cost depends on."""
         names = [*self.group_by, *(self.unique_by or ())]
         names += [name for limit in self.limits for name in limit.arguments]
         if self.breaker:
@@ -359,12 +365,14 @@ class JobDefinition:
         """
         unchanged = {name for name, value in arguments.items() if stored.get(name, ...) == value}
         arguments = self.rebuilt(arguments)
+        # Apply the schema, and find the unedited arguments that it changes.
         valid = self.bind((), arguments)
         kept = {
             name: value
             for name, value in arguments.items()
             if name in unchanged and valid.get(name, value) != value
         }
+        # Apply the schema again, and keep the stored value only if it changes a second time.
         if kept:
             with suppress(InvalidPayload):
                 twice = self.bind((), valid)
@@ -380,6 +388,7 @@ class JobDefinition:
         return None
 
     def _bound(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+        """Return a call's arguments by name, or raise InvalidPayload if they don't match."""
         # Fast path: binding is slow, and unnecessary if all arguments are passed in the same way.
         if self._positionals is not None and not kwargs and len(args) == len(self._positionals):
             return dict(zip(self._positionals, args, strict=True))
@@ -414,6 +423,7 @@ class JobDefinition:
         return InvalidPayload(f"Invalid arguments for {self.name}{signature}: {problem}")
 
     def _rebound(self, arguments: dict[str, Any]) -> dict[str, Any]:
+        """Check the fields that the schema has returned against the handler's signature."""
         try:
             return flatten(self.signature.bind(**arguments))
         except TypeError as error:

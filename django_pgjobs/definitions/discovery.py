@@ -1,9 +1,10 @@
 """Autodiscovery: import the modules that declare jobs, so that all processes know the same ones.
 
 ``jobs`` modules and ``PGJOBS["JOB_MODULES"]`` are imported at the end of startup, and an error in
-them stops the process. The URLconf and ``tasks`` modules were not written for us. They may need
-``apps.ready``, and a failed import can't always be repeated, so they are imported only after
-startup, when the registry is first asked for a job that it lacks, or for all of them.
+them stops the process. The URLconf and ``tasks`` modules belong to the project or to other
+libraries, and may not expect an early import. They may need ``apps.ready``, and a failed import
+can't always be repeated, so they are imported only after startup, when the registry is first asked
+for a job that it lacks, or for all of them.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ _postponed: Final[list[Iterable[str]]] = []
 
 
 def import_job_modules_last(config: AppConfig, job_modules: Iterable[str]) -> None:
-    """From the ``ready()`` of ``config``, import the job modules after that of every other app.
+    """Import the job modules after every app's ``ready()``. Call this from ``config.ready()``.
 
     A later app may still change what they import: modeltranslation adds fields to the models,
     which a ModelForm would miss. Django has no signal for the end of startup.

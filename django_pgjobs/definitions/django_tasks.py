@@ -110,6 +110,7 @@ class DjangoTaskDefinition(JobDefinition):
             return super().bind(args, kwargs)
         named = {name: self._as_json(name, value) for name, value in kwargs.items()}
         parameters = self.call_signature.parameters.values()
+        # Store the arguments as keywords, except those of positional-only parameters.
         only_positional = (
             parameter.name
             for parameter in parameters

@@ -28,8 +28,9 @@ COMMANDS: Final = "commands"
 #: The pools whose handlers run outside the worker's own process.
 CHILD_POOLS: Final = frozenset({PROCESSES, COMMANDS})
 
-#: One thread for a short job, and two for long jobs that took a spare thread before they were
-#: known to be long.
+#: The threads that a worker gets beyond its concurrency, so that short jobs needn't wait for long
+#: ones. One is for a short job, and two are for long jobs that took a spare thread before they
+#: were known to be long.
 _SPARE_THREADS: Final = 3
 
 

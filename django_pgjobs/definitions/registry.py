@@ -1,4 +1,9 @@
-"""The registry of the jobs and schedules declared in this process."""
+"""The registry of the jobs and schedules declared in this process.
+
+*Discovery* imports the modules that may declare more jobs. Most lookups run it first, but the
+``peek`` methods never do. A *copy* is a module that Python has imported a second time under
+another path, such as ``apps.blog.jobs`` for ``blog.jobs``, and that so declares everything twice.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +66,9 @@ class Registry:
         self._origins: dict[str | tuple[str, int], tuple[str, int]] = {}
         # All modules that declared a schedule.
         self._declarers: dict[tuple[str, int], set[str]] = {}
+        # The imports that failed during discovery, or None until it has run.
         self._failures: list[FailedImport] | None = None
+        # The threads that are running discovery, so that an import can't start it again.
         self._discovering: set[int] = set()
 
     def discover(self) -> None:
@@ -98,7 +105,8 @@ class Registry:
             return import_module(name)
         except BaseException:
             for key, (module, thread) in self._origins.copy().items():
-                # Another thread's module is briefly missing at the end of a successful import.
+                # Forget only this thread's declarations. Another thread's module is briefly
+                # missing from sys.modules at the end of a successful import.
                 if thread == get_ident() and module not in sys.modules:
                     self._forget(key)
             raise
@@ -177,6 +185,7 @@ class Registry:
         return self._declared()
 
     def _check_breaker(self, definition: JobDefinition) -> None:
+        """Raise InvalidHandler if another job's breaker conflicts with this job's."""
         breaker = definition.breaker
         if breaker is None:
             return
@@ -204,6 +213,7 @@ class Registry:
             self._forget(name)
 
     def _check_limits(self, definition: JobDefinition) -> None:
+        """Raise InvalidHandler if another job declares one of these limits with other values."""
         if not definition.limits:
             return
         other_limits = {
@@ -369,7 +379,8 @@ def _find_copies(modules: Iterable[str]) -> dict[str, str]:
         name: first
         for first, *others in ranked
         for name in others
-        # Otherwise two apps share a file on purpose, through a link.
+        # One path must end with the other. If not, two apps share a file on purpose, through a
+        # link.
         if name.endswith(f".{first}") or first.endswith(f".{name}")
     }
 
@@ -382,6 +393,7 @@ def _rank_path(name: str) -> tuple[bool, int]:
 
 
 def _is_redeclaration(existing: JobDefinition, definition: JobDefinition) -> bool:
+    """Return whether both definitions come from one function, which may be imported twice."""
     if _location(existing) != _location(definition):
         return False
     # A second import creates a new code object. Two functions that share one were defined in a

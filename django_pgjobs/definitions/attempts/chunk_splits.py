@@ -1,9 +1,10 @@
-"""Splitting a chunk that has failed as a whole, so that only its bad job fails.
+"""Split a chunk that has failed as a whole, so that only its bad job fails.
 
-Halving finds one bad job in a few calls, but in an outage it would end with a call for each job.
-So first a few *samples* run alone. If one passes, the service works, and the rest is halved
-whenever it fails. While all samples fail, the rest retries together and uses its attempts.
-A permanent error is no outage, and needs no samples.
+The chunk is divided into *parts*, which each get their own call of the handler. Halving finds one
+bad job in a few calls, but in an outage it would end with a call for each job. So first a few
+jobs, the *samples*, run alone. If one passes, the service works, and the rest is halved whenever
+it fails. While all samples fail, the other jobs retry together and use their attempts. A permanent
+error is no outage, and needs no samples.
 
 The parts are requeued like other jobs, so limits, timeouts and breakers apply to each call.
 """

@@ -89,8 +89,10 @@ class JobContext(BaseWriter, BaseJobContext):
     # Left out of repr(), so that logs never show it.
     arguments: dict[str, Any] = field(default_factory=dict, repr=False)
     _fence_token: int = 0
+    # The time of the enqueue, in microseconds since 1970.
     _created_us: int = 0
     _shard: str | None = None
+    # The name of the job's circuit breaker, if that has a separate state for each key.
     _breaker: str | None = field(default=None, repr=False)
     _meta: str | None = field(default=None, repr=False)
     _reruns: RerunState = field(default_factory=RerunState, repr=False, compare=False)
@@ -98,11 +100,15 @@ class JobContext(BaseWriter, BaseJobContext):
     # Unlike _deadline, this counts from the call of the handler, and ignores a frozen clock.
     _expires_at: float | None = field(default=None, repr=False)
     _timeout_extension: TimeoutExtension = field(default=NO_EXTENSION, repr=False, compare=False)
+    # The handler has timed out, or the worker has interrupted or abandoned it.
     _is_cut_short: bool = field(default=False, repr=False)
+    # The job is a scheduled command that has a child process to itself.
     _owns_process: bool = field(default=False, repr=False)
     _keeps_partial_work: bool = field(default=False, repr=False)
+    # The payload has encrypted arguments.
     _has_encrypted: bool = field(default=False, repr=False)
     _has_saved_cursor: bool = field(default=False, repr=False)
+    # The handler has enqueued a job that supersedes this one.
     _has_replaced_itself: bool = field(default=False, repr=False)
     # The worker reads this instead of is_cancelled, which also sets _has_seen_stop.
     _stop_reason: StopReason = StopReason.NONE
@@ -111,12 +117,13 @@ class JobContext(BaseWriter, BaseJobContext):
     _stopping: threading.Event | None = None
     _progress: Progress | None = None
     _sink: OutputSink | None = field(default=None, repr=False)
-    # Stands in for the heartbeat under run_jobs().
+    # In tests, run_jobs() has no heartbeat thread, so it sets this function to do that work.
     _relay: Callable[[], None] | None = field(default=None, repr=False, compare=False)
     _output: Output | None = field(default=None, repr=False)
     _final_error: BaseException | None = field(default=None, repr=False)
     _journal: Journal | None = field(default=None, repr=False)
-    # A job with a journal counts as a workflow, so it is created on first use. Tests replace this.
+    # Creates the journal, which tracks the job's steps. That happens on first use, because a job
+    # with a journal counts as a workflow. Tests replace this.
     _new_journal: Callable[[JobContext], Journal] | None = field(
         default=None, repr=False, compare=False
     )
@@ -126,7 +133,7 @@ class JobContext(BaseWriter, BaseJobContext):
     _skipped_steps: tuple[str, ...] = field(default=(), repr=False)
     # The handler has returned, and only an unreached step keeps the job from completing.
     _has_unreached_step: bool = field(default=False, repr=False)
-    # Ends the attempt, whatever the handler and the middleware catch.
+    # An error that ends the attempt, even if the handler or the middleware catches it.
     _step_error: StepError | None = field(default=None, repr=False)
     if not TYPE_CHECKING:
         # Still a constructor argument, but hidden from editors. See captured_log().
@@ -151,6 +158,7 @@ class JobContext(BaseWriter, BaseJobContext):
         return self._output or open_output(self)
 
     def _is_foreign_thread(self) -> bool:
+        """Return whether the calling thread lacks the handler's context variables."""
         return running_job() is None
 
     def skip_unfinished_steps(self, *names: str) -> None:

@@ -22,7 +22,8 @@ MAX_MESSAGE: Final = 10_000
 #: Maximum length of a traceback, in characters. The middle of a longer one is cut.
 MAX_TRACEBACK: Final = 50_000
 
-#: Starts the fingerprints of attempts that lacked their code, key, files or migration.
+#: The start of the fingerprint of a *refused* attempt: one that a worker requeued because it
+#: lacked the job's code, an encryption key, a file or a migration.
 NEEDS_NEWER_CODE: Final = "3b4f131a26c2a433"
 
 #: The start of the path of each of this package's files.
@@ -39,9 +40,12 @@ WORKER_FRAME_PATHS: Final = tuple(
     )
 )
 
+#: A fingerprint starts with a *stem* of this many digits. Up to two *variants* follow, which tell
+#: class names and job names apart. See ``fingerprint_error``.
 _DIGITS: Final = 16
 _VARIANT_DIGITS: Final = 6
 
+#: The attribute in which ``group_under`` stores a chosen stem on an exception.
 _STEM: Final = "_pgjobs_fingerprint_stem"
 
 #: A fingerprint that ends in an HTTP status code.
@@ -112,10 +116,12 @@ def fingerprint_error(error: BaseException, job_name: str = "") -> str:
     six for ``job_name``. An HTTP error's status code comes last. So a fingerprint contains the
     shorter ones that older releases stored, and that operators may have muted.
     """
+    # Leave out the worker's own frames, unless there are no others.
     all_frames = traceback.extract_tb(error.__traceback__)
     frames = [
         frame for frame in all_frames if not frame.filename.startswith(WORKER_FRAME_PATHS)
     ] or all_frames
+    # Collapse consecutive frames of one function, so that recursion depth doesn't matter.
     locations = (f"{frame.filename.rpartition('/')[2]}:{frame.name}" for frame in frames)
     path = [location for location, _ in itertools.groupby(locations)]
     kind = class_path(error)
@@ -164,6 +170,7 @@ def fingerprint_families(fingerprint: str) -> list[str]:
     stem = fingerprint[:_DIGITS]
     variants = fingerprint.removesuffix(status)[_DIGITS:]
     families = []
+    # Combine the stem with both variants, each one alone and none, with and without the status.
     for variant in (variants, variants[-_VARIANT_DIGITS:], variants[:_VARIANT_DIGITS], ""):
         families += [stem + variant + status, stem + variant]
     return list(dict.fromkeys(families))

@@ -1,6 +1,8 @@
-"""Marks on the outbox's errors that say what is to blame.
+"""Record on an outbox delivery error what caused it, such as the event, its topic or a setting.
 
-The errors aren't wrapped, because signal receivers and error groups go by their classes.
+The *outbox* delivers events to a *target*, such as a message broker or a webhook. A ``Fault`` is
+the cause of a failed delivery. It is stored as an attribute of the exception. The exception isn't
+wrapped, because signal receivers and error groups depend on its original class.
 """
 
 from __future__ import annotations
@@ -14,25 +16,28 @@ from ...schema.faults import Fault
 
 _MARK: Final = "_pgjobs_fault"
 
-#: The most attempts that an event gets while it waits for a fix.
+#: The most attempts that an event gets while it waits for someone to fix the configuration.
 _ATTEMPTS_AT_MOST: Final = 1_000
 
 
 def find_fault(error: BaseException) -> Fault | None:
-    """Return what an error was blamed on, if anything."""
+    """Return the cause that was recorded on an error, if any."""
     if isinstance(error, EventRefused) and not error.is_outage:
         return Fault.EVENT
     return vars(error).get(_MARK)
 
 
 def blame(error: BaseException, fault: Fault) -> None:
-    """Mark an error, unless code closer to its cause has already marked it."""
+    """Record an error's cause, unless code closer to that cause has already recorded one."""
     vars(error).setdefault(_MARK, fault)
 
 
 @contextmanager
 def blaming(fault: Fault) -> Iterator[None]:
-    """Mark any error of a block that doesn't contact the target."""
+    """Attribute any error in the block to ``fault``.
+
+    Use it only around code that doesn't contact the target, so that an outage isn't misattributed.
+    """
     try:
         yield
     except Exception as error:
@@ -41,13 +46,15 @@ def blaming(fault: Fault) -> Iterator[None]:
 
 
 def extended_attempts(error: BaseException, *, max_attempts: int) -> int | None:
-    """Return ``max_attempts`` plus one if the event waits for a fix of its setup or topic.
+    """Return ``max_attempts`` plus one if the site or the topic is misconfigured, and else None.
 
-    No circuit breaker protects such an event. Its failures must count, or the health check
-    wouldn't report them, so each adds an attempt. The event keeps all the attempts that it had
-    left, because an outage during the wait can cost a few.
+    The event should be retried until someone fixes the configuration, and no circuit breaker holds
+    it back meanwhile. The health check reports only failures that count as attempts, so this one
+    is counted, and ``max_attempts`` is raised to make up for it. The event thus keeps all its
+    remaining attempts, because a real outage during the wait can cost a few.
     """
     awaits_fix = find_fault(error) in {Fault.SETUP, Fault.TOPIC}
+    # max_attempts=1 asks for no retries, so it is never raised.
     if awaits_fix and 1 < max_attempts < _ATTEMPTS_AT_MOST:
         return max_attempts + 1
     return None

@@ -17,8 +17,8 @@ from ...states import FREE_SHUTDOWNS
 if TYPE_CHECKING:
     from .context import JobContext
 
-#: The cause when a worker shuts down. ``reap_leases`` counts it too. Unlike the other causes with
-#: a limit, its count restarts when the job makes progress.
+#: The cause when a worker shuts down. The reaper's statement ``reap_leases`` counts it too. Unlike
+#: the other causes with a limit, its count restarts when the job makes progress.
 SHUTDOWN: Final = "shutdown"
 
 #: The cause when an argument can't be rebuilt from its annotation.
@@ -27,9 +27,11 @@ UNBUILT: Final = "unbuilt"
 #: The cause when a chunk fails again before its samples have run. See chunk_splits.py.
 UNSAMPLED: Final = "unsampled"
 
-#: The number of free retries for each cause. Further retries use an attempt. "interrupted" needs
-#: few: an outage interrupts a job once, because nothing is claimed until it is over. "refused"
-#: needs many: while only new connections are refused, workers go on claiming.
+#: The number of free retries for each cause. Further retries use an attempt. "interrupted" is a
+#: database outage during the attempt. It needs few: an outage interrupts a job once, because
+#: nothing is claimed until it is over. "refused" means that the job got no connection. It needs
+#: many: while only new connections are refused, workers go on claiming. "unmigrated" means that
+#: the job needs a migration that hasn't been applied.
 _LIMITS: Final = {
     "interrupted": 5,
     "refused": 100,
@@ -61,6 +63,7 @@ def count_retry(context: JobContext, cause: str) -> FreeRetry:
     """Return the job's next free retry. Progress restarts the count of a cause without a limit."""
     counts = dict(read_entry(context._meta, OUTAGES, {}))
     journal = context._journal
+    # The job has made progress if this attempt has saved a cursor or finished a step.
     has_advanced = context._has_saved_cursor or (journal and journal.finished_steps)  # noqa: SLF001
     if has_advanced and cause not in _LIMITS:
         counts = {}

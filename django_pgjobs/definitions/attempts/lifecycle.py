@@ -1,4 +1,9 @@
-"""Lifecycle: all that a worker knows about steps, and about the tasks of other frameworks."""
+"""Hooks through which a worker handles durable steps, and the tasks of other frameworks.
+
+The worker calls the ``Lifecycle`` of a job's definition at fixed points of each attempt, and so
+needs no knowledge of either. A context's *journal* tracks the handler's steps, and is None if it
+has called none. An *ending* is the outcome to store for an attempt that didn't succeed.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +30,9 @@ TIME_LIMIT: Final = "task_time_limit"
 class Lifecycle:
     """Hooks that a kind of job adds to its attempts. This base class handles durable steps."""
 
-    #: Another framework chooses the handler's pool, keeps the job's context from it, and has acted
-    #: on its result by the time it returns. A success then stands, even after a cancellation.
+    # Whether the job is a task of another framework, such as Celery. That framework chooses the
+    # handler's pool, doesn't pass it the job's context, and has acted on its result by the time it
+    # returns. A success then stands, even after a cancellation.
     is_external: ClassVar[bool] = False
 
     def acknowledges_early(self, max_attempts: int | None) -> bool:
@@ -55,6 +61,7 @@ class Lifecycle:
             await asyncio.to_thread(wait_for_shutdown, context, error)
 
     def _needs_check(self, context: JobContext, error: BaseException | None) -> bool:
+        """Return whether the handler may have returned without reaching an unfinished step."""
         return error is None and not self.is_external and may_have_unreached(context)
 
     def handled_error(self, context: JobContext) -> BaseException | None:
@@ -73,10 +80,12 @@ class Lifecycle:
     ) -> UnsuccessfulEnding:
         """Return the ending to record after ``error``."""
         if context._has_unreached_step:  # noqa: SLF001
-            # The hook would undo the work that the handler has finished.
+            # Skip the on_failure job, which would undo the work that the handler has finished.
             ending = replace(ending, runs_hook=False)
         if (journal := context._journal) is None:
             return ending
+        # A workflow pauses either at a wait or to retry a failed step. Only the latter counts as a
+        # failure for its circuit breaker.
         is_pause = ending.outcome is Outcome.SNOOZED and suspension_in(error) is not None
         return replace(
             ending,

@@ -1,4 +1,10 @@
-"""Live output, on the handler's side. docs/internals/output.md describes the whole path."""
+"""Live output, on the handler's side. docs/internals/output.md describes the whole path.
+
+A workflow's output is divided into *sections*: one inside each step, and one after it. ``Output``
+passes text to the worker's *sink*, which stores it. It also passes two kinds of *marks*, as writes
+without text: that a section is *closed*, because the workflow has moved past it, or that its text
+is to be *discarded*.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +26,7 @@ FLUSH_WITHIN: Final = 2.0
 class Section(NamedTuple):
     """Where in a workflow text was written. See schema/tables/steps.sql."""
 
+    # The position of the step that the text is inside or after, or 0 before the first step.
     step: int = 0
     in_step: bool = False
     is_closed: bool = False
@@ -63,11 +70,13 @@ class Output:
     def write(self, section: Section, text: str) -> None:
         """Append text, or a mark that the section is closed or discarded."""
         size = self._sizes.get(section[:2], 0)
+        # Discarded text no longer counts toward the size limits.
         if section.is_discard:
             self._characters_left += size
             self._discarded += size
             size = 0
-        # One character too many tells the worker that the text is cut.
+        # Cut the text at the limits. Keep one character more than MAX_OUTPUT, which tells the
+        # worker that the text was cut.
         text = text[: max(min(self._characters_left, MAX_OUTPUT + 1 - size), 0)]
         if text or section.is_closed or section.is_discard:
             self._characters_left -= len(text)

@@ -27,12 +27,14 @@ def outlast_outage(context: JobContext, write: Callable[[], T]) -> T:
 
 
 def _outage_pauses(context: JobContext) -> Iterator[float]:
+    """Yield the seconds to sleep before each retry, until it is time to give up."""
     started = monotonic()
     lease = get_settings().lease_duration.total_seconds()
     # Retry at once, because often only this connection was lost.
     yield 0.0
     while (waited := monotonic() - started) < LONGEST_OUTAGE:
-        # A cancelled job's finished work is still worth recording, but a lost attempt's isn't.
+        # If the handler was told to stop, give up once the worker is shutting down or the lease
+        # must have expired. Until then, a cancelled job's finished work is still worth recording.
         if context._stop_reason and (context.is_stopping or waited > lease):
             return
         yield min(0.1 + waited, 1.0)

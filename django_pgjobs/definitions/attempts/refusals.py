@@ -2,6 +2,9 @@
 
 Workers of 0.9 quote values when they can't rebuild an argument: a validator's message, or a dict's
 key. Newer workers quote none, and their messages start differently.
+
+Such an attempt is *refused*: the worker requeues it. *Unbuilt* arguments are those whose stored
+data could not be rebuilt as the annotated classes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Reruns: the runs that a job triggers by saving a row whose receiver enqueues it again.
+"""Limit how often a job can enqueue itself again as a side effect of saving a row.
+
+A handler saves a row, and a signal receiver or a commit hook enqueues the same job with the same
+unique key. That new job is a *rerun*, and consecutive reruns form a *streak*, which is stored in
+the job's meta.
 
 A row that advances through its states looks just like one that is saved in an endless loop. So
 reruns are counted, and a long streak ends with a dead job, which operators see and can redrive.
@@ -98,8 +102,10 @@ def extend_streak(
         now: The current time.
         run_time: Seconds since the attempt began.
     """
+    # A rerun for a future time is no tight loop, so the count starts over.
     if at is not None and at > now:
         return Streak(at=at)
+    # The time has passed, but is later than that of the previous rerun.
     if at is not None and (streak.at is None or at > streak.at):
         return _extend_overdue(streak, at=at, lag=now - at, run_time=run_time)
     if is_changed:
@@ -114,11 +120,13 @@ def _extend_overdue(streak: Streak, *, at: float, lag: float, run_time: float) -
     from a row's schedule catches up, falls behind, or keeps its period to the microsecond.
     """
     period = None if streak.at is None else round(at - streak.at, 6)
-    # The handler may have read the clock at any point of the attempt.
+    # If the lag has changed, the time doesn't follow the clock, so restart the count. Allow for
+    # the run time, because the handler may have read the clock at any point of the attempt.
     if streak.lag is None or abs(lag - streak.lag) > run_time + _CLOCK_SKEW:
         return Streak(count=1, at=at, lag=lag, period=period)
     if period == streak.period:
-        # The count isn't reset, because a rounded clock often repeats a period too.
+        # The same gap as last time suggests a schedule, so don't count this rerun. Don't reset the
+        # count either, because times from a rounded clock often repeat a gap too.
         return replace(streak, at=at)
     return replace(streak, count=streak.count + 1, at=at, period=period)
 

@@ -1,4 +1,10 @@
-"""Read the results of finished jobs, including those that could not be stored."""
+"""Read the results of finished jobs, including those that could not be stored.
+
+A *typed* result is a pydantic model, a dataclass or an enum member. It is stored as data, and
+rebuilt by the handler's return annotation. With ``EXACT_OUTCOMES``, reading a result that wasn't
+stored, or that no longer fits its class, raises an error. Without it, the reader gets None or the
+plain data.
+"""
 
 from __future__ import annotations
 
@@ -68,6 +74,7 @@ def load_decrypted(job_id: int, decrypted: Any, job_name: str) -> Any:
 
 
 def _rebuild(job_id: int, job_name: str, decrypted: Any) -> Any:
+    """Return a typed result as its object. If that fails, return its data or a Misfit."""
     typed = decode_typed(decrypted)
     if (definition := registry.find(job_name)) is None:
         return typed.data
@@ -130,6 +137,8 @@ class _ParentWithoutResult(EndedParent):
 
 
 class _ParentWithMisfit(_ParentWithoutResult):
+    """A parent whose result no longer fits its class. Reading the result raises, with its data."""
+
     _data: Any
 
     def __init__(self, job_id: JobId, name: str, reason: str, data: Any = None) -> None:

@@ -2,6 +2,8 @@
 
 Some platforms signal every process, in no particular order. So a job's subprocess may die a moment
 before its worker begins to stop. After such a failure, the attempt waits for the worker's signal.
+
+A *program* is a subprocess that the handler has started. A *free retry* doesn't use an attempt.
 """
 
 from __future__ import annotations
@@ -23,13 +25,16 @@ SIGNAL_SPREAD: Final = 2.0
 
 #: SIGHUP, SIGINT and SIGTERM, as Python and as a shell report them.
 _STOPPED: Final = frozenset({-1, -2, -15, 129, 130, 143})
+#: SIGKILL, in the same two forms. It may come from a deploy or from the OOM killer.
 _KILLED: Final = frozenset({-9, 137})
 
-#: How ffmpeg exits on a signal. Ordinary failures look the same, so they wait only briefly.
+#: The exit code of ffmpeg after a signal. Ordinary failures have it too, so the attempt waits only
+#: for _UNCLEAR_SPREAD seconds.
 _UNCLEAR: Final = 255
 _UNCLEAR_SPREAD: Final = 0.25
 
-#: Each returns the exit codes of an attempt's programs, which many libraries' errors leave out.
+#: Functions that return the exit codes of an attempt's programs, because many libraries' errors
+#: leave them out.
 exit_code_readers: Final[set[Callable[[JobContext], Iterable[int]]]] = set()
 
 

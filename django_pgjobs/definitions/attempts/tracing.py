@@ -134,6 +134,11 @@ def _processing(context: JobContext) -> Iterator[None]:
 
 @contextmanager
 def _process_span(context: JobContext) -> Iterator[Span]:
+    """Start the span of an attempt. On the job's first claim, also record its ``wait`` span.
+
+    With ``TRACING="parent"``, both are children of the enqueue's span. Otherwise they form a new
+    trace, which only links to it.
+    """
     meta = claimed_meta(context)
     creation = _enqueue_context(context)
     sent = trace.get_current_span(creation).get_span_context()
@@ -180,6 +185,7 @@ def _jobs_in_call(context: JobContext) -> Sequence[JobContext]:
 
 
 def _enqueue_context(context: JobContext) -> Context:
+    """Return the trace context that the enqueue stored in the job's meta."""
     return propagate.extract(claimed_meta(context).get(TRACE, {}), context=Context())
 
 
@@ -210,6 +216,7 @@ def _attached(context: Context) -> Iterator[None]:
 
 
 def _is_private(context: JobContext) -> bool:
+    """Return whether the job has encrypted arguments, which an error's message may quote."""
     return is_encrypted(context.name) or any(job._has_encrypted for job in _jobs_in_call(context))  # noqa: SLF001
 
 

@@ -1,4 +1,7 @@
-"""The transaction of an atomic job or step, which commits a handler's writes with our record."""
+"""The transaction of an atomic job or step, which commits a handler's writes with our record.
+
+Our *record* is the write that stores the job's outcome or the step's result.
+"""
 
 from __future__ import annotations
 
@@ -36,6 +39,7 @@ class HandlerTransaction:
         # The warning ends before the commit, because a commit hook may write to any database.
         with transaction.atomic(using=alias), warning_of_stray_writes(self.context.name, alias):
             if is_outermost:
+                # Register a commit hook that tells us whether the commit has succeeded.
                 transaction.on_commit(lambda: setattr(self, "is_committed", True), using=alias)
                 # Move ours to the front: a hook that raises skips those after it, and
                 # django-cacheops has already added one.

@@ -1,12 +1,17 @@
-"""Store returned models, dataclasses and enum members, and rebuild them by the return annotation.
+"""Store returned pydantic models, dataclasses and enum members, and rebuild them by annotation.
 
-Such a result is stored as ``{"$unkept": {"$unkept": <data>}}``. Releases from 0.7 on unwrap both
-layers and get the data, whereas they can't read a result with a new tag. No plain result has two
-layers, so a returned dict stays a dict. For the same readers:
+Such a result is *typed*. Like an argument, it is stored as its *data*, such as a dict of its
+fields, and with *notes* if the data alone doesn't give the same object. ``Typed`` holds both.
+
+An argument gets the *tag* ``$typed``, but older releases can't read a result with a tag that they
+don't know. So a result reuses the tag ``$unkept``, twice: ``{"$unkept": {"$unkept": <data>}}``.
+Releases from 0.7 on unwrap both layers and get the data. No plain result has two layers, so a
+returned dict stays a dict. Three more rules serve those older releases:
 
 - The object's notes, if it has any, are in one more key of the data, ``$notes``.
-- A scalar, which they can't unwrap, is boxed as ``{"$value": <data>}``. So is a list with notes.
-- The tag ``$pairs`` is spelled ``$unkept``, so they get a list of pairs.
+- A scalar, which they can't unwrap, is *boxed* as ``{"$value": <data>}``. So is a list with notes.
+- The tag ``$pairs``, for a dict with keys of any type, is spelled ``$unkept``, so they get a list
+  of pairs.
 """
 
 from __future__ import annotations
@@ -110,6 +115,7 @@ def with_members(handler: Handler, plain: Any) -> Any:
 
 
 def _boxed(typed: Typed) -> Any:
+    """Merge a result's notes into its data, which is boxed first if necessary."""
     data = typed.data
     notes = {_NOTES: typed.notes} if typed.notes else {}
     if isinstance(data, dict) and data.keys().isdisjoint({_BOX, _NOTES}):

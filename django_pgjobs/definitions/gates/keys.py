@@ -1,4 +1,9 @@
-"""Keys derived from a job's encoded arguments, for limits, breakers, groups and uniqueness."""
+"""Keys derived from a job's encoded arguments, for limits, breakers, groups and uniqueness.
+
+A *key* is a string that jobs with equal arguments share, such as ``account_id=7``. An *encoded*
+argument is parsed JSON as it is stored, in which a *tag* marks each type that JSON lacks, as in
+``{"$uuid": …}``. Its *canonical* form is the same for all values that should count as equal.
+"""
 
 from __future__ import annotations
 
@@ -61,6 +66,7 @@ def canonical(encoded: Any) -> Any:
 
 
 def _canonical_value(encoded: Any) -> Any:
+    """Like ``canonical``, for anything but a pydantic model, a dataclass or an enum member."""
     match value := decoded(encoded):
         case str() if _ID.fullmatch(value):
             return int(value)
@@ -76,7 +82,11 @@ def _canonical_value(encoded: Any) -> Any:
 
 
 def _canonical_object(encoded: Any) -> Any:
-    """Normalize an object by its data and fingerprint, so that equal objects get the same key."""
+    """Normalize a pydantic model, a dataclass or an enum member by its stored data.
+
+    Of the *notes* that may be stored with the data, only the hash under ``FINGERPRINT`` counts. It
+    tells apart unequal objects with the same data, and equal objects still get the same key.
+    """
     match split_tag(encoded):
         case tag, [data, dict(notes)] if tag == NOTED:
             key = canonical(data)

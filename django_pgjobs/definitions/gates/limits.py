@@ -62,7 +62,8 @@ class Limit:
     per_tenant: bool = False
     cost: int | str = 1
     at_a_time: int | None = field(default=None, repr=False)
-    # dataclasses.replace() passes both spellings. The original value shows which one was changed.
+    # The concurrency of the Limit that this one was copied from. dataclasses.replace() passes both
+    # concurrency and its alias at_a_time, and the one that differs from this was changed.
     _original: int | None = field(default=None, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -75,6 +76,7 @@ class Limit:
             object.__setattr__(self, name, value)
 
     def _restore(self, state: list[Any]) -> None:
+        """Unpickle a limit. This is installed as ``__setstate__`` below the class."""
         # A pickle may lack the last two fields, which both repeat concurrency.
         for attribute, value in zip(fields(self), [*state, state[1], state[1]], strict=False):
             object.__setattr__(self, attribute.name, value)

@@ -48,6 +48,7 @@ def translate(fields: Sequence[str]) -> list[Translation]:
     """Return the different things that a line means in the systems that accept it."""
     translations: dict[str, Translation] = {}
     for system, second, common_fields, year in _readings(fields):
+        # The five common fields are minute, hour, day, month and weekday, so [4] is the weekday.
         ours = ["*" if field == "?" else field for field in common_fields]
         try:
             if system == "Spring":
@@ -57,6 +58,7 @@ def translate(fields: Sequence[str]) -> list[Translation]:
             expression = normalize_fields(ours if second in {"0", "00"} else [*ours, second])
         except CronError:
             continue
+        # Systems that give the same expression share one translation, such as "Spring/Quartz".
         translations[expression] = Translation(
             f"{translations[expression].system}/{system}"
             if expression in translations
@@ -69,7 +71,10 @@ def translate(fields: Sequence[str]) -> list[Translation]:
 
 
 def _readings(fields: Sequence[str]) -> list[tuple[str, str, Sequence[str], str]]:
-    """Return the system, the second, the five common fields and the year of each reading."""
+    """Return the system, the second, the five common fields and the year of each reading.
+
+    A *reading* is the way in which one system would divide the line into fields.
+    """
     size = len(FIELDS)
     if len(fields) == size + 1 and _YEARS.fullmatch(fields[-1]):
         # Without a ?, the line is not from Quartz, so its weekday 1 may be Sunday or Monday.
@@ -85,11 +90,17 @@ def _readings(fields: Sequence[str]) -> list[tuple[str, str, Sequence[str], str]
 
 
 def _from_sunday_as_7(part: str) -> str:
-    """List the days of a step in Spring's week, or of a range from Sunday to Sunday."""
+    """List the days of a step in Spring's week, or of a range from Sunday to Sunday.
+
+    Spring's week runs from Monday (1) to Sunday (7), so a step such as ``*/2`` selects other days
+    than here. The result is a list of our numbers, or ``*`` for the whole week. Any other part is
+    returned unchanged.
+    """
     span = _SPAN.fullmatch(part.lower())
     if span is None or not (span["last"] or span["step"]):
         return part
 
+    # The name "sun" is 7, but the digit 0 stays 0.
     def number(text: str) -> int:
         return WEEKDAY.number_of(text) or (0 if text.isdigit() else _WEEK)
 
@@ -105,6 +116,7 @@ def _from_sunday_as_7(part: str) -> str:
 
 
 def _from_sunday_as_1(weekdays: str) -> str:
+    """Convert the weekdays of Quartz and AWS, where Sunday is 1 and a lone L is Saturday."""
     if weekdays.lower() == "l":
         return "6"
     # 0 becomes -1 and 8 becomes 9, which are invalid here as they are there.

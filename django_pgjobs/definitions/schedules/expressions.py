@@ -79,10 +79,15 @@ def invalid(expression: object, problem: object) -> InvalidSchedule:
 
 
 def _normalize(text: str, prefix: str) -> str:
+    """Return the text to store for a shortcut, an interval or a cron line, or raise CronError.
+
+    ``prefix`` is the line's ``CRON_TZ=…``, which the suggestions in error messages repeat.
+    """
     if text.lower() in SHORTCUTS:
         return text
     if (interval := read_interval(text)) is not None:
         return str(interval)
+    # Remove the spaces around commas, dashes and slashes, and turn an en dash into a hyphen.
     text = re.sub(r" ?, ?", ",", re.sub(r" ?\u2013 ?| - ", "-", text.replace(" / ", "/")))
     if not text.isascii():
         odd = next(character for character in text if not character.isascii())
@@ -103,6 +108,7 @@ def _normalize(text: str, prefix: str) -> str:
 
 
 def _normalize_line(fields: Sequence[str], prefix: str) -> str:
+    """Normalize five or more fields, or raise CronError with the most helpful explanation."""
     problem = f"it has {len(fields)} fields. Use five, or six with seconds last."
     if len(fields) <= len(FIELDS):
         try:
@@ -112,7 +118,8 @@ def _normalize_line(fields: Sequence[str], prefix: str) -> str:
     if translations := translate(fields):
         raise CronError(_describe(translations, prefix))
     if len(fields) > _USUAL_FIELDS and "?" in {fields[3], fields[5]}:
-        # Seconds come first, so it is the other five that can't be translated.
+        # A ? in these positions means that the line starts with seconds. It could not be
+        # translated, so report what is wrong with the five fields after them.
         try:
             normalize_fields(fields[1:6])
         except CronError as error:
@@ -138,6 +145,7 @@ def _explain_short_line(fields: Sequence[str]) -> str:
 
 
 def _describe(translations: Sequence[Translation], prefix: str) -> str:
+    """Return the error text that suggests our equivalents of another scheduler's line."""
     if not translations:
         return ""
     lines = " or ".join(

@@ -2,6 +2,9 @@
 
 Other forms keep their spelling. The result means the same to every supported version of croniter,
 and so to the maintenance process of an earlier release.
+
+A *part* is one comma-separated item of a field. Here, a *step* is the number after a slash, as in
+``*/5``.
 """
 
 from __future__ import annotations
@@ -104,10 +107,12 @@ def _normalize_field(field: Field, text: str) -> str:
 
 
 def _spelled_as(typed: str, normalized: str) -> str:
+    """Keep the user's capitalization, unless normalizing has changed more than that."""
     return typed if typed.lower() == normalized.lower() else normalized
 
 
 def _normalize_weekdays(field: Field, part: str) -> str:
+    """Normalize a part of the weekday field, which may also be like ``L5`` or ``5#2``."""
     if match := _LAST_OF_MONTH.fullmatch(part):
         try:
             return f"L{field.number_of(match[1] or match[2])}"
@@ -132,6 +137,7 @@ def _normalize_values(field: Field, part: str) -> str:
         return part
     first = field.number_of(match["first"])
     size = len(field.cycle)
+    # A step without an end, such as 5/10, runs to the end of the field. So does a range up to L.
     is_open = match["last"] is None and match["step"]
     if is_open or (field is DAY and match["last"] == "l"):
         last = field.cycle[-1]
@@ -140,10 +146,11 @@ def _normalize_values(field: Field, part: str) -> str:
     if field is WEEKDAY and last != first:
         # As the start of a range, 7 is the Sunday that begins the week.
         first %= size
-    # croniter reads a range of one value, such as 9-9, as the whole field.
+    # Write a range of one value, such as 9-9, as that value: croniter reads it as the whole field.
     if first == last:
         return _abbreviate_names(match["first"])
-    # croniter's versions disagree about steps in a range that wraps around, such as 22-4/3.
+    # List the values of a stepped range that wraps around, such as 22-4/3, because croniter's
+    # versions disagree about them.
     if first > last and step > 1:
         start = field.cycle.start
         return ",".join(

@@ -40,6 +40,7 @@ def even_step(field: Field, text: str) -> int | None:
 
 
 def _dialect_warnings(fields: Sequence[str], prefix: str) -> Iterator[str]:
+    """Warn of a six-field line that seems to have its seconds first, as in Spring or Quartz."""
     if len(fields) < len(FIELDS) or set(fields) == {"*"}:
         return
     first, _hour, day, _month, weekday, last = fields
@@ -64,6 +65,7 @@ def _dialect_warnings(fields: Sequence[str], prefix: str) -> Iterator[str]:
 
 
 def _step_warnings(fields: Sequence[str]) -> Iterator[str]:
+    """Warn of a step across a whole field, such as ``*/7`` minutes, whose gaps are unequal."""
     for field, text in zip(FIELDS, fields, strict=False):
         match = re.fullmatch(r"(?:\*|\d+|(\d+)-(\d+))/(\d+)", text)
         if match is None or (match[1] and int(match[2]) - int(match[1]) + 1 < len(field.cycle)):
@@ -87,6 +89,7 @@ def _is_uneven(field: Field, step: int) -> bool:
 
 
 def _minute_warnings(fields: Sequence[str]) -> Iterator[str]:
+    """Warn of a line such as ``* 6 * * *``, which runs sixty times instead of once."""
     minute, hour = fields[:2]
     if minute == "*" and len(fields) < len(FIELDS) and re.fullmatch(r"\d+|\*/\d+", hour):
         yield _(
@@ -95,6 +98,7 @@ def _minute_warnings(fields: Sequence[str]) -> Iterator[str]:
 
 
 def _day_warnings(fields: Sequence[str]) -> Iterator[str]:
+    """Warn if a line seems to expect that both day fields must match. Either one is enough."""
     day = fields[2]
     weekday = fields[4]
     if "*" in {day, weekday} or "w" in day or re.search("#|l", weekday):

@@ -1,4 +1,9 @@
-"""Build the job for a scheduled time (a "slot"), and read that time back from the job's meta."""
+"""Build the job for a scheduled time (a "slot"), and read that time back from the job's meta.
+
+A ``Firing`` is the job that a schedule is about to enqueue. The handler sees its scheduled time as
+``context.slot``, a ``ScheduledSlot``. That object also carries an *origin*: what it knows from its
+job besides its public fields, such as the time zone.
+"""
 
 from __future__ import annotations
 
@@ -146,9 +151,11 @@ def build_firing(
     if missed is not None:
         slots = [missed_slot.isoformat() for missed_slot in missed.slots]
         meta[MISSED] = {"count": len(slots), "is_all": missed.is_all, "slots": slots}
+    # The row's jsonb has lost the order of dict keys, so take it from the schedule in the code.
     same_name = [schedule for schedule in declared if schedule.name == schedule_name]
     if same_name and definition and (order := _declared_order(same_name, definition, payload)):
         meta[KEY_ORDER] = order
+    # The options that the job declares override the defaults.
     options: dict[str, Any] = {"priority": 0, **asdict(defaults)}
     if definition:
         for name in carried_fields(DECLARED):

@@ -7,6 +7,10 @@ croniter only parses the expression and searches naive datetimes. DST is handled
 - An expression with specific hours is due once for each matching time. A repeated time is due at
   its first occurrence. Skipped times are due together, at the first instant after the gap.
 - An interval follows elapsed time, and ignores the local time.
+
+A *wall* time is a naive local time, as a clock on the wall shows it. A *gap* is the range of wall
+times that is skipped when the clocks go forward. ``fold`` is 1 for the second occurrence of a
+repeated wall time. A ``Slot`` is a scheduled time, not a worker's slot.
 """
 
 from __future__ import annotations
@@ -127,6 +131,7 @@ class CronTimetable(Timetable):
         )
 
     def _next_for_specific_hours(self, after: datetime) -> Slot:
+        """Return the next time. A repeated one is due once, and a skipped one after the gap."""
         wall, fold, change = self._read_clock(after)
         if change and fold:
             # All repeated times were already due at their first occurrence.
@@ -139,6 +144,7 @@ class CronTimetable(Timetable):
                 return Slot(at, wall, change)
 
     def _next_for_every_hour(self, after: datetime) -> Slot:
+        """Return the next time. A repeated one is due twice, and a skipped one never."""
         wall, fold, change = self._read_clock(after)
         following = self._next_wall(wall)
         if change and not fold and following >= change.end:
@@ -147,16 +153,19 @@ class CronTimetable(Timetable):
             if again < change.end:
                 return Slot(wall_time_to_utc(again, self.zone, fold=1), again, change)
         while True:
+            # Skip the matches that fall into a gap.
             change = change_at(following, self.zone)
             if change is None or not change.is_gap:
                 break
             following = self._next_wall(change.end - _SECOND)
         at = wall_time_to_utc(following, self.zone)
+        # If the first occurrence of a repeated time has passed, use the second.
         if at <= after:
             at = wall_time_to_utc(following, self.zone, fold=1)
         return Slot(at, following, change)
 
     def _read_clock(self, instant: datetime) -> tuple[datetime, int, ClockChange | None]:
+        """Return an instant's wall time, its fold, and the DST change that repeats it, if any."""
         local = instant.astimezone(self.zone)
         wall = local.replace(tzinfo=None, fold=0)
         return wall, local.fold, change_at(wall, self.zone)

@@ -21,7 +21,7 @@ _INTEGER: Final = r"0|-?[1-9][0-9]*"
 
 
 def tenant_by_problems(job: JobDefinition) -> list[str]:
-    """Validate the ``tenant_by`` option of a job and of its hook."""
+    """Validate the ``tenant_by`` option of a job and of its ``on_failure`` job."""
     name: object = job.tenant_by
     hook = job.on_failure
     if hook is not None and hook.tenant_by not in (None, name):
@@ -65,7 +65,7 @@ def tenant_of_arguments(job: JobDefinition, arguments: Mapping[str, Any]) -> int
 
 
 def hashes_digits(job: JobDefinition) -> bool:
-    """Return whether a job's ``tenant_by`` takes "7" for a string, and not for the id 7."""
+    """Return whether ``tenant_by`` treats "7" as a string to hash, instead of as tenant 7."""
     if job.tenant_by is None:
         return False
     return isinstance(_read_text("7", annotation_of(job.receiver, job.tenant_by)), HashedTenant)
@@ -99,7 +99,10 @@ def _argument_or_default(job: JobDefinition, name: str, arguments: Mapping[str, 
 
 
 def _read_text(text: str, annotation: Any) -> int | None:
-    """Return the tenant that a text stands for, as in a URL. None if it isn't one."""
+    """Convert a string argument to a tenant id, or return None if it can't be one.
+
+    The annotation decides whether digits are an id or are hashed like other text.
+    """
     kinds = get_args(annotation) or (annotation,)
     is_text = str in kinds
     try:

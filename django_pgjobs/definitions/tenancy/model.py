@@ -1,4 +1,9 @@
-"""The project's tenant model in ``PGJOBS["TENANT_NAMES"]``, and the keys of its rows by id."""
+"""The project's tenant model in ``PGJOBS["TENANT_NAMES"]``, and the keys of its rows by id.
+
+A tenant's *key* is its primary key. Its *id* is the number that jobs store: the key itself if that
+is an integer, and otherwise its hash. A hash can't be reversed, so this module reads all keys and
+hashes them.
+"""
 
 from __future__ import annotations
 

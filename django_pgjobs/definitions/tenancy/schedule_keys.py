@@ -2,6 +2,8 @@
 
 The column is not a field of the model. Otherwise the model's queries would fail until ``migrate``
 has added it, as in a project's data migration that creates a schedule.
+
+The *key* is the UUID or string of which the tenant's id is a hash. See keys.py.
 """
 
 from __future__ import annotations
