@@ -1,13 +1,17 @@
 """Decide when a problem deserves an alert, and when it is over. Nothing here does any I/O.
 
-::
+An *interval* is the time between two health checks. An *incident* is the record of one problem,
+from the check that first sees it until its recovery. A problem's *key* is the string that
+identifies it, and its *size* is how many jobs it counts. A *symptom*, or consequence, is a problem
+that another one causes. Here, a job is *lost* if it has died, has expired, or was cancelled
+because its parent failed.
 
-    seen ── lasts 3 intervals ──> alerted ── gone for 6 intervals ──> recovered
-      └── gone: forgotten            ^                                    │
-                                     └── back within 360 intervals: its next recovery waits 90
-
-An alerted problem escalates 3 intervals after it has grown tenfold, or has lost another job after
-360 quiet intervals. So does a backlog that tenants' caps no longer explain.
+- A problem gets an alert once it has lasted 3 intervals. If it ends sooner, it is forgotten.
+- It has *recovered* once it has been gone for 6 intervals, and a recovery notice is sent.
+- If it is back within 360 intervals, that is a *relapse*, which must be gone for 90 to recover.
+- It *escalates*, which sends another alert, 3 intervals after it has worsened. It worsens if it
+  grows tenfold, or loses a job after a *quiet spell* of 360 intervals without growth or losses.
+  A queue that was late only because of tenant caps also worsens if it is late for another reason.
 """
 
 from __future__ import annotations
@@ -18,7 +22,6 @@ import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from hashlib import sha256
 from typing import Any, Final, Self
 from uuid import uuid4
 
@@ -27,22 +30,23 @@ from ..observability.errors import escalation_threshold
 from ..observability.status.problems import Kind, Problem, Subject
 from ..translation import gettext as _
 from .alert import Alert
+from .incident_keys import group_by_incident, hash_key, incident_key
 
-#: The times in the diagram above, in intervals. The first is longer than a deploy or a switchover.
+#: The times listed above, in intervals. The first is longer than a deploy or a switchover.
 BEGIN_AFTER: Final = 3
 _END_AFTER: Final = 6
 _RELAPSE_WITHIN: Final = 360
 _END_RELAPSE_AFTER: Final = 90
 _QUIET_SPELL: Final = 360
 
-#: A symptom may show before its cause does. For this many intervals, its alert covers both.
+#: If a cause appears within this many intervals of its symptom, the two share one alert.
 _CAUSE_WITHIN: Final = 12
 
 #: An undelivered alert is dropped at this age. Beyond this many, the oldest are dropped.
 _DELIVER_WITHIN: Final = timedelta(days=1)
 _MOST_UNDELIVERED: Final = 200
 
-#: The heartbeat stops when no channel has delivered an alert for this many intervals.
+#: After this many intervals without any delivery, the watcher stops pinging the external monitor.
 _UNHEARD_FOR: Final = 30
 
 #: The kinds of problem that last for a while after their cause is fixed, as a backlog drains.
@@ -59,10 +63,12 @@ class Incident:
 
     Attributes:
         alert: the first alert without its detail, and with the text of the peak; None until sent.
-        peak: the size of the largest problem so far.
-        growth: None before the alert, or if an older release has stored the incident.
+        peak: the largest size that the problem has had since its first alert.
+        growth: its size since the first alert, which decides when it escalates. None before that
+            alert, or if an older release has stored the incident.
         symptoms: the keys of the problems that it has caused.
-        sequels: the keys of the problems that continue it, and so get no alert of their own.
+        sequels: the keys of the problems that it may turn into, which get no alert of their own.
+            For example, an unresponsive worker may turn into a queue without workers.
     """
 
     started_at: datetime
@@ -91,9 +97,9 @@ class Ledger:
     Attributes:
         recovered: when each recent problem ended.
         deliveries: oldest first.
-        outage_id: the id that the lease's holder would give an outage's alert; see outages.py.
-        checked_at: when the lease's holder last checked for problems.
-        unheard_at: since when an alert has been undelivered. A delivery on any channel resets it.
+        outage_id: the id for an alert about a database outage, stored in advance; see outages.py.
+        checked_at: when the process that sends the alerts last checked for problems.
+        unheard_at: since when no channel has delivered an alert, although one is waiting.
         unheard_channels: the channels that were configured at that time.
     """
 
@@ -124,17 +130,19 @@ class Ledger:
         """Record the result of a check, and return the alerts, escalations and recoveries due.
 
         Args:
-            problems: the causes that are not muted. Only these begin an alert.
+            problems: those that are neither symptoms nor muted. Only these begin an alert.
             ongoing: the keys of everything that is still wrong. Their incidents don't end.
             is_urgent: whether to alert without waiting to see if the problems last.
             alert_id: the id for the alert of a single problem. Defaults to a random one.
         """
-        causes = {key: group[0] for key, group in _by_key(problems).items()}
-        present = {*causes, *map(_hashed, ongoing)}
+        causes = {key: group[0] for key, group in group_by_incident(problems).items()}
+        present = {*causes, *map(hash_key, ongoing)}
         for incident in self.incidents.values():
+            # A problem that continues an alerted incident keeps it open, and starts no new one.
             if incident.alert and (sequels := present.intersection(incident.sequels)):
                 incident.seen_at = now
                 causes = {key: causes[key] for key in causes if key not in sequels}
+        # Forget old recoveries, and the problems that ended before their alert.
         self.recovered = {
             key: at for key, at in self.recovered.items() if now - at < _RELAPSE_WITHIN * interval
         }
@@ -145,8 +153,10 @@ class Ledger:
         }
         for key, problem in causes.items():
             self._watch(key, problem, now, interval)
+        # Incidents stay open while their problem persists, even if it is now muted or a symptom.
         for key in present & self.incidents.keys():
             self.incidents[key].seen_at = now
+        # Collect the recoveries, then the first alerts that are due, then the escalations.
         alerts = self._end(now, interval)
         for key, problem in causes.items():
             incident = self.incidents[key]
@@ -162,10 +172,11 @@ class Ledger:
                 del self.incidents[key]
 
     def _watch(self, key: str, problem: Problem, now: datetime, interval: timedelta) -> None:
+        """Open or update a problem's incident."""
         incident = self.incidents.setdefault(
             key, Incident(started_at=now, seen_at=now, is_relapse=key in self.recovered)
         )
-        symptoms = [_incident_key(consequence) for consequence in problem.consequences]
+        symptoms = [incident_key(consequence) for consequence in problem.consequences]
         for symptom in symptoms:
             earlier = self.incidents.get(symptom)
             is_recent = earlier is not None and now - earlier.started_at < _CAUSE_WITHIN * interval
@@ -173,11 +184,13 @@ class Ledger:
                 # The cause takes over the incident of a symptom that showed first.
                 incident = self.incidents[key] = self.incidents.pop(symptom)
         incident.symptoms = sorted({*incident.symptoms, *symptoms})
-        # Once the problem is a symptom of another, only its own key is among the ongoing ones.
+        # This incident may be stored under a shared alert_key, but once the problem is a symptom,
+        # ``ongoing`` lists only problem.key. Track that too, or the incident would end too early.
         own_keys = [problem.key] if problem.alert_key else []
-        incident.sequels = sorted(map(_hashed, [*problem.sequels, *own_keys]))
+        incident.sequels = sorted(map(hash_key, [*problem.sequels, *own_keys]))
 
     def _is_due(self, key: str, problem: Problem, now: datetime, interval: timedelta) -> bool:
+        """Return whether a problem has lasted long enough for its first alert."""
         age = now - self.incidents[key].started_at
         if age < problem.grace:
             return False
@@ -186,7 +199,7 @@ class Ledger:
         if problem.kind is Kind.UNRESPONSIVE_WORKER:
             # It has already missed two heartbeats, and is only reported until its leases expire.
             return True
-        # It follows a problem that has just ended, so it gets more time to end by itself.
+        # A symptom or backlog that outlives another problem gets more time to end by itself.
         is_aftermath = any(
             incident.seen_at < now and (key in incident.symptoms or problem.kind in _BACKLOGS)
             for incident in self.incidents.values()
@@ -196,20 +209,22 @@ class Ledger:
     def _escalate(
         self, problems: Sequence[Problem], now: datetime, interval: timedelta
     ) -> list[Alert]:
+        """Return another alert for each incident that has worsened."""
         alerts = []
-        problems_by_key = _by_key(problems)
+        problems_by_key = group_by_incident(problems)
         for key, incident in self.incidents.items():
             incident_problems = [
                 problem
                 for part in (key, *incident.sequels)
                 for problem in problems_by_key.pop(part, ())
             ]
-            # The size of a problem that is muted, or has become a symptom, is unknown, not zero.
+            # Skip an ongoing problem that is muted or a symptom: its size is unknown, not zero.
             if incident_problems or incident.seen_at < now:
                 alerts += _track_growth(incident, incident_problems, now, interval)
         return alerts
 
     def _end(self, now: datetime, interval: timedelta) -> list[Alert]:
+        """Close the incidents that are over, and return their recovery notices."""
         recoveries = []
         for key, incident in list(self.incidents.items()):
             quiet = (_END_RELAPSE_AFTER if incident.is_relapse else _END_AFTER) * interval
@@ -295,22 +310,6 @@ def _build(record: Any, stored: dict[str, Any]) -> Any:
     return record(**values)
 
 
-def _hashed(key: str) -> str:
-    return sha256(key.encode()).hexdigest()[:16]
-
-
-def _incident_key(problem: Problem) -> str:
-    return _hashed(problem.alert_key or problem.key)
-
-
-def _by_key(problems: Sequence[Problem]) -> dict[str, list[Problem]]:
-    """Group the problems that share an alert, the shortest grace first."""
-    groups: dict[str, list[Problem]] = {}
-    for problem in sorted(problems, key=lambda problem: problem.grace):
-        groups.setdefault(_incident_key(problem), []).append(problem)
-    return groups
-
-
 def _track_growth(
     incident: Incident, problems: Sequence[Problem], now: datetime, interval: timedelta
 ) -> list[Alert]:
@@ -326,11 +325,13 @@ def _track_growth(
         return []
     keys = {problem.key for problem in problems}
     largest_first = sorted(with_consequences(problems), key=lambda part: -part.size)
+    # Describe the largest of the incident's own problems, as opposed to their consequences.
     main = next(part for part in largest_first if part.key in keys)
     text, detail = _redacted(main)
     if main.size > incident.peak:
         incident.peak = main.size
         incident.alert = dataclasses.replace(incident.alert, text=text)
+    # Escalate only once it has been worse for as long as a new problem must last.
     if growth.worse_at is None or now - growth.worse_at < BEGIN_AFTER * interval:
         return []
     sentences = [_("This problem has worsened since the last alert.")]
@@ -350,6 +351,7 @@ def _track_growth(
 
 
 def _build_recovery(incident: Incident, alert: Alert) -> Alert:
+    """Return the recovery notice, with the total of lost jobs if that exceeds the peak."""
     total = incident.growth.total_lost if incident.growth else 0
     detail = _("Jobs affected in total: %(jobs)s.") % {"jobs": format_number(total)}
     return dataclasses.replace(
@@ -382,6 +384,7 @@ def _redacted_effects(problem: Problem) -> str:
 
 
 def _build_alert(problem: Problem, incident: Incident, database: str, alert_id: str) -> Alert:
+    """Return the first alert of an incident."""
     text, detail = _redacted(problem)
     # Most problems are seen only after they have lasted for some time, so backdate the start.
     age = problem.age or timedelta(0)
@@ -408,13 +411,13 @@ class Growth:
         worse_at: since when it has deserved another alert; None if it doesn't.
         size: the sum of its problems and their consequences, at the last check.
         threshold: the size that deserves another alert.
-        earlier: its size before it lost jobs again after a quiet spell. None unless the alert
-            about that is still to be sent.
+        earlier: its size before it began to lose jobs again after a quiet spell. Reset to None
+            once an alert has reported that.
         lost: how many of its jobs were dead, expired or cancelled at the last check.
         total_lost: how many ever were, including those that were redriven or are too old to count.
-        was_capped: whether tenants' caps have explained it at any time since the last alert.
-        has_spread: whether the caps no longer explained it at the last check.
-        spread_at: when an alert last reported that it had spread.
+        was_capped: whether, since the last alert, its queue was ever late only because of caps.
+        has_spread: whether that queue was late for another reason at the last check.
+        spread_at: when an alert last reported that other reason.
     """
 
     alerted_at: datetime
@@ -436,7 +439,8 @@ class Growth:
         keys = {problem.key for problem in problems}
         losses = [part for part in parts if part.kind in _LOSSES]
         lost = sum(loss.size for loss in losses if loss.key in keys)
-        # The size alone misses a daily job that dies just as yesterday's stops counting.
+        # The size counts the last 24 hours, so it stays the same if a daily job dies every day. So
+        # check the time of the latest loss too.
         times = [now - loss.last_age for loss in losses if loss.last_age is not None]
         active_at = now if size > self.size else max([self.active_at, *times])
         has_returned = lost > 0 and active_at - self.active_at >= quiet
@@ -458,7 +462,10 @@ class Growth:
         self.active_at = active_at
 
     def _watch_caps(self, problems: Sequence[Problem], now: datetime, quiet: timedelta) -> None:
-        """Keep a backlog that the operator expects from masking an outage of its queue."""
+        """Detect that a queue that was late because of tenant caps now has another cause.
+
+        The open alert, which the operator may expect, would otherwise hide an outage of the queue.
+        """
         is_capped = [problem.subject is Subject.CAPPED_QUEUE for problem in problems]
         self.was_capped |= any(is_capped)
         # A tenant with short jobs may seem to be at its cap at one check, and not at the next.
@@ -470,7 +477,8 @@ class Growth:
         if self.has_spread:
             self.was_capped = False
             self.spread_at = now
-        # The jobs of this morning's outage must not raise the threshold for this evening's.
+        # Only the jobs lost since the quiet spell have to grow tenfold. The jobs of this morning's
+        # outage must not raise the threshold for this evening's.
         earlier = self.earlier or 0
         self.threshold = earlier + escalation_threshold(self.size - earlier)
         self.alerted_at = now

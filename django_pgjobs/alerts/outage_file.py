@@ -59,6 +59,11 @@ class OutageFile:
             self._descriptor = None
 
     def _lock(self, flags: int) -> int | None:
+        """Open and lock the file, and return its descriptor.
+
+        Return None if this process already has the file, or can't use it. Raise BlockingIOError if
+        another process has locked it.
+        """
         if self._path is None or self._descriptor is not None:
             return None
         import fcntl  # noqa: PLC0415 - not on every system

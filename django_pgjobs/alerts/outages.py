@@ -7,6 +7,11 @@ maintenance and has never reached the database sends an alert too, after a while
 The recovery is sent by the same process, or by the next on its host; see outage_file.py. A
 container's replacement has neither, so the holder stores the id of its next alert in advance. If
 it doesn't return after an outage, a process that has also seen the outage resolves that id.
+
+The *lease* is the right to check a database and send its alerts, which one watcher holds at a
+time: the *holder*. See watcher.py. An *interval* is the time between two checks. A *ledger* has
+the open problems and the undelivered alerts. Normally it is stored in the database, but during an
+outage each process uses one in memory.
 """
 
 from __future__ import annotations
@@ -23,7 +28,8 @@ from .alert import Alert
 from .ledger import BEGIN_AFTER, Ledger
 from .outage_file import OutageFile
 
-#: A database may start after its workers. They check twice per interval.
+#: A process that has never reached the database alerts after this many failed checks, at two per
+#: interval. It waits that long because a database may start after its workers.
 _FAILURES_AT_STARTUP: Final = 12
 
 #: How many intervals the holder of the lease gets to return after an outage.
@@ -61,14 +67,18 @@ class Outages:
     def note_failure(self, problem: Problem, failures: int, *, is_holder: bool) -> list[Alert]:
         """Record that several checks in a row have failed."""
         has_adopted = self._adopt()
+        # If another process has to report this outage, remember it, in case that process never
+        # returns to send the recovery.
         if is_holder or has_adopted:
             self._witnessed = None
         elif not self.ledger.incidents:
             self._witnessed = problem
         self._ended_at = None
+        # Report now if the outage already has an alert, or if it has lasted since the startup.
         is_due = self._reports_at_startup and failures >= _FAILURES_AT_STARTUP
         if self.ledger.incidents or (is_due and self._file.claim()):
             return self._note([problem])
+        # Otherwise only the holder reports, once the outage has lasted long enough.
         self._pending = problem if is_holder else None
         has_lasted = (problem.age or timedelta(0)) >= BEGIN_AFTER * self._settings.alert_interval
         return self.report_pending() if has_lasted else []
@@ -88,7 +98,8 @@ class Outages:
         self._reports_at_startup = False
         self._pending = None
         self._ended_at = self._ended_at or monotonic()
-        # By then, a process that died in the outage has lost the lease.
+        # Forget a witnessed outage if this process has adopted its alerts, or after three terms.
+        # By then, a holder that died in the outage has lost the lease.
         if self._adopt() or self._since_end() > 3 * term:
             self._witnessed = None
         return self._note([])
@@ -99,6 +110,7 @@ class Outages:
         lost_id = stored.outage_id
         recoveries = []
         ended_at = now - self._since_end()
+        # The last holder has made no check since the outage ended, so send the recovery for it.
         if problem and lost_id and stored.checked_at and stored.checked_at < ended_at:
             recovery = Alert(
                 id=lost_id,
@@ -126,14 +138,17 @@ class Outages:
         self._file.close()
 
     def _since_end(self) -> timedelta:
+        """Return the time since the database became reachable again, or zero if it hasn't."""
         return timedelta(seconds=monotonic() - self._ended_at if self._ended_at else 0)
 
     def _adopt(self) -> bool:
+        """Take over the alerts of an exited process on this host; return whether it did so."""
         adopted = None if self.ledger.is_open else self._file.adopt()
         self.ledger = adopted or self.ledger
         return adopted is not None
 
     def _note(self, problems: Sequence[Problem]) -> list[Alert]:
+        """Record the outage, or its absence, in this process's ledger. Return the new alerts."""
         now = datetime.now(UTC)
         alerts = self.ledger.note(
             problems,

@@ -1,4 +1,9 @@
-"""Deliver alerts in background threads, so that a slow channel delays nothing else."""
+"""Deliver alerts in background threads, so that a slow channel delays nothing else.
+
+A *channel* is a way to deliver an alert: signal, email or webhook. The *ledger* is the stored
+state of the alerts, which lists those that a channel has yet to deliver. An *interval* is the time
+between two checks for problems.
+"""
 
 from __future__ import annotations
 
@@ -103,6 +108,7 @@ class Sender:
             self.call.add_done_callback(lambda call: self._on_end())
 
     def _send(self, alert: Alert) -> None:
+        """Deliver an alert, and remember that it was delivered. This runs in its own thread."""
         if self._name == "signal":
             # A retry would repeat the signal for the receivers that have already had it.
             self._delivered.append(alert)
@@ -112,6 +118,7 @@ class Sender:
         self._delivered.append(alert)
 
     def _conclude(self, call: Future[None]) -> None:
+        """Handle a delivery that has ended or missed its deadline. After a failure, back off."""
         self.call = None
         error = call.exception() if call.done() else TimeoutError("It took too long.")
         if error is None:

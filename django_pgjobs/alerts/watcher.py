@@ -7,13 +7,18 @@ again when the lease expires, and keep no connection in between.
 An alert is stored before it is sent, in a write that is fenced by the lease, and is removed once
 it has been delivered. So it is sent once, or twice if its process dies between those two steps.
 
-If no channel can deliver, the heartbeat stops, so that the outside monitor raises the alarm
+The watcher also pings an external monitor, by requesting ``ALERT_HEARTBEAT_URL``.
+If no channel can deliver, it stops doing so, and the external monitor raises the alarm
 instead. How long an alert has been undelivered is stored too, so a restart doesn't reset that.
 
 A process that is refused new connections, as after a password rotation, checks on a session that
 its worker already has. So the alert doesn't depend on which process holds the lease.
 
 An outage of the database can't be stored there; see outages.py.
+
+An *interval* is the time between two checks, and the *term* is how long the lease lasts unless it
+is renewed. The *ledger* is the stored state: the open problems and the undelivered alerts. A
+problem's *key* is the string that identifies it.
 """
 
 from __future__ import annotations
@@ -59,14 +64,17 @@ from .senders import Sender, start_call
 
 logger = logging.getLogger("django_pgjobs.alerts")
 
-#: In intervals: the term of the lease, the pause after losing it, the time between heartbeats, and
-#: how long workers get to send a heartbeat after an outage or a restart.
+#: The term of the lease, in intervals.
 _TERM: Final = 2
+#: How many intervals a process waits after it has lost the lease.
 _YIELD_FOR: Final = 12
+#: The intervals between two pings of the external monitor.
 _HEARTBEAT_EVERY: Final = 6
+#: How many intervals workers get to send a heartbeat after an outage or a restart.
 _RECONNECT_WITHIN: Final = 3
 
-#: A busy process must not lose the lease during a delivery, which the next holder would repeat.
+#: The minimum term. A busy process must not lose the lease during a delivery, which the next
+#: holder would repeat.
 _SHORTEST_TERM: Final = timedelta(seconds=5)
 
 #: How many seconds a delivery in flight gets when the process stops.
@@ -164,19 +172,24 @@ class Watcher:
         self._session.close()
 
     def _connect(self) -> AbstractContextManager[psycopg.Connection[Any]]:
+        """Return the watcher's connection or, if the server refuses to open it, borrow one."""
         try:
             return nullcontext(self._session.connection)
         except psycopg.OperationalError as error:
-            # In an outage, the worker's session is of no use, and its owner must not be held up.
+            # Don't borrow in an outage: the worker's session wouldn't work either, and the thread
+            # that owns it must not be held up.
             if classify_denial(error) is ConnectionFailed:
                 raise
         return borrow_instead_of(self._session)
 
     def _check(self, connection: psycopg.Connection[Any]) -> None:
+        """Try to take the lease. With it, check for problems and queue their alerts."""
         lease = self._take_lease(connection)
         self._reconnected_at = self._reconnected_at or monotonic() + self._reconnect_within
         pause = self._interval
+        # Just after an outage or a restart, healthy workers may still look unresponsive.
         is_settling = monotonic() < self._reconnected_at
+        # Without a state, another process has the lease. Try again when that is due to expire.
         if lease is None or lease.state is None:
             self._ledger = None
             self._session.close()
@@ -199,6 +212,7 @@ class Watcher:
             tenants = find_hashed_tenants(problems, health_data)
             label = partial(_label_tenants, connection, tenants)
             self._note(self._ledger, problems, ongoing_keys(health_data), lease.now, label)
+            # Ping the external monitor only while the maintenance process is running.
             if health_data.vitals.leader_id is not None:
                 self._send_heartbeat(self._ledger, lease.now)
         self._check_at = monotonic() + pause.total_seconds()
@@ -206,9 +220,14 @@ class Watcher:
         _log(self._outages.note_success(self._term))
 
     def _take_lease(self, connection: psycopg.Connection[Any]) -> AlertLease | None:
-        """Take the lease if it has expired, or would have, had the clock not been set back."""
+        """Take or renew the lease, unless another process holds it.
+
+        A lease that hasn't been renewed for three terms is taken even if it has not expired,
+        because the server's clock must have been set back.
+        """
         if self._outages.awaits_holder:
-            # This only proves that the database accepts writes again.
+            # Leave the lease to the process that held it before the outage. A term of zero only
+            # proves that the database accepts writes again.
             take_alerts(connection, watcher_id=self._id, term=timedelta(0))
             return None
         expiry, give_up_at = self._other_lease
@@ -223,6 +242,7 @@ class Watcher:
         return lease
 
     def _save(self, term: timedelta) -> bool:
+        """Store the ledger and extend the lease by ``term``; return whether we still held it."""
         if self._ledger is None:
             return False
         for sender in self._senders.values():
@@ -233,11 +253,13 @@ class Watcher:
             is_saved = save_alerts(connection, state, watcher_id=self._id, term=term)
         if not is_saved:
             self._ledger = None
-            # If every check outlasts the lease, let the new holder finish its own.
+            # Wait before competing again. If every check took longer than the term, the processes
+            # would otherwise keep taking the lease from each other, and none would finish.
             self._check_at = monotonic() + _YIELD_FOR * self._seconds
         return self._ledger is not None
 
     def _note_deliveries(self, ledger: Ledger) -> None:
+        """Record the time of the latest delivery in the ledger, on the server's clock."""
         times = [sender.delivered_at for sender in self._senders.values() if sender.delivered_at]
         if times and self._clocks:
             now, checked_at = self._clocks
@@ -249,6 +271,7 @@ class Watcher:
         self._outages.save()
 
     def _note_failure(self, error: psycopg.Error) -> None:
+        """Count a check that failed. From the second one in a row, treat it as an outage."""
         self._failures += 1
         self._check_at = monotonic() + self._seconds / 2
         self._reconnected_at = None
@@ -266,6 +289,7 @@ class Watcher:
             _log(self._outages.note_failure(problem, self._failures, is_holder=is_holder))
 
     def _explain(self, error: psycopg.Error) -> Problem:
+        """Return the problem to report for the error that made a check fail."""
         with suppress(psycopg.Error):
             # Only ask a server that has responded.
             if error.sqlstate and (problem := find_write_problem(self._session.connection)):
@@ -290,6 +314,11 @@ class Watcher:
         now: datetime,
         label: Callable[[list[Alert]], list[Alert]] = list,
     ) -> None:
+        """Record a check's problems in the ledger, and queue the alerts that are due.
+
+        ``ongoing`` has the keys of everything that is still wrong. ``label`` puts tenants' names
+        into the alerts.
+        """
         alerts = ledger.note(
             problems,
             list(ongoing),
@@ -303,9 +332,10 @@ class Watcher:
         _log(alerts)
 
     def _send_heartbeat(self, ledger: Ledger, now: datetime) -> None:
+        """Ping the external monitor if that is due, unless alerts can't be delivered."""
         url = self._settings.alert_heartbeat_url
         database = self._settings.database
-        # Only for the first database, or one shard's heartbeats would hide another's silence.
+        # Ping only for the first database, or one shard's pings would hide another's silence.
         if not url or get_shards()[database].number or monotonic() < self._heartbeat_at:
             return
         self._heartbeat_at = monotonic() + (_HEARTBEAT_EVERY - 0.5) * self._seconds
