@@ -1,6 +1,11 @@
 """Cancel the children that workflows have committed after ``cancel(children=True)``.
 
-Admission keeps them from starting. This ends those that no worker is about to claim.
+A *child* is a job that a workflow has enqueued. It is *late* if its transaction committed after
+the cancellation, which therefore missed it. Admission keeps a late child from starting. This
+service cancels those that no worker is about to claim.
+
+A *sweep* is one search for late children. It only runs when a stored reminder is due. A *forward*
+is a cancellation request that has yet to be copied to the other shards.
 """
 
 from __future__ import annotations
@@ -58,11 +63,12 @@ def sweep_children(connection: Executor, *, limit: int) -> list[JobId]:
         if not take_sweeps(connection, limit=limit):
             return []
         if get_settings().shards and list_forwards(connection, limit=1):
-            # In case a shard is down, or this process dies before it has forwarded them.
+            # Schedule another sweep, in case a shard is down, or this process dies before it has
+            # forwarded the requests.
             schedule_sweeps(connection, delay=_FORWARD_AGAIN_AFTER)
         if not (late := _find_late(connection, limit)):
             return []
-        # Sweep again later, because some children may be locked or over the limit.
+        # Sweep again later, because some children may be locked, or may not fit in this batch.
         schedule_sweeps(connection)
     cancelled = cancel_late_children(connection, late)
     if running := [job.id for job in cancelled if job.status == JobStatus.RUNNING]:
@@ -91,6 +97,7 @@ def _forward_requests(connection: Executor, limit: int) -> None:
 
 
 def _find_late(connection: Executor, limit: int) -> list[JobId]:
+    """Return up to ``limit`` children that must be cancelled with their workflows."""
     ids = list_children(connection, None)
     parts = (ids[start : start + _CHECKS_AT_ONCE] for start in range(0, len(ids), _CHECKS_AT_ONCE))
     late = chain.from_iterable(check_children(connection, part) for part in parts)

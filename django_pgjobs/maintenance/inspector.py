@@ -37,7 +37,8 @@ class Inspector:
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Inspect the server, then the tables."""
-        # Written first and separately: it identifies the session whose lock may fail the rest.
+        # Write the server's state first and separately. If a lock makes the other queries fail,
+        # this state identifies the session that holds it.
         write_database_state(connection, inspect_server(connection))
         tables = inspect_tables(connection, days_ahead=count_days_ahead(connection))
         used = [table for table, size in measure_defaults(connection).items() if size]
@@ -58,6 +59,7 @@ def count_days_ahead(connection: psycopg.Connection[Any]) -> int:
         for day in missing_days(list_covered_periods(connection, table=table), now, _MAX_DAYS)
     ]
     if today + timedelta(days=1) not in missing:
-        # Maintenance is back, and may have left today's rows in the DEFAULT partition.
+        # Tomorrow has its partitions, so maintenance works again after a gap. Ignore today, whose
+        # rows it may have left in the DEFAULT partition.
         missing = [day for day in missing if day != today]
     return min(((day - today).days - 1 for day in missing), default=_MAX_DAYS)

@@ -1,5 +1,9 @@
 """The maintenance loop: elect a leader, and run each service at its interval in that process.
 
+A *service* is one maintenance task, such as the reaper. A *step* is one call of its ``run_once``,
+which handles one batch of rows, and a *pass* runs each service that is due. The *work probe* is
+one query per second that tells which services have work. The others sleep: see work_probe.py.
+
 Leader election
 ---------------
 
@@ -200,7 +204,8 @@ class Maintainer:
         ]
         if settings.quotas:
             services += [QuotaKeeper(), BacklogCounter()]
-        # Not behind a pooler, which would pass the session and its long timeout to other clients.
+        # Don't reindex behind a transaction pooler, which would pass the session and its long
+        # timeout to other clients.
         if settings.keeps_state and settings.maintenance_ddl is not False:
             services.append(_new_reindexer(settings))
         return cls(EnvironmentSession(settings, "pgjobs maintenance"), services)
@@ -281,7 +286,8 @@ class Maintainer:
         self._is_standby = not leads
         if leads != self._is_leader:
             self._is_leader = leads
-            # A crash of the server or of another leader may have lost the records of some work.
+            # Start a new probe, which wakes every service. A crash of the server or of another
+            # leader may have lost the records that tell the probe about some work.
             self._work_probe = WorkProbe()
             logger.info(
                 "maintenance %s: process=%s",
@@ -292,8 +298,8 @@ class Maintainer:
             return max(0.0, retry_at - monotonic())
         if monotonic() >= self._probe_at:
             self._probe_for_work()
-        # An outage ends the pass. It may hit only one service, as a full disk can, so the services
-        # that have been failing run last.
+        # Run the services that have been failing last. An outage ends the pass, but it may hit
+        # only one service, as a full disk can, and the others should still get to run.
         for service in sorted(self._services, key=lambda service: self._failures[service.name]):
             if monotonic() >= self._next_run(service.name) and not self._stopping.is_set():
                 self._run_and_reschedule(service)
@@ -301,6 +307,7 @@ class Maintainer:
         return max(0.0, wake_at - monotonic())
 
     def _probe_for_work(self) -> None:
+        """Ask the database which services have work. If that fails, none of them sleeps."""
         self._probe_at = monotonic() + TICK
         try:
             self._work_probe.look(self._session.connection)
@@ -313,6 +320,7 @@ class Maintainer:
             logger.warning("Cannot look for work, so all services will run: %s", _reason(error))
 
     def _next_run(self, name: str) -> float:
+        """Return when a service runs next: after its interval, or later if it is asleep."""
         return (
             max(self._due[name], self._work_probe.sleeps_until(name)) if name in self._due else 0.0
         )
@@ -324,8 +332,8 @@ class Maintainer:
         self._renew_at = monotonic() + TERM.total_seconds() / 5
         session = self._session
         leader_id = self._leader_id
-        # Borrow a connection only after a lost election. A winner that can't open its own must let
-        # its lease expire.
+        # A standby borrows its worker's connection, but only after it has lost an election. A
+        # leader needs its own, and must let its lease expire if it can't open one.
         connection_context = (
             borrow_instead_of(session) if self._is_standby else nullcontext(session.connection)
         )
@@ -339,6 +347,7 @@ class Maintainer:
             return True
 
     def _run_and_reschedule(self, service: MaintenanceService) -> None:
+        """Run a service, and decide when it runs next. Log its errors, but raise an outage."""
         # Schedule the next run first, so that an error cannot prevent it.
         jitter = 0.9 + 0.2 * self._random.random()
         self._due[service.name] = monotonic() + service.interval.total_seconds() * jitter
@@ -356,6 +365,7 @@ class Maintainer:
             if not (isinstance(error, psycopg.Error) and is_transient(error)):
                 logger.exception("The maintenance service %r failed", service.name)
                 return
+            # Retry early, unless a statement has timed out in a service that was already failing.
             # Repeating a statement that is too slow would keep the other services waiting.
             if not (isinstance(error, errors.QueryCanceled) and self._failures[service.name]):
                 self._retry_soon(service)
@@ -367,6 +377,7 @@ class Maintainer:
             )
 
     def _retry_soon(self, service: MaintenanceService) -> None:
+        """Count a failure, and run the service again after a backoff, if that is sooner."""
         self._failures[service.name] += 1
         pause = _backoff(self._failures[service.name], _LONGEST_SERVICE_RETRY)
         self._due[service.name] = min(self._due[service.name], monotonic() + pause)

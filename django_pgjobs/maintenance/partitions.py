@@ -1,4 +1,9 @@
-"""Create the daily history partitions in advance, and drop them after the retention period."""
+"""Create the daily history partitions in advance, and drop them after the retention period.
+
+Each history table also has a DEFAULT partition, which takes the rows of any day that has no
+partition of its own. A day is *covered* if it has one. Two smaller services are here too: one
+deletes the jobs that have a shorter retention, and one records the ids in each partition.
+"""
 
 from __future__ import annotations
 
@@ -88,13 +93,14 @@ class Partitioner:
         return self._delete_old_rows(connection, batch_size)
 
     def _change_partitions(self, connection: psycopg.Connection[Any]) -> Report:
+        """Create and drop the partitions of every history table."""
         now = read_clock(connection).now
         changed: list[str] = []
         locked: set[str] = set()
         # Past days come last, because the search for them may hit the statement timeout.
         for change, table in product((self._change_due, self._change_past), PARTITIONED):
             try:
-                # Each try makes job completions wait, so one lock timeout per table is enough.
+                # Skip a table after one lock timeout, because each try makes job completions wait.
                 if table not in locked:
                     changed.extend(change(connection, table, now))
             except errors.LockNotAvailable:
@@ -105,11 +111,13 @@ class Partitioner:
     def _change_due(
         self, connection: psycopg.Connection[Any], table: str, now: datetime
     ) -> Iterator[str]:
+        """Create a table's upcoming partitions and remove its expired ones. Yield their names."""
         if find_default(connection, table=table) is None:
             yield from _create_default(connection, table)
         covered = list_covered_periods(connection, table=table)
         for day in missing_days(covered, now, self.days_ahead):
             yield from _create(connection, table, day, now)
+        # Turn on row-level security for the partitions that lack it although their table has it.
         for name in list_exposed(connection, table=table):
             protect_partition(connection, name, lock_timeout=LOCK_TIMEOUT)
             yield name
@@ -147,6 +155,7 @@ class Partitioner:
                 yield missed.name
 
     def _may_run_ddl(self, connection: psycopg.Connection[Any]) -> bool:
+        """Return whether to create and drop partitions, as opposed to deleting old rows."""
         if self.ddl is not None:
             return self.ddl
         if publications := list_publications(connection):
@@ -158,6 +167,7 @@ class Partitioner:
         return not publications
 
     def _delete_old_rows(self, connection: psycopg.Connection[Any], batch_size: int) -> Report:
+        """Delete a batch of jobs that are past the retention, when partitions can't be dropped."""
         if self.retention is None or self.detaches:
             return Report()
         with connection.transaction():
@@ -193,6 +203,7 @@ class HistoryPruner:
             for name, retention in retentions.items():
                 with connection.transaction():
                     if ids := lock(connection, name, retention=retention, limit=batch_size):
+                        # Save what schedules, batches and the health check need of these jobs.
                         members = keep_runs(connection, ids)
                         deleted += [job.id for job in purge_jobs(connection, ids)]
                         date_outcomes(connection, members)
@@ -201,9 +212,11 @@ class HistoryPruner:
     def _success_retentions(
         self, connection: psycopg.Connection[Any], batch_size: int
     ) -> Mapping[str, timedelta]:
+        """Return the retention of completed jobs by job name, even if one applies to all names."""
         if not isinstance(self.of_successes, timedelta):
             return self.of_successes
-        # From the history, which also has the names of removed jobs and of other codebases.
+        # Read the names from the history, not from the registry, which lacks those of removed jobs
+        # and of other codebases.
         names: list[str] = []
         after = ""
         while page := list_finished_names(connection, after=after, limit=batch_size):
@@ -226,7 +239,7 @@ class IdRangeKeeper:
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Measure the newest partitions that are due."""
         now = read_clock(connection).now
-        # One more tells whether another step is needed.
+        # Ask for one extra partition, to learn whether another step is needed.
         due = review_id_ranges(
             connection, now=now, most=self.partitions_per_run + 1, limit=batch_size
         )
@@ -287,9 +300,11 @@ def _create_default(connection: psycopg.Connection[Any], table: str) -> list[str
 def _create(
     connection: psycopg.Connection[Any], table: str, day: date, now: datetime
 ) -> list[str]:
+    """Create a day's partition. Return its name in a list, which is empty if it can't be."""
     has_begun = day <= now.astimezone(UTC).date()
     if has_begun and has_large_default(connection, table=table):
-        # Jobs could not finish while its rows move.
+        # The day's rows would have to move out of the DEFAULT partition. With so many of them, no
+        # job could finish for too long.
         return []
     try:
         name = create_partition(

@@ -1,4 +1,8 @@
-"""Reaper: end attempts whose lease has expired, and requeue the jobs of dead workers."""
+"""Reaper: end attempts whose lease has expired, and requeue the jobs of dead workers.
+
+A *run* is one call of ``Reaper.run_once``. A *grace period* is extra time that the reaper adds to
+all leases after an outage, so that workers that are alive can renew them.
+"""
 
 from __future__ import annotations
 
@@ -67,11 +71,14 @@ class Reaper:
     backoff_cap: timedelta
     has_shards: bool = False
     name: str = "reaper"
+    # The server's clock and the monotonic clock at the last run; None unless that run succeeded.
     _last: tuple[datetime, float] | None = field(default=None, init=False)
     _connection: psycopg.Connection[Any] | None = field(default=None, init=False)
-    #: The end of a grace period for leases that had already expired.
+    #: When the grace period ends, if it covers leases that had already expired. A process that
+    #: runs maintenance only once waits until then, so that it recovers their jobs.
     _waits_until: datetime | None = field(default=None, init=False)
-    #: The end of a grace period that could not be written to a locked row.
+    #: When the grace period ends, if a locked row kept an expired lease from being extended.
+    #: Nothing is reaped until then, because that lease still looks expired.
     _pauses_until: datetime | None = field(default=None, init=False)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
@@ -82,11 +89,14 @@ class Reaper:
         last = self._last if connection is self._connection else None
         self._last = None
         self._connection = connection
+        # First complete the jobs whose handlers have already committed, so that none is reaped.
         complete_committed_jobs(connection, limit=batch_size)
         # Every statement gets this time, in case the clock jumps between two of them.
         clock = read_clock(connection)
         current = (clock.now, monotonic())
         report = Report()
+        # After a restart of the server or a gap between runs, grant a grace period. Otherwise
+        # reap.
         if is_first and self._has_restarted(clock):
             report = self._start_grace(connection, clock, self.lease)
         elif not self._is_continuous(connection, last, current):
@@ -104,6 +114,7 @@ class Reaper:
         return replace(report, is_waiting=is_waiting, max_sleep=self.lease.total_seconds() / 3)
 
     def _has_restarted(self, clock: ServerClock) -> bool:
+        """Return whether the database server has started within the last lease duration."""
         # The uptime is negative if the clock was set back.
         return timedelta(0) <= clock.uptime <= self.lease
 
@@ -122,14 +133,17 @@ class Reaper:
     def _start_grace(
         self, connection: psycopg.Connection[Any], clock: ServerClock, grace: timedelta
     ) -> Report:
+        """Extend all running leases to at least ``grace``, and note whether to wait for that."""
         until = clock.now + grace
         expired = list_expiring_leases(connection, by=clock.now)
-        # A database that scales to zero has just started on every run. A single run must still
-        # wait for the leases that expired while it was off, or their jobs would never recover.
+        # After a restart, wait only for the leases that expired before it. A database that scales
+        # to zero has just started on every run, and a process that runs maintenance only once must
+        # still wait for those leases, or their jobs would never recover.
         overdue = expired
         if expired and self._has_restarted(clock):
             overdue = list_expiring_leases(connection, by=clock.now - clock.uptime)
-        # An earlier grace period has extended the expired leases, so they are no longer listed.
+        # Keep waiting if an earlier grace period is still open. It has extended the expired
+        # leases, so they are no longer listed.
         is_waiting = _is_grace_open(connection, self._waits_until, clock.now)
         extended = grant_grace(connection, grace=grace, now=clock.now)
         self._waits_until = until if overdue or is_waiting else None
@@ -137,6 +151,7 @@ class Reaper:
         return Report(notes={"grace": len(extended)} if extended else {})
 
     def _reap(self, connection: psycopg.Connection[Any], now: datetime, batch_size: int) -> Report:
+        """End a batch of attempts whose lease has expired, and report each as lost."""
         reaped = reap_leases(
             connection,
             limit=batch_size,
@@ -156,7 +171,7 @@ class Reaper:
 
 
 def _log_loss(attempt: ReapedAttempt) -> None:
-    # A death is logged as an error, by a receiver of attempt_lost.
+    # Skip a job that is now dead: a receiver of attempt_lost logs that as an error.
     if attempt.status != JobStatus.DEAD:
         logger.warning(
             "attempt lost: its lease expired. id=%s name=%s attempt=%s queue=%s worker=%s",

@@ -58,6 +58,7 @@ class Expirer:
         expired += expire_retries(connection, limit=batch_size)
         if expired:
             signals.jobs_cancelled.send_robust(type(self), job_ids=expired, reason="expired")
+        # Outbox events that were not delivered in time become dead instead of cancelled.
         if dead := expire_retries(connection, limit=batch_size, events=True):
             events = list_expired_events(connection, dead)
             for event in events:

@@ -1,4 +1,8 @@
-"""Idle maintenance: one statement a second tells which services have work. The others sleep."""
+"""Idle maintenance: one statement a second tells which services have work. The others sleep.
+
+A *service* is one maintenance task, such as the reaper. Some go through their rows in a *sweep*,
+which takes several runs. A service never sleeps in the middle of a sweep.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +29,10 @@ class WorkProbe:
     def __init__(self) -> None:
         self._last = LastResult()
         self._marks: dict[str, str | None] = {}
+        # The services for which the last probe found no work, and those in the middle of a sweep.
         self._idle: set[str] = set()
         self._sweeping: set[str] = set()
+        # When each service must run even without work. One that is missing here is awake.
         self._wake_at: dict[str, float] = {}
 
     def look(self, connection: Executor) -> None:

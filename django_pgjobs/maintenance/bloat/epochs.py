@@ -2,6 +2,19 @@
 
 A long-running transaction prevents vacuum from removing dead rows, so their entries pile up at the
 front of every index of jobs_active. A new epoch lets claims start after them.
+
+An epoch is a number in each row that sorts its index entry after those of older epochs. Three
+indexes need this help, and each has a class:
+
+- Pending rows have epochs: see pending_epochs.py. ``Epochs.epoch`` is the newest, and
+  ``epoch_low`` is the oldest that claims scan in full.
+- Running rows have separate epochs, from ``running_epoch_low`` to ``running_epoch``. To *restamp*
+  a row is to move it to the newest epoch.
+- Waiting rows have a *floor* instead: the due time at which the *stager*, the service that makes
+  due jobs pending, starts to scan.
+
+A *step* is one call of ``run_once``. A *writer* is an open transaction that writes to jobs_active,
+and vacuum is *pinned* while something holds it back. ``Age`` counts the claims since then.
 """
 
 from __future__ import annotations
@@ -74,7 +87,8 @@ class EpochKeeper:
         self._waiting.step(connection, epochs)
         after = read_epochs(connection)
         self._positions = _epoch_positions(after)
-        # These wait for the end of a transaction, which the work probe cannot see.
+        # Keep the service awake while any of this work remains. It waits for a transaction to end,
+        # which the work probe (the query that wakes idle services) cannot see.
         is_unsettled = (
             after.epoch_low < after.epoch
             or after.running_epoch_low < after.running_epoch
@@ -112,6 +126,7 @@ class RunningEpochs:
 
     claims_per_epoch: int
     _age: Age = field(default_factory=Age, init=False)
+    # The open transactions that may still claim jobs into an old epoch; None if that is unknown.
     _claims: frozenset[str] | None = field(default=None, init=False)
 
     @property
@@ -138,6 +153,7 @@ class RunningEpochs:
             # The next step must scan all epochs again.
             self._claims = None
         elif epochs.running_epoch_low < newest and len(moved) < batch_size:
+            # The old epochs seem empty. Stop scanning them once the old claims have all ended.
             self._claims &= list_claims(connection)
             if not self._claims:
                 raise_running_epoch_low(connection, epoch=newest)
@@ -157,10 +173,13 @@ class WaitingFloor:
 
     claims_per_epoch: int
     _age: Age = field(default_factory=Age, init=False)
+    # The count of claims at which to look for a higher floor.
     _check_at: int = field(init=False)
+    # The floor to set once ``_writers`` have ended.
     _next_floor: int | None = field(default=None, init=False)
     _steps_waited: int = field(default=0, init=False)
     _writers: frozenset[str] = field(default=frozenset(), init=False)
+    # The transactions that were still open when the floor was raised anyway.
     _late_writers: frozenset[str] = field(default=frozenset(), init=False)
 
     def __post_init__(self) -> None:
@@ -182,7 +201,8 @@ class WaitingFloor:
             set_waiting_floor(connection, floor=NO_FLOOR)
             self._next_floor = None
             self._late_writers = frozenset()
-            # Dead entries that remain need a new floor now: a few claims don't wake the service.
+            # If vacuum is still held back, look for a new floor in the next step. The dead entries
+            # are still there, and a few more claims wouldn't wake the service.
             self._check_at = 0 if is_pinned else 1
         elif self._next_floor is not None:
             self._try_to_raise(connection, epochs, self._next_floor)
@@ -204,11 +224,12 @@ class WaitingFloor:
     def _try_to_raise(
         self, connection: psycopg.Connection[Any], epochs: Epochs, floor: int
     ) -> None:
+        """Raise the floor if the writers have ended, or have been waited for long enough."""
         self._writers &= list_writers(connection)
         self._steps_waited += 1
         if self._writers and self._steps_waited < _MAX_STEPS:
             return
-        # The transactions that have ended meanwhile may have written earlier times.
+        # Scan again, because the transactions that have ended may have written earlier times.
         set_waiting_floor(connection, floor=min(floor, find_waiting_floor(connection)))
         self._late_writers |= self._writers
         self._next_floor = None

@@ -1,4 +1,8 @@
-"""xmin horizon: detect that something holds back vacuum, and count the claims since then."""
+"""xmin horizon: detect that something holds back vacuum, and count the claims since then.
+
+The horizon is the oldest transaction id that any session may still need. It is *pinned* while it
+doesn't advance. Each ``Epochs`` is one reading of the horizon and of the total number of claims.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,18 @@
-"""Epochs of pending rows: move a short backlog to the new epoch, keep a long one behind floors."""
+"""Start new epochs of pending rows, so that claims skip dead index entries.
+
+New pending rows are written into the newest epoch, ``Epochs.epoch``. Claims scan every epoch from
+``Epochs.epoch_low`` up to it in full. When a new epoch starts, the previous one is *closed*, and
+one of two things happens to its rows before ``epoch_low`` is raised past it:
+
+- A short backlog is *restamped*: its rows are moved into the new epoch.
+- A long backlog would cost too much to move, so its epoch is *kept*, and we store its *floors*:
+  the first live index entry of each queue and tenant, where claims start to scan.
+
+The floors are rewritten as jobs are claimed. Each rewrite has a new version number, its
+*generation*. ``Epochs.floors`` is the generation in use, and ``Epochs.kept`` is the number of kept
+epochs. ``Epochs.claims`` grows by one with each claim, and serves as the clock here.
+``claims_per_epoch`` is how many dead index entries we tolerate.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +38,8 @@ from .horizon import Age
 #: Maximum number of kept epochs. Each costs a claim one extra index probe per tenant.
 MAX_KEPT: Final = 8
 
-#: Each additional kept epoch requires this many times as many claims as the previous one, so that
-#: there are only a few, however long the backlog grows.
+#: The number of claims needed to keep another epoch is multiplied by this each time. So only a few
+#: epochs are kept, however long the backlog grows.
 _GROWTH: Final = 4
 
 
@@ -37,14 +51,16 @@ class FloorWriter:
     """Rewrites the floors of kept epochs, often enough that claims scan few dead entries."""
 
     claims_per_epoch: int
+    #: The generation of floors that this process last wrote or adopted.
     _generation: int | None = field(default=None, init=False)
-    _forget_from: int = field(default=0, init=False)
+    _prune_from_generation: int = field(default=0, init=False)
+    #: How many floors the last rewrite had.
     _count: int = field(default=0, init=False)
-    _written_at: int = field(default=0, init=False)
+    _claims_at_last_write: int = field(default=0, init=False)
     _claims_at_last_step: int = field(default=0, init=False)
 
     def is_known(self, epochs: Epochs) -> bool:
-        """Return False if another process wrote the floors that claims are using."""
+        """Return whether claims use the floors that this process last wrote or adopted."""
         return self._generation == epochs.floors
 
     def adopt(self, epochs: Epochs) -> None:
@@ -52,22 +68,23 @@ class FloorWriter:
         self._generation = epochs.floors
 
     def write(self, connection: psycopg.Connection[Any], epochs: Epochs, *, epoch: int) -> None:
-        """Write the floors of all kept epochs, and keep those before ``epoch``."""
+        """Mark every epoch before ``epoch`` as kept, and rewrite the floors of all kept epochs."""
         written = write_floors(connection, epoch=epoch)
         self._generation = use_floors(connection, generation=written.generation)
         self._count = written.floors
-        self._written_at = epochs.claims
+        self._claims_at_last_write = epochs.claims
 
     def step(self, connection: psycopg.Connection[Any], epochs: Epochs) -> None:
         """Write the floors when they are due, and delete old ones."""
         if epochs.kept and self._is_due(epochs):
             self.write(connection, epochs, epoch=epochs.epoch_low)
-            prune_floors(connection, from_generation=self._forget_from)
-            self._forget_from = self._generation or 0
+            prune_floors(connection, from_generation=self._prune_from_generation)
+            self._prune_from_generation = self._generation or 0
         self._claims_at_last_step = epochs.claims
 
     def _is_due(self, epochs: Epochs) -> bool:
-        claims = epochs.claims - self._written_at
+        """Return whether the floors should be rewritten."""
+        claims = epochs.claims - self._claims_at_last_write
         # Many tenants mean many floors to write and few dead entries behind each, so wait longer.
         if claims >= max(self.claims_per_epoch, 2 * self._count):
             return True
@@ -135,23 +152,27 @@ _ENDED: Final = frozenset({"ended"})
 class PendingEpochs:
     """Starts new epochs of pending rows, and moves or keeps the rows of old ones.
 
-    If fewer rows remain than have been claimed, they are moved, which costs less than the claims
-    did. Otherwise they stay and the old epoch is kept: claims start at its floors.
+    If fewer rows are pending than were claimed during the old epoch, they are moved to the new
+    one. That limits the extra writes to one per claim. Otherwise they stay and the old epoch is
+    kept: claims start at its floors.
 
-    A process that has just started has no record of earlier moves, and scans all epochs.
+    A process that has just started doesn't know when earlier epochs closed, so it scans them all.
     """
 
     claims_per_epoch: int
+    # Counts the claims in this epoch whose dead entries vacuum cannot remove.
     _age: Age = field(default_factory=Age, init=False)
     _late_writers: LateWriters = field(default_factory=LateWriters, init=False)
     _floors: FloorWriter = field(init=False)
-    _count_at: int = field(default=0, init=False)
-    _is_long: bool | None = field(default=None, init=False)
+    # When that count reaches this number, the backlog is counted and an epoch may start.
+    _claims_for_next_count: int = field(default=0, init=False)
+    # Whether the closed epoch has too many rows to move; None if they haven't been counted.
+    _is_backlog_long: bool | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
         """Set the initial counts."""
         self._floors = FloorWriter(claims_per_epoch=self.claims_per_epoch)
-        self._count_at = self.claims_per_epoch
+        self._claims_for_next_count = self.claims_per_epoch
 
     @property
     def has_late_writers(self) -> bool:
@@ -163,7 +184,8 @@ class PendingEpochs:
     ) -> list[JobId]:
         """Start an epoch if due; move a batch of old rows or keep them all. Return moved ids."""
         if not self._floors.is_known(epochs):
-            # Another process has moved epochs, and any open transaction may predate those moves.
+            # Another process has been in charge, and any open transaction may write into an epoch
+            # that it closed. So scan all epochs (from 0) now, and again as those transactions end.
             self._floors.adopt(epochs)
             self._late_writers.close(connection, 0)
             self._late_writers.recheck(0)
@@ -171,52 +193,58 @@ class PendingEpochs:
         if epochs.epoch_low < newest and self._must_keep(connection, epochs):
             self._floors.write(connection, epochs, epoch=newest)
             raise_epoch_low(connection, epoch=newest)
-            self._is_long = None
+            self._is_backlog_long = None
             return []
         self._floors.step(connection, epochs)
-        return self._restamp(connection, epochs, newest, batch_size)
+        return self._move_rows(connection, epochs, newest, batch_size)
 
     def _start_epoch_if_due(self, connection: psycopg.Connection[Any], epochs: Epochs) -> int:
         """Start an epoch if one is due; return the newest."""
         claims = self._age.claims(epochs)
-        if epochs.epoch_low < epochs.epoch or claims < self._count_at:
+        if epochs.epoch_low < epochs.epoch or claims < self._claims_for_next_count:
             return epochs.epoch
         is_long = count_pending(connection, limit=claims) >= claims
         if is_long and not self._may_keep(epochs, claims):
             # Counting has a cost too, so wait for 50% more claims before counting again.
-            self._count_at = claims * 3 // 2
+            self._claims_for_next_count = claims * 3 // 2
             return epochs.epoch
         newest = move_epoch(connection)
         self._late_writers.close(connection, epochs.epoch)
         self._age.restart(epochs)
-        self._is_long = is_long
-        self._count_at = self.claims_per_epoch
+        self._is_backlog_long = is_long
+        self._claims_for_next_count = self.claims_per_epoch
         return newest
 
     def _may_keep(self, epochs: Epochs, claims: int) -> bool:
+        """Return whether another epoch may be kept yet, after this many claims."""
         return epochs.kept < MAX_KEPT and claims >= self.claims_per_epoch * _GROWTH**epochs.kept
 
     def _must_keep(self, connection: psycopg.Connection[Any], epochs: Epochs) -> bool:
-        if self._is_long is None:
-            # Another process started this epoch.
+        """Return whether the backlog is too long to move, so that its epoch has to be kept."""
+        if self._is_backlog_long is None:
+            # Another process started the newest epoch, so this one hasn't counted the backlog yet.
             limit = self.claims_per_epoch
-            self._is_long = (
+            self._is_backlog_long = (
                 epochs.kept < MAX_KEPT and count_pending(connection, limit=limit) >= limit
             )
-        return self._is_long
+        return self._is_backlog_long
 
-    def _restamp(
+    def _move_rows(
         self,
         connection: psycopg.Connection[Any],
         epochs: Epochs,
         newest: int,
         batch_size: int,
     ) -> list[JobId]:
+        """Move a batch of rows to the newest epoch, and return their ids.
+
+        Once the closed epochs are empty, raise ``epoch_low``, so that claims skip them.
+        """
         oldest = min([epochs.epoch_low, *self._late_writers.written(connection)])
         moved = restamp_pending(connection, limit=batch_size, from_epoch=oldest)
         is_full = len(moved) >= batch_size
         if moved.may_have_left_rows(below=epochs.epoch_low):
             self._late_writers.recheck(oldest)
         if epochs.epoch_low < newest and not is_full and raise_epoch_low(connection, epoch=newest):
-            self._is_long = None
+            self._is_backlog_long = None
         return moved

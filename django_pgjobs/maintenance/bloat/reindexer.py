@@ -52,7 +52,8 @@ class Reindexer:
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Start rebuilding the index that needs it most, unless a rebuild is in progress."""
-        # A rebuild can't run in a transaction, so its timeouts would pass to a pooler's clients.
+        # Don't rebuild behind a transaction pooler. A rebuild can't run in a transaction, so its
+        # timeouts are set on the session, and would pass to the pooler's other clients.
         if is_stateless(connection) or (self._thread is not None and self._thread.is_alive()):
             return Report()
         unfit = list_unfit_indexes(
@@ -76,6 +77,7 @@ class Reindexer:
             self._thread.join()
 
     def _is_due(self, index: UnfitIndex) -> bool:
+        """Return whether an index is invalid, or has grown enough since its last rebuild."""
         # An index with long keys exceeds entry_bytes even when new, so a rebuild would not help.
         return not index.is_valid or index.bytes >= _GROWTH * self._sizes.get(index.name, 0)
 

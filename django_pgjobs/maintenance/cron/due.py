@@ -1,4 +1,16 @@
-"""Catch-up and overlap: pure functions that decide which scheduled times fire."""
+"""Catch-up and overlap: pure functions that decide which scheduled times fire.
+
+A *slot* is a scheduled time, and to *fire* it is to enqueue its job. It is *on time* for a minute,
+and *missed* after that. Two policies of the schedule are applied in turn:
+
+- ``catch_up`` decides what happens to missed times. Either each gets a job, or only the latest
+  does, or they are *collapsed*: one job runs, and its meta lists the others.
+- ``overlap`` decides what happens while the previous job is unfinished. A time fires anyway, or is
+  skipped, or is *queued*: it waits for that job. Only one time can be queued.
+
+Collapsed times are *owed* until a job has listed them. If no job fires now, they are stored in the
+schedule's row for the next one.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +80,8 @@ class Decision:
         """Return the missed times to keep for a later job."""
         if self.owed is None or not has_fired:
             return self.owed
-        # A later time may take the place of the one that waits.
+        # A job has listed the missed times, except for the queued one. Keep that, because a later
+        # time may replace it before it gets its own job.
         return Missed((self.queue,), True) if self.queue in self.owed.slots else None
 
 
@@ -142,7 +155,8 @@ def _read_kept_times(schedule: DueSchedule) -> Missed:
     stored = json.loads(schedule.missed_slots)
     slots = [datetime.fromisoformat(slot) for slot in stored["slots"]]
     queued = stored["queued"] and datetime.fromisoformat(stored["queued"])
-    # A scheduler of an older release may have fired it.
+    # Count the queued time only if it is still queued. A scheduler of an older release may have
+    # fired it without updating the stored list.
     if queued and queued == schedule.queued_slot_at:
         slots.append(queued)
     current = tuple(slot for slot in slots if slot > schedule.active_since)
@@ -150,7 +164,7 @@ def _read_kept_times(schedule: DueSchedule) -> Missed:
 
 
 def _collapsed(owed: Missed | None, with_job: set[datetime | None], limit: int) -> Missed | None:
-    """Return the missed times that get no job of their own, as those in ``with_job`` do."""
+    """Return the latest ``limit`` owed times, except those in ``with_job``, which get a job."""
     if owed is None:
         return None
     return Missed(tuple(slot for slot in owed.slots if slot not in with_job), owed.is_all).cut(

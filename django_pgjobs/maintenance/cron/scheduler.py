@@ -1,4 +1,13 @@
-"""Cron scheduler: enqueue a job for each due scheduled time ("slot" in the schema)."""
+"""Cron scheduler: enqueue a job for each due scheduled time ("slot" in the schema).
+
+To *fire* a scheduled time is to enqueue its job, and a ``Firing`` is the job that is about to be
+inserted. due.py makes a ``Decision`` for each schedule: which of its times fire, are skipped or
+wait. This module applies the decisions, and then *advances* each schedule to its next time.
+
+A scheduled job may be unique. An existing job with its unique key is the key's *holder*, and the
+scheduled time is then skipped as a duplicate. But if that job is being cancelled, it is a
+*predecessor*: the time fires, and the new job, its *successor*, waits for it to end.
+"""
 
 from __future__ import annotations
 
@@ -87,7 +96,9 @@ class Scheduler:
             decisions = _decide_all(schedules, _unfinished(connection, schedules, now))
             results = [self._try_to_fire(connection, decisions, now)] if decisions else []
             if None in results:
-                # Find the schedules whose keys are in use, without waiting for each again.
+                # A unique key was in use, which rolled back the whole batch. Fire the schedules
+                # one by one, with a short lock timeout, so that only those with such a key stay
+                # due.
                 limit_lock_wait(connection, timeout="1ms")
                 results = [
                     self._try_to_fire(connection, [decision], now) for decision in decisions
@@ -101,9 +112,10 @@ class Scheduler:
     def _try_to_fire(
         self, connection: psycopg.Connection[Any], decisions: _Decisions, now: datetime | None
     ) -> list[FiredSlot] | None:
-        """Fire all, or return None if an open transaction is enqueueing one of the unique keys.
+        """Apply all decisions or none. Return None if a unique key is being enqueued elsewhere.
 
-        Maintenance can't wait to learn whether that commits, so the schedules stay due.
+        Maintenance can't wait to learn whether that transaction commits, so the schedules stay
+        due.
         """
         try:
             with connection.transaction():
@@ -114,16 +126,20 @@ class Scheduler:
     def _fire(
         self, connection: psycopg.Connection[Any], decisions: _Decisions, now: datetime | None
     ) -> list[FiredSlot]:
+        """Insert the jobs, record the skipped times and advance the schedules. Return the jobs."""
         firings = [
             firing
             for schedule, decision in decisions
             if isinstance(decision, Decision)
             for firing in self._firings(connection, schedule, decision)
         ]
+        # Set duplicates of unique jobs apart. A workflow's child that holds such a key is recorded
+        # as needed by the schedule too.
         holders, predecessors = _find_holders(connection, firings, self.registry)
         firings, duplicates = _split_unique(firings, holders)
         if holders:
             record_needs(connection, [(job_id, None) for job_id in holders.values()])
+        # Insert the jobs. Each successor is blocked until its predecessor has ended.
         schedules = {schedule.id: schedule for schedule, _ in decisions}
         for position, firing in enumerate(firings):
             if predecessor_id := predecessors.get(firing.schedule_id):
@@ -131,6 +147,7 @@ class Scheduler:
                 firings[position] = as_successor(connection, firing, schedule, predecessor_id)
         fired = fire_slots(connection, firings, now=now) if firings else []
         hold_successors(connection, fired, predecessors)
+        # Record the times that get no job, because of a unique key or the overlap policy.
         skipped = [(slot.schedule_id, slot.slot_at) for slot in duplicates if slot.slot_at] + [
             (schedule.id, slot)
             for schedule, decision in decisions
@@ -146,6 +163,7 @@ class Scheduler:
         ]
         advance_schedules(connection, advances, now=now)
         pending = Counter(slot.queue_name for slot in fired if slot.is_pending)
+        # If a job that is backing off has kept a new time from firing, retry that job early.
         if get_settings().strict_schedules and (tries := _extra_tries(decisions, holders)):
             pending.update(interrupt_backoffs(connection, tries, now=now))
         if self.listen:
@@ -156,6 +174,7 @@ class Scheduler:
     def _firings(
         self, connection: psycopg.Connection[Any], schedule: DueSchedule, decision: Decision
     ) -> list[Firing]:
+        """Return the jobs to insert for one schedule's decision."""
         definition = self.registry.find(schedule.job_name)
         first = decision.fire[:1]
         declared = self.registry.schedules
@@ -180,6 +199,7 @@ class Scheduler:
         ]
         if definition or not firings:
             return firings
+        # The job's code is not installed here, so use its declaration from the database.
         stored = find_declaration(connection, schedule.job_name)
         return [
             apply_declaration(firing, stored, schedule.payload, schedule.tenant_id)
@@ -206,6 +226,7 @@ class SlotPruner:
 def _unfinished(
     connection: psycopg.Connection[Any], schedules: Sequence[DueSchedule], now: datetime | None
 ) -> set[JobId]:
+    """Return the schedules' latest jobs that are unfinished, unless overlap is allowed."""
     ids = [
         schedule.last_job_id
         for schedule in schedules
@@ -230,6 +251,7 @@ def _decide_all(
 
 
 def _decide(schedule: DueSchedule, unfinished: set[JobId]) -> Decision | InvalidSchedule:
+    """Return a schedule's decision, or the error if the schedule is invalid."""
     try:
         decision = decide(schedule, is_unfinished=schedule.last_job_id in unfinished)
     except InvalidSchedule as error:
@@ -264,6 +286,11 @@ def _advance(
     job_id: JobId | None,
     holder_id: JobId | None,
 ) -> Advance:
+    """Return the new values for a schedule's row.
+
+    ``job_id`` is the last job that it has just fired, and ``holder_id`` is the job that holds its
+    unique key. Either may be None.
+    """
     if isinstance(decision, InvalidSchedule):
         return Advance(
             id=schedule.id,
@@ -280,7 +307,8 @@ def _advance(
         next_run_at=decision.next_run_at,
         queued_slot_at=decision.queue,
         job_id=job_id,
-        # With queue_one, a later time would wait for the duplicate and then repeat its work.
+        # Don't record the holder with queue_one: a later time would wait for that job, and then
+        # repeat its work.
         holder_id=None if schedule.overlap == Overlap.QUEUE_ONE else holder_id,
         missed_slots=owed.to_json(decision.queue) if owed else None,
     )

@@ -1,6 +1,8 @@
-"""Scheduled times that meet a unique job whose cancellation was requested.
+"""Fire a scheduled time whose unique key is held by a job that is being cancelled.
 
-As in any enqueue, the run is written as that job's successor: see ``producer/keys/restarts.py``.
+That job is the *predecessor*. As in any enqueue, the new job becomes its *successor*: it takes
+over the key, and is blocked until the predecessor has ended. See ``producer/keys/restarts.py``. A
+``Firing`` is a scheduled job that is about to be inserted, and a ``FiredSlot`` is one that was.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""Unblock jobs at gates that have changed. The cost is independent of how many jobs wait."""
+"""Unblock jobs at gates that have changed. The cost is independent of how many jobs wait.
+
+A gate is named by a string, such as ``job 42``, ``batch 7``, ``limit api`` or, for a limit that
+counts each key separately, ``limit api/KEY``. A change that may open a gate is recorded in a
+table, which this service empties. A limit is *vacated* if attempts that have finished still hold
+its permits. A parent's gate is *unsettled* if no worker is going to unblock its dependents.
+"""
 
 from __future__ import annotations
 
@@ -43,6 +49,7 @@ class GateWatcher:
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Unblock jobs at some of the gates that have changed."""
+        # Collect the gates to check: those left from earlier steps, and those that have changed.
         retried = list(self._gates)[:GATES_AT_MOST]
         changed = take_changes(connection, limit=GATES_AT_MOST)
         self._gates |= dict.fromkeys(changed)
@@ -51,9 +58,11 @@ class GateWatcher:
         ) + self._list_changed_limit_gates(connection)
         gates = dict.fromkeys([*retried, *changed, *limits], 0)
         parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
+        # Mark the parents first, so that a worker that finishes one checks for its dependents.
         mark_parents(connection, parents)
         unblocked = unblock_waiting(connection, gates).queues
         unsettled = find_unsettled(connection, parents) if parents else []
+        # Check the unsettled gates again in a later step, and forget the others.
         for gate in gates:
             self._gates.pop(gate, None)
         self._gates |= dict.fromkeys(unsettled)
@@ -63,7 +72,10 @@ class GateWatcher:
         return replace(report, max_sleep=0 if self._gates else inf)
 
     def _list_changed_limit_gates(self, connection: psycopg.Connection[Any]) -> list[str]:
-        """Return the next gates of limits whose values were changed."""
+        """Return the next gates of limits whose values were changed.
+
+        A limit may have many keys with a gate each, so each call returns one page of those gates.
+        """
         values = list_limit_values(connection)
         previous = self._limit_values
         self._limit_values = values

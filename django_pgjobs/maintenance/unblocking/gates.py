@@ -1,4 +1,10 @@
-"""Gate upkeep: unblock jobs that a dead worker left blocked, and prune stale gate records."""
+"""Gate upkeep: unblock jobs that a dead worker left blocked, and prune stale gate records.
+
+A gate is named by a string, such as ``job 42`` or ``limit api``. A *sweep* visits all gates that
+have blocked jobs in the order of their names, one page in each step. A *use* is the record of a
+job's start, which counts against a rate limit until it expires. A parent's gate is *unsettled* if
+no worker is going to unblock its dependents.
+"""
 
 from __future__ import annotations
 
@@ -46,13 +52,16 @@ class GateKeeper:
     listen: bool = True
     interval: timedelta = timedelta(seconds=1)
     name: str = "gates"
-    # Limits have their own cursor, so that a large number of blocked dependents cannot delay them.
+    # The last gate that the sweep has visited. Limits have their own position, so that a large
+    # number of blocked dependents cannot delay them.
     _after: str = field(default="", init=False)
     _after_limit: str = field(default=LIMIT, init=False)
+    # The jobs that the last step unblocked at limits, with their gates, to see whether they start.
     _last_unblocked: dict[JobId, str] = field(default_factory=dict, init=False)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Unblock the jobs that may start at the next gates of the sweep."""
+        # A rate limit whose uses have expired has free permits again, so check its gate too.
         refilled = prune_uses(connection, limit=batch_size)
         gates = [*self._next_gates(connection), *refilled]
         unblocked = Counter(self._unblock_stalled_limits(connection, batch_size))
@@ -64,12 +73,14 @@ class GateKeeper:
         has_more_paused = any(limit.paused_tenant is not None for limit in result.limits)
         is_full = len(refilled) >= batch_size or has_more_paused
         report = report_unblocked(connection, queues, listen=self.listen, is_full=is_full)
-        # A locked dependent was skipped, and the end of the lock would not wake the service.
+        # Stay awake if a dependent was skipped because its row was locked. The end of that lock
+        # would not wake the service.
         parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
         is_unsettled = parents and find_unsettled(connection, parents)
         return replace(report, is_partial=bool(self._after), max_sleep=0 if is_unsettled else inf)
 
     def _next_gates(self, connection: psycopg.Connection[Any]) -> list[str]:
+        """Return the next page of gates with blocked jobs, and the next page of such limits."""
         # The names of limits sort after those of all other gates.
         gates = list_blocked_gates(connection, after=self._after, limit=GATES_AT_MOST)
         others = [gate for gate in gates if gate < LIMIT]
@@ -97,7 +108,8 @@ class GateKeeper:
         queues = unblock_stalled(connection, stalled, limit=batch_size)
         jobs = {gates[job.id]: job.id for job in unclaimed}
         skipped = skip_tenants(connection, [(job_id, gate) for gate, job_id in jobs.items()])
-        # The round will soon be back at these tenants, so check their jobs again next time.
+        # Tenants take turns at a limit, so these will soon be next again. Check their jobs again
+        # in the next step.
         self._last_unblocked = {jobs[gate]: gate for gate in skipped}
         return queues
 

@@ -52,11 +52,13 @@ class WaitSweeper:
 
 
 def _resume(connection: psycopg.Connection[Any], reviews: list[Review], *, listen: bool) -> Report:
+    """Resume the jobs whose wait is over, wake workers for them, and return the report."""
     ended_waits = [(review.job_id, review.name) for review in reviews if review.is_awaited]
     queues = Counter(resume_jobs(connection, ended_waits) if ended_waits else [])
     if listen:
         for queue, count in queues.items():
             wake_workers(connection, queue=queue, count=count)
     notes = {"resumed": queues.total()} if queues else None
-    # A locked job was skipped, and the end of the lock would not wake the service.
+    # Stay awake if a job was skipped because its row was locked. The end of that lock would not
+    # wake the service.
     return Report(notes=notes, max_sleep=0 if queues.total() < len(ended_waits) else inf)
