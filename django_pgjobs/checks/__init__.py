@@ -118,8 +118,8 @@ def check_decorators(**kwargs: Any) -> list[CheckMessage]:
             obj=f"Job {definition.name!r}",
             id="pgjobs.W007",
         )
-        # Import the tasks modules only if they have a schedule. Otherwise the mistake shows at the
-        # first enqueue.
+        # Import the tasks modules only if they have a schedule. Otherwise check only the jobs that
+        # are already loaded: for the others, the mistake shows at the first enqueue.
         for definition in (
             registry if has_cron_in_tasks_modules() else registry.peek_definitions()
         )
@@ -225,7 +225,10 @@ def check_encryption(**kwargs: Any) -> list[CheckMessage]:
 
 @register(deploy=True)
 def check_encrypted_jobs(**kwargs: Any) -> list[CheckMessage]:
-    """Warn if jobs declare ``encrypt`` without a key. A developer may never enqueue them."""
+    """Warn if jobs declare ``encrypt`` without an encryption key.
+
+    This is a deploy check, because a development machine may not need the key.
+    """
     names = sorted(definition.name for definition in registry if definition.encrypt)
     if not (names and _lacks_keys()):
         return []
@@ -234,7 +237,7 @@ def check_encrypted_jobs(**kwargs: Any) -> list[CheckMessage]:
 
 @register(deploy=True)
 def check_implied_keys(**kwargs: Any) -> list[CheckMessage]:
-    """Warn of jobs that ``ENCRYPT`` doesn't protect, because their key has all their arguments."""
+    """Warn of jobs whose unique key contains all their arguments, unprotected by ``ENCRYPT``."""
     try:
         jobs = list(registry) if get_settings().encrypt else []
     except ImproperlyConfigured:
@@ -320,7 +323,7 @@ def check_row_security(
     databases: Sequence[str] | None = None, **kwargs: Any
 ) -> list[CheckMessage]:
     """Warn if row-level security is enabled but does not apply to this process's role."""
-    # Checks query the database only on request.
+    # Imported late, because this check only queries a database with --database.
     from ..store.monitoring.server import read_schema_owner  # noqa: PLC0415
 
     return [
@@ -403,6 +406,7 @@ def _check_celery_app(path: str | None) -> list[CheckMessage]:
 
 
 def _check_paths(find: Callable[[str], object], paths: Sequence[str]) -> list[CheckMessage]:
+    """Return an error for each dotted path that ``find`` can't load."""
     problems: list[CheckMessage] = []
     for path in paths:
         try:
@@ -436,6 +440,7 @@ def _check_database(key: str, alias: str) -> list[CheckMessage]:
 
 
 def _check_routers(alias: str) -> list[CheckMessage]:
+    """Check that the database routers send our models to this database."""
     # The app registry is not ready when this module is imported.
     models = apps.get_app_config("django_pgjobs").get_models()
     with on_shard(alias):

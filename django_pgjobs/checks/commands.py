@@ -17,7 +17,8 @@ from ..definitions.discovery import has_cron_in_tasks_modules
 from ..definitions.registry import registry
 from ..parsing.suggestions import nearest
 
-#: What a shell would leave as it is. Between double quotes, it still expands variables.
+#: Matches the escaped and quoted text that a shell would leave as it is. Double quotes around a
+#: variable or a command don't match, because a shell would still expand those.
 _QUOTED: Final = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\$`]|\$(?![\w({]))*\"""")
 _SHELL_SYNTAX: Final = re.compile(r"[|&;<>`]+|\$(?:[({]|\w+)")
 _OPTION: Final = re.compile(r"(--[A-Za-z][\w-]*|-[A-Za-z])(?:=(.*))?")
@@ -99,7 +100,10 @@ def _parse_options(definition: JobDefinition) -> Iterator[tuple[str, str]]:
 
 
 def _find_unknown_options(definition: JobDefinition) -> list[str]:
-    """Compare only names: parsing the line would run converters, which may open files."""
+    """Return the options that a scheduled command is given, but doesn't accept.
+
+    Only their names are compared: parsing the line would run converters, which may open files.
+    """
     passed = [option for option, _value in _parse_options(definition)]
     if not passed:
         return []
@@ -110,6 +114,7 @@ def _find_unknown_options(definition: JobDefinition) -> list[str]:
     except Exception:
         # It may not use argparse, or may need a library that only workers have.
         return []
+    # A command with subcommands, or one that takes all remaining words, may accept any option.
     if any(action.nargs in {PARSER, REMAINDER} for action in actions):
         return []
     accepted = [option for action in actions for option in action.option_strings]

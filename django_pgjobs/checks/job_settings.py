@@ -81,6 +81,7 @@ def check_names_of_tasks(**kwargs: Any) -> list[CheckMessage]:
 
 
 def _list_problems(*, imports_tasks: bool) -> list[CheckMessage]:
+    """Check the names that require importing tasks, or else only the other names."""
     try:
         settings = get_settings()
     except ImproperlyConfigured:
@@ -147,8 +148,9 @@ def _is_surely_unknown(name: str) -> bool:
         return False
     if registry.worker_discoverer is None and not failed:
         return True
-    # Some tasks are unknown here, and may have any name. So a name is likely to be a mistake only
-    # if it is a shortened job name, or is in the module of a known job.
+    # This process hasn't loaded every task that workers have, and those may have any name. So a
+    # name is likely to be a mistake only if it is a shortened job name, or is in the module of a
+    # known job.
     module = name.rpartition(".")[0]
     return any(
         job.name.endswith(f".{name}") or (module and _job_module(job) == module)

@@ -53,7 +53,7 @@ def check_mail_shards(**kwargs: Any) -> list[CheckMessage]:
 @register(Tags.database, deploy=True)
 def check_mail_tenant(databases: Sequence[str] | None = None, **kwargs: Any) -> list[CheckMessage]:
     """Warn if row-level security limits this role to a tenant that mail doesn't get."""
-    # Checks query the database only on request.
+    # Imported late, because this check only queries a database with --database.
     from ..store.monitoring.server import list_hidden_tables  # noqa: PLC0415
 
     try:
