@@ -1,4 +1,10 @@
-"""Diagnose why a job is not running, and say what to do about it."""
+"""Diagnose why a job is not running, and say what to do about it.
+
+A diagnosis checks a list of conditions that a job must meet before it runs. If the job waits for
+another job, that one is diagnosed too, and so on along the chain. A blocked job's ``held_by`` is
+the name of its gate, and a ``Hold`` explains why a job is blocked or suspended. A ``Snapshot`` has
+everything else that can delay the job, such as the state of the workers.
+"""
 
 from __future__ import annotations
 
@@ -126,6 +132,7 @@ def diagnose_row(
     snapshot = read(job)
     conditions, next_id = _check(snapshot, job)
     reasons = _explain(snapshot, job, conditions, for_display=for_display)
+    # Follow the chain of jobs that it waits for, and add the reasons of each.
     seen = {job.pk}
     while next_id is not None and next_id not in seen and len(seen) < _JOBS_AT_MOST:
         other = find_job(next_id, without=_LARGE_COLUMNS)
@@ -181,6 +188,7 @@ def _explain(
     *,
     for_display: bool,
 ) -> list[str]:
+    """Return the reasons for one job: its status, its unmet conditions, or else its turn."""
     if isinstance(job, CompletedJob):
         message = display_message(job.error_message) if for_display else job.error_message
         return [_explain_finished(job, message if snapshot.shows_errors else None)]
@@ -211,6 +219,7 @@ def _check(
         time_reasons += _explain_waiting(snapshot, job)
     is_pending = job.status == JobStatus.PENDING
     breakers = list(find_breakers(snapshot, job)) if is_pending else None
+    # Breakers and pauses have their own conditions, so don't report them as other gates too.
     if (job.held_by or "").startswith(BREAKER):
         breakers = hold_reasons
         hold_reasons = []
@@ -246,6 +255,10 @@ def _format_time(instant: datetime) -> str:
 
 
 def _condition(need: str, problems: Iterable[str] | None, fact: str = "") -> Condition:
+    """Return a condition that is met if ``problems`` is empty.
+
+    With None, it doesn't apply yet. ``fact`` is shown if it is met.
+    """
     if problems is None:
         return Condition(need, None, [])
     reasons = list(problems)
@@ -255,6 +268,7 @@ def _condition(need: str, problems: Iterable[str] | None, fact: str = "") -> Con
 
 
 def _check_turn(snapshot: Snapshot, job: ActiveJob, *, applies: bool) -> Condition:
+    """Return the last condition: no job is ahead of this one, and a worker has a free slot."""
     need = _("Job is next in line")
     if not applies:
         return Condition(need, None, [])
@@ -266,6 +280,7 @@ def _check_turn(snapshot: Snapshot, job: ActiveJob, *, applies: bool) -> Conditi
 
 
 def _find_blocker(snapshot: Snapshot, job: ActiveJob) -> tuple[list[str], int | None]:
+    """Return why a job is blocked at a gate, and the id of the job that it waits for, if any."""
     if not job.held_by:
         return [], None
     hold = find_hold(snapshot.connection, job, snapshot.now)
@@ -276,6 +291,7 @@ def _find_blocker(snapshot: Snapshot, job: ActiveJob) -> tuple[list[str], int | 
 
 
 def _find_lack_of_maintenance(snapshot: Snapshot, hold: Hold) -> list[str]:
+    """Return a reason if the job's wait is over, but no maintenance process is there to end it."""
     return [str(_NO_MAINTENANCE)] if hold.is_over and snapshot.vitals.leader_id is None else []
 
 
@@ -324,6 +340,7 @@ def _explain_running(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 
 
 def _explain_waiting(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    """Yield the reasons why a job is not pending yet: it isn't due, or it is overdue."""
     due_in = job.scheduled_at - snapshot.now
     if job.status not in WAITING:
         if job.held_by and due_in > timedelta(0):
@@ -345,6 +362,7 @@ def _explain_waiting(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 
 
 def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:
+    """Say why a job is due later: it was scheduled so, or how its last attempt ended."""
     last = snapshot.last_attempt
     if job.status == JobStatus.SCHEDULED or last is None:
         return _("Job #%(job)d is scheduled for later.") % {"job": job.pk}

@@ -67,11 +67,13 @@ def log_death(*, sender: object, attempt: ReapedAttempt, **kwargs: Any) -> None:
     A worker sends this signal without a sender, and logs its dead jobs itself.
     """
     if getattr(attempt, "is_customers_fault", False):
-        # Only a warning: an error would alert, through Sentry or Django's mail to the admins.
+        # A customer's webhook endpoint didn't accept an outbox event. That is only a warning,
+        # because an error would alert, through Sentry or Django's mail to the admins.
         message = "job dead: a customer's receiver did not accept it in time. id=%s name=%s"
         extra = {"job_id": attempt.id, "job_name": attempt.job_name}
         maintenance_logger.warning(message, attempt.id, attempt.job_name, extra=extra)
     elif sender is not None and attempt.status == JobStatus.DEAD:
+        # Without a worker, the job is an outbox event that has expired.
         cause = "its lease expired" if attempt.worker_id else "it was not delivered in time"
         maintenance_logger.error(
             "job dead: %s. id=%s name=%s attempt=%s queue=%s worker=%s",
@@ -119,6 +121,7 @@ def log_misplaced_setting(*, instance: Quota | TenantConfig, using: str, **kwarg
     """Warn if a tenant's cap or quota is saved on a shard that never gets its jobs."""
     shard = get_shards().get(using)
     tenant = instance.tenant_id
+    # A shard with its own queues gets the jobs of every tenant in those queues, so it is exempt.
     if tenant and shard and not shard.queues and (home := shard_of_tenant(tenant)) != using:
         logger.warning(
             "%s has no effect on this shard; save it inside on_shard(%r): tenant=%s shard=%s",

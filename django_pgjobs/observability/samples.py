@@ -238,6 +238,7 @@ def _health_samples(health: Health) -> Iterator[Sample]:
     yield "pgjobs_expired_leases", (), vitals.expired_leases
     yield "pgjobs_overdue_jobs", (), vitals.overdue
     yield "pgjobs_late_schedules", (), len(health.late)
+    # ``strays`` counts the rows in each table's DEFAULT partition, and is None if that is missing.
     yield "pgjobs_default_partition_rows", (), sum(rows or 0 for rows in health.strays.values())
     yield "pgjobs_vacuum_held_back_transactions", (), epochs.next_xid - epochs.oldest_xid
     yield from samples_of_database(health.database)

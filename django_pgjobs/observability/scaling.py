@@ -136,6 +136,11 @@ def _narrow_to_demand(queue: QueueState, demand: Sequence[Demand]) -> QueueState
 def _estimate_slots(
     queue: QueueState, *, per_second: float, seconds: float, is_counted: bool
 ) -> int:
+    """Return the slots for a queue's steady load plus its backlog.
+
+    ``per_second`` is the arrival rate, and ``seconds`` is the mean run time. ``is_counted`` is
+    False if the queue has more pending jobs than were counted.
+    """
     if queue.is_paused:
         return queue.running
     target = queue.target.total_seconds()

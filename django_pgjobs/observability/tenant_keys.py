@@ -3,6 +3,9 @@
 Each function sends at most one query besides that for the names, and none unless it needs a key.
 A string key may be personal, such as an email address, so it is shown only with
 ``shows_payloads``.
+
+A tenant's *key* is the string or UUID by which the project identifies it. Such a tenant's id is a
+hash of its key, which means nothing to a reader, so jobs also store the key in their meta.
 """
 
 from __future__ import annotations
@@ -94,4 +97,5 @@ def shown_keys(keys: Iterable[StoredKey], *, shows_payloads: bool) -> dict[int, 
 
 
 def _read(read: Callable[[], list[StoredKey]]) -> list[StoredKey]:
+    """Return the result of a query for keys, or no keys if it takes over a second."""
     return read_in_time(get_connection(), read, timeout="1s") or []

@@ -1,4 +1,8 @@
-"""Names of tenants, from the project's model or function in ``PGJOBS["TENANT_NAMES"]``."""
+"""Names of tenants, from the project's model or function in ``PGJOBS["TENANT_NAMES"]``.
+
+If the project identifies a tenant by a string or a UUID, its id is a *hashed id*: a large number
+that means nothing to a reader. Texts show the tenant's name in its place.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,10 @@ _READ_AT_MOST: Final = 100_000
 _AT_ONCE: Final = 125
 
 _BIGINT: Final = range(-(2**63), 2**63)
+#: Matches an id or a UUID as a person may type it, such as ``42``, ``#42`` or ``tenant:42``.
 _ID: Final = re.compile(rf"(?:(?:tenant|customer)[:= ] *)?#?(-?[0-9]{{1,19}}|{UUID_TEXT})", re.I)
+#: Matches a number that is long enough to be a hashed id, unless it follows ``--tenant``, or is
+#: part of a word, a filter or a job's number.
 _HASH: Final = re.compile(r"(?<!--tenant )(?<![\w=:#])[1-9][0-9]{12,18}\b")
 _AFTER_WORD: Final = re.compile(r"\btenant[ :]([0-9]{1,19})\b")
 
@@ -65,6 +72,8 @@ def find_tenant(text: str, among: Collection[int] | None = None) -> int:
     except ParseError:
         if not any(map(str.isalpha, text)):
             raise
+    # The text may be a name. Names can only be read by id, so first list the possible ids: from
+    # the project's model, or else from the rows on all shards.
     bounds = _BIGINT.start, SEARCHED_AT_MOST + 1
     ids = ids_of_model(*bounds) if among is None else among
     if ids is None:

@@ -2,6 +2,9 @@
 
 Any text has a hash, so a string counts only if a tenant is known by it. Otherwise a typo would
 select no job and report success. ``text:acme`` is accepted without that check.
+
+A tenant's *key* is the string by which the project identifies it, and its id is then a hash of
+that string. A tenant is *known* if the project's model has it, or if it has jobs or settings.
 """
 
 from __future__ import annotations
@@ -74,6 +77,7 @@ def _is_string_instead(text: str, number: int, among: Collection[int] | None) ->
 
 
 def _is_known(tenant: int, among: Collection[int] | None) -> bool:
+    """Return whether a tenant is in ``among`` or, without that, exists in the project."""
     tenant_id = int(tenant)
     if among is not None:
         return tenant_id in among

@@ -1,7 +1,10 @@
 """The warnings of ``migrate`` about stored rows whose meaning the new code changes.
 
-Keys and groups belong to a tenant, so a new ``tenant_by`` detaches the stored ones. An override
-counts per declared period, so a new period changes its rate.
+Unique keys and groups are scoped to a tenant. After ``tenant_by`` is added to a job, new jobs get
+another tenant, so they no longer match the stored keys and groups. Tenant 0 means no tenant.
+
+An operator's override of a rate limit stores only a count. If the code changes the limit's period,
+100 per minute can become 100 per hour.
 """
 
 from __future__ import annotations
@@ -32,7 +35,8 @@ from ..durations import duration
 #: The longest that one query may take. No index finds all jobs of a name.
 _TIMEOUT: Final = "5s"
 
-#: How many jobs, and how many keys, of each name are examined: in tenant 0, and in the others.
+#: The sample size per job name, for jobs and for keys. Rows with and without a tenant are sampled
+#: separately.
 _EXAMINED: Final = 100
 
 #: How many rows a warning names.
@@ -41,12 +45,13 @@ _MAX_NAMED_ROWS: Final = 3
 #: The period of a limit that declares no rate.
 _DEFAULT_PERIOD: Final = timedelta(minutes=1)
 
-#: Matches the rows of job_keys that belong to a gate, and not to a ``unique_for`` period.
-_GATE: Final = f"^({KEY}|{DEBOUNCE})-?[0-9]+/[0-9a-f]{{32}}"
+#: Matches the rows of job_keys that track replaced or debounced jobs. The other rows are
+#: ``unique_for`` keys.
+_REPLACE_OR_DEBOUNCE_KEY: Final = f"^({KEY}|{DEBOUNCE})-?[0-9]+/[0-9a-f]{{32}}"
 
 
 @dataclass(frozen=True, slots=True)
-class _Holding:
+class _HeldKey:
     """A key or a group that a job holds in a tenant."""
 
     job: ActiveJob | CompletedJob
@@ -58,7 +63,7 @@ def list_deploy_warnings(alias: str) -> list[str]:
     """Return the warnings for a database. A check that can't finish is a warning too."""
     checks = {
         "stored jobs have the tenant that tenant_by names": _warn_of_tenants,
-        "overridden limits keep their period": _warn_of_periods,
+        "overridden limits keep their period": _warn_of_changed_rate_periods,
     }
     warnings: list[str] = []
     for subject, check in checks.items():
@@ -70,6 +75,7 @@ def list_deploy_warnings(alias: str) -> list[str]:
 
 
 def _read(rows: QuerySet[Any, Any]) -> list[Any]:
+    """Run a query, or raise TimeoutError if it takes too long."""
     result: list[Any] | None = read_in_time(
         connections[rows.db], partial(list, rows), timeout=_TIMEOUT, may_scan=True
     )
@@ -88,6 +94,7 @@ def _name_some(labels: Sequence[str]) -> str:
 
 
 def _warn_of_tenants(alias: str) -> Iterator[str]:
+    """Yield a warning for each job name whose stored keys or groups are in an outdated tenant."""
     definitions = {
         name: definition
         for definition in registry
@@ -96,12 +103,12 @@ def _warn_of_tenants(alias: str) -> Iterator[str]:
     }
     if not definitions:
         return
-    detached: dict[str, list[_Holding]] = defaultdict(list)
+    detached: dict[str, list[_HeldKey]] = defaultdict(list)
     for holding in _list_unfinished(alias, list(definitions)):
         definition = definitions[holding.job.job_name]
         if _new_tenant(definition, holding) != holding.tenant_id:
             detached[definition.name].append(holding)
-    for holding in _list_detached_periods(alias, definitions):
+    for holding in _list_unique_for_keys_in_old_tenant(alias, definitions):
         detached[definitions[holding.job.job_name].name].append(holding)
     for name, holdings in detached.items():
         labels = [
@@ -116,12 +123,13 @@ def _warn_of_tenants(alias: str) -> Iterator[str]:
         )
 
 
-def _new_tenant(definition: JobDefinition, holding: _Holding) -> int | None:
+def _new_tenant(definition: JobDefinition, holding: _HeldKey) -> int | None:
     """Return the tenant that a job would get today. None stands for an unknown one."""
     try:
         return tenant_of_arguments(definition, upcast_arguments(holding.job, with_files=False))
     except Exception:
         # An older payload may lack the argument, and migrate may lack the encryption keys.
+        # Assume that a job with a tenant has the right one, and report a job without a tenant.
         return holding.tenant_id or None
 
 
@@ -133,7 +141,8 @@ def _oldest(rows: QuerySet[Any, Any], order: str) -> QuerySet[Any, Any]:
     return ranked.filter(rank__lte=_EXAMINED)
 
 
-def _list_unfinished(alias: str, names: Sequence[str]) -> Iterator[_Holding]:
+def _list_unfinished(alias: str, names: Sequence[str]) -> Iterator[_HeldKey]:
+    """Yield the key or group of each unfinished job in a sample of those with these names."""
     jobs = ActiveJob.objects.using(alias)
     keyed = jobs.filter(
         Q(idempotency_key__isnull=False) | Q(group_key__isnull=False) | Q(meta__has_key=KEY_GATE),
@@ -143,19 +152,25 @@ def _list_unfinished(alias: str, names: Sequence[str]) -> Iterator[_Holding]:
     for job in _read(jobs.filter(id__in=ids).order_by("id")):
         key = (job.meta or {}).get(SHARED_KEY) or job.idempotency_key or job.group_key
         # A debounced job stores only a hash of its key.
-        yield _Holding(job, job.tenant_id, key or "debounced")
+        yield _HeldKey(job, job.tenant_id, key or "debounced")
 
 
-def _list_detached_periods(
+def _list_unique_for_keys_in_old_tenant(
     alias: str, definitions: dict[str, JobDefinition]
-) -> Iterator[_Holding]:
-    """Yield the ``unique_for`` keys of completed jobs that their new tenant doesn't have."""
+) -> Iterator[_HeldKey]:
+    """Yield each unexpired ``unique_for`` key whose completed job would now get another tenant.
+
+    A key that the new tenant has too is left out.
+    """
     keys = JobKey.objects.using(alias).filter(
         job_name__in=list(definitions), expires_at__gt=read_now(connections[alias])
     )
-    # Leave out keys that were copied to another tenant, or they could fill the sample.
+    # Leave out the keys that an operator has already copied to the new tenant, or they could fill
+    # the sample.
     copies = keys.filter(job_id=OuterRef("job_id")).exclude(tenant_id=OuterRef("tenant_id"))
-    uncopied = keys.filter(~Exists(copies)).exclude(idempotency_key__regex=_GATE)
+    uncopied = keys.filter(~Exists(copies)).exclude(
+        idempotency_key__regex=_REPLACE_OR_DEBOUNCE_KEY
+    )
     periods = _read(_oldest(uncopied, "job_id"))
     completed = CompletedJob.objects.using(alias).filter(
         id__in=[period.job_id for period in periods], status=JobStatus.COMPLETED
@@ -164,7 +179,7 @@ def _list_detached_periods(
     for period in periods:
         if (holder := holders.get(period.job_id)) is None:
             continue
-        holding = _Holding(holder, period.tenant_id, period.idempotency_key)
+        holding = _HeldKey(holder, period.tenant_id, period.idempotency_key)
         definition = definitions[period.job_name]
         tenant = _new_tenant(definition, holding)
         if tenant == holding.tenant_id:
@@ -173,11 +188,14 @@ def _list_detached_periods(
             yield holding
 
 
-# A new period.
+# A new period of a rate limit.
 
 
-def _warn_of_periods(alias: str) -> Iterator[str]:
-    """Compare the declared periods with the stored ones, which only a starting worker replaces."""
+def _warn_of_changed_rate_periods(alias: str) -> Iterator[str]:
+    """Yield a warning for each overridden rate limit whose period differs in the new code.
+
+    The stored period is the old one until a worker starts and replaces it.
+    """
     periods = {limit.name: limit.period or _DEFAULT_PERIOD for limit in registry.limits()}
     if not periods:
         return
@@ -194,7 +212,10 @@ def _warn_of_periods(alias: str) -> Iterator[str]:
 
 
 def _list_overrides(alias: str, limit: Limit) -> list[str]:
-    """Describe a limit's first overrides of the rate. A pause means the same in any period."""
+    """Describe a limit's first overrides of the rate.
+
+    Overrides of 0 are skipped, because they pause the limit whatever its period.
+    """
     prefix = f"{LIMIT}{limit.name}/"
     keyed = LimitOverride.objects.using(alias).filter(gate__startswith=prefix, per_period__gt=0)
     labels = [f"{limit.per_period_override} for all jobs"] if limit.per_period_override else []

@@ -71,6 +71,7 @@ def _check_wake_ups(connection: psycopg.Connection[Any], settings: PgJobsSetting
 
 
 def _is_notified(listener: psycopg.Connection[Any], sender: psycopg.Connection[Any]) -> bool:
+    """Send a notification on one connection; return whether it arrives on the other."""
     channel = f"pgjobs_doctor_{secrets.token_hex(8)}"
     listener.execute(sql.SQL("LISTEN {}").format(sql.Identifier(channel)))
     # FOR UPDATE keeps a read/write-splitting proxy from sending this to a standby.
@@ -114,6 +115,7 @@ def _check_schema(connection: psycopg.Connection[Any]) -> Check:
 
 
 def _difference(drift: Drift) -> Finding:
+    """Describe a schema object that is missing, or that differs from the migrations."""
     values = {"kind": drift.wanted.kind, "name": drift.wanted.name}
     text = (
         _("The %(kind)s %(name)s is missing.")
@@ -127,6 +129,7 @@ def _difference(drift: Drift) -> Finding:
 
 
 def _correction(drift: Drift) -> list[Step]:
+    """Return the step that restores a schema object, if it can be done without blocking."""
     expected = drift.wanted
     title = _("Restore it")
     text = _("This does not block reads or writes.")

@@ -12,6 +12,7 @@ from ...translation import gettext as _
 from ..durations import age_of, duration
 from .findings import Check, Finding, Step, format_number
 
+#: jobs_active is bloated if its dead rows exceed both this total and this number per live row.
 MOST_DEAD_ROWS: Final = 1_000_000
 _DEAD_FOR_EACH: Final = 5
 _FEWEST_DAYS: Final = 2

@@ -1,4 +1,10 @@
-"""Explain why a job is blocked by a breaker, limit, group, parent job or batch."""
+"""Explain why a job is blocked by a breaker, limit, group, parent job or batch.
+
+A blocked job's ``held_by`` is the name of its gate: a prefix for the kind, and then a name or an
+id, as in ``limit api`` or ``job 42``. Each kind has a ``_find_…`` function, listed in
+``_FINDERS``, which returns the explanation as a ``Hold``. ``held_cost`` is how many permits the
+job needs. A limit is *exhausted* while it is closed because a job raised ``LimitExhausted``.
+"""
 
 from __future__ import annotations
 
@@ -153,14 +159,17 @@ def _find_breaker(connection: Executor, job: ActiveJob, name: str, now: datetime
 
 
 def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) -> Hold:
+    """Explain a wait at a limit: it is exhausted, lacks permits, or has another job in front."""
     limit = next(iter(list_limit_rules(connection, [gate])), None)
     if limit and limit.is_of_schedule:
         return _explain_earlier_run(connection, job, limit)
+    # The job fits the rate limit once at most this many of its permits are in use.
     spare = max(0, limit.per_period - (job.held_cost or 1)) if limit and limit.per_period else 0
     free = read_limit_capacity(connection, LIMIT + gate, spare=spare)
     shortage = None if limit is None or free is None else _explain_shortage(job, limit, free)
     if free is not None and free.exhausted_for:
         hold = _explain_exhaustion(job, gate, now, free.exhausted_for)
+        # If the rate limit delays the job for longer than the exhaustion does, say that instead.
         if shortage and free.opens_in and free.opens_in > free.exhausted_for:
             return replace(hold, details=shortage)
         return hold
@@ -171,6 +180,7 @@ def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) 
 
 
 def _explain_earlier_run(connection: Executor, job: ActiveJob, limit: LimitRule) -> Hold:
+    """Explain a wait at the built-in limit that starts a schedule's runs one at a time."""
     running = list_blockers(connection, [limit.gate], most=1)
     if not running:
         return _ended_hold(job, _("another run of its schedule"))
@@ -181,6 +191,7 @@ def _explain_earlier_run(connection: Executor, job: ActiveJob, limit: LimitRule)
 
 
 def _explain_position(connection: Executor, job: ActiveJob) -> str | None:
+    """Name the job that is ahead in the limit's line, or return None if there is none."""
     gate = str(job.held_by)
     ahead = find_job_ahead(connection, gate, tenant_id=job.tenant_id, job_name=job.job_name)
     text = _(
@@ -215,6 +226,8 @@ def _explain_shortage(job: ActiveJob, limit: LimitRule, free: LimitCapacity) -> 
         )
     if limit.is_zero:
         return _("The limit is set to 0, so no jobs can run. Raise it in the admin, under Limits.")
+    # ``seats`` are the free permits of the concurrency limit, and ``uses`` those of the rate
+    # limit.
     if free.seats is not None and free.seats < min(cost, limit.concurrency or cost):
         return _(
             "The limit allows a concurrency of %(most)d and is held by: %(jobs)s. Check those "
@@ -248,7 +261,8 @@ def _find_job(connection: Executor, job: ActiveJob, parent: str, now: datetime) 
     awaited = ActiveJob.objects.filter(pk=int(parent)).only("job_name").first()
     if awaited is None:
         return _ended_dependency(job, _("job #%(id)s") % {"id": parent})
-    # A hook is newer than the successor that waits for it, unlike most parents.
+    # The job may be the restart of a cancelled job, and wait for that job's on_failure hook. Check
+    # that only if the awaited job is the newer one, as such a hook is and most parents aren't.
     if awaited.pk > job.pk and (reason := explain_wait_for_hook(job, awaited)):
         return Hold(reason, job_id=awaited.pk)
     text = _("Job #%(job)d depends on job #%(parent)s, which has not finished.")
@@ -274,6 +288,7 @@ def _find_batch(connection: Executor, job: ActiveJob, batch: str, now: datetime)
 
 
 def _find_successor(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
+    """Explain that a newer job with the same key has superseded this one."""
     text = _("Job #%(job)d was superseded by a newer job, and will be cancelled within seconds.")
     return Hold(text % {"job": job.pk}, is_over=True)
 
@@ -287,6 +302,7 @@ def _ended_dependency(job: ActiveJob, what: str) -> Hold:
 
 
 def _ended_hold(job: ActiveJob, what: str) -> Hold:
+    """Explain that ``what`` no longer blocks the job, which is about to be unblocked."""
     text = _("Job #%(job)d was waiting for %(what)s and will be unblocked within seconds.")
     return Hold(text % {"job": job.pk, "what": what}, is_over=True)
 

@@ -290,8 +290,9 @@ def has_free_worker(snapshot: Snapshot, queue: str) -> bool:
         worker.slots.get(queue, {}).get("all", worker.concurrency) for worker in all_workers
     )
     if snapshot.ahead and 2 * sum(worker.free_for(queue) for worker in free_workers) <= slots:
-        # With a backlog, a few free slots are only between two jobs.
+        # With a backlog, up to half of the slots may look free just because they are between jobs.
         return False
+    # The heartbeats may be out of date, so count the jobs that these workers have now.
     full_at = sum(worker.running + worker.free_for(queue) for worker in free_workers)
     ids = [worker.pk for worker in free_workers]
     counts = count_in_flight(snapshot.connection, ids, tenant_id=None, limit=full_at)

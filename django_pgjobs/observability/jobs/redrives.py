@@ -1,4 +1,7 @@
-"""What to know before a redrive: whether it would run the job, and whether it may repeat work."""
+"""What to know before a redrive: whether it would run the job, and whether it may repeat work.
+
+``forecasts`` predicts what a redrive would do, and has the texts of the warnings.
+"""
 
 from __future__ import annotations
 
@@ -75,6 +78,7 @@ def _advise_on_steps(job: CompletedJob, again: str) -> list[str]:
     if repeated := find_repeated_failure(job):
         return [explain_repeated_failure(job, repeated), *warnings]
     step = find_failed_step(job) if job.status == JobStatus.DEAD else None
+    # Name the step only if it is still unfinished, and failed in the job's last attempt.
     if step and step.result is None and step.claim == job.claims:
         return [_("It failed in step '%(step)s'.") % {"step": step.name}, *warnings, again]
     return [*warnings, again]
@@ -96,6 +100,8 @@ def explain_refusal(job: BaseJob) -> str:
         return ""
     if check.is_erased:
         return _(forecasts.ERASED)
+    # A parent's outcome would cancel the job again. With ``manual``, this is checked however the
+    # job ended.
     if unmet := find_unmet(connection, [job.pk], manual=True):
         failed_id = unmet[check.id]
         parents = check_redrives(connection, [failed_id] if failed_id else [], all_aliases())
@@ -105,6 +111,8 @@ def explain_refusal(job: BaseJob) -> str:
         if not parents or has_obstacle:
             advice = _("To run it anyway, enqueue it again.")
         elif find_unmet(connection, [job.pk]):
+            # The job was cancelled because of that parent, so redriving the parent redrives it
+            # too.
             advice = _("It comes back with job #%(job)d.")
         else:
             advice = _("Retry job #%(job)d first.")

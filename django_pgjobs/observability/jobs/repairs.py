@@ -1,4 +1,10 @@
-"""What a repair of one workflow will do: which steps run again, and what has run since."""
+"""What a repair of one workflow will do: which steps run again, and what has run since.
+
+A *workflow* is a job with steps, and a *repair* is its redrive. A *plain* redrive keeps the stored
+steps, and a redrive *from a step* runs that step and all later ones again. A step that has failed
+for good has a *recorded failure*: its stored error is raised again in each replay, so a plain
+redrive can't get past it. A wait for another job or a batch is stored as a step too.
+"""
 
 from __future__ import annotations
 
@@ -33,12 +39,16 @@ def find_repeated_failure(job: BaseJob) -> JobStep | None:
     """Return the step whose recorded failure has ended a job, and would end it again."""
     if not isinstance(job, CompletedJob) or job.status == JobStatus.COMPLETED:
         return None
+    # The worker marks the step whose error ended the job with the number of that claim.
     fatal = steps_of(job).filter(fatal_claim=job.claims).defer("error").first()
     return fatal or _find_unmarked_failure(job) or _find_outdated_wait(job)
 
 
 def _find_unmarked_failure(job: CompletedJob) -> JobStep | None:
-    """Match the step by its error's class, because a worker of an older release marks no step."""
+    """Return the step whose recorded error has the same class as the job's error.
+
+    This is for jobs that a worker of an older release ran, which didn't set ``fatal_claim``.
+    """
     if job.status != JobStatus.DEAD or job.end_reason == EndReason.OUT_OF_ATTEMPTS:
         return None
     if (step := find_failed_step(job)) is None or step.result is None:
@@ -51,7 +61,10 @@ def _find_unmarked_failure(job: CompletedJob) -> JobStep | None:
 
 
 def _find_outdated_wait(job: CompletedJob) -> JobStep | None:
-    """Return the last step if it saved the failure of a job that has been redriven since."""
+    """Return the last step if it waited for a job or batch that has been redriven since.
+
+    The step has saved that job's old failure, which a replay would see again.
+    """
     step = steps_of(job).filter(error=None).defer("result").last()
     if step is None or step.awaited_id is None or step.finished_at is None or step.timed_out:
         return None
@@ -174,6 +187,7 @@ def advise_on_unreached() -> str:
 
 
 def _describe_later(job: BaseJob, step: JobStep) -> Iterator[str]:
+    """Name the steps after ``step`` that have already finished."""
     later = steps_of(job).filter(_HAS_FINISHED, position__gt=step.position)
     text = _("Later steps that have already run (%(count)s): %(names)s.")
     if steps_of(job).filter(position__lt=step.position).exists():
@@ -184,6 +198,7 @@ def _describe_later(job: BaseJob, step: JobStep) -> Iterator[str]:
 
 
 def _describe_kept(steps: QuerySet[Any]) -> Iterator[str]:
+    """Name the steps among these whose stored result or error a redrive keeps."""
     finished = _("Finished steps that will not run again (%(count)s): %(names)s.")
     failed = _("Failed steps that will raise their recorded error again (%(count)s): %(names)s.")
     yield from _describe_steps(finished, steps.filter(_HAS_FINISHED))

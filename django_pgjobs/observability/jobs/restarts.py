@@ -1,4 +1,7 @@
-"""Explain a successor: the job that was enqueued while one with its key was being cancelled."""
+"""Explain a successor: the job that was enqueued while one with its key was being cancelled.
+
+The job that was being cancelled is its *predecessor*. A *hook* is a job's ``on_failure`` job.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The steps of a job, and what a suspended job is waiting for."""
+"""The steps of a job, and what a suspended job is waiting for.
+
+A *wait* is a step in which a job is suspended: it sleeps, or waits for a message, a job or a
+batch. Such a job has the status ``RETRYABLE``, as does one that waits to retry a failed step. A
+message's *topic* is the name that it was sent with.
+"""
 
 from __future__ import annotations
 
@@ -112,6 +117,7 @@ def explain_wait(job: ActiveJob, wait: JobStep, now: datetime) -> Hold:
     if wait.kind == "receive":
         is_over = unread_messages(job).filter(sent_as__in=topics_of(wait)).exists()
         names = unread_messages(job).values_list("sent_as", flat=True).distinct()
+        # Point out an unread message whose name looks like a misspelling of the awaited one.
         if not is_over:
             for name in names[:20]:
                 if meant := find_misspelled(name, topics_of(wait)):

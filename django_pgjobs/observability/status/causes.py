@@ -1,4 +1,9 @@
-"""Causes and symptoms: fold each problem into the one at its root, and rank what remains."""
+"""Causes and symptoms: fold each problem into the one at its root, and rank what remains.
+
+A *symptom* is a problem that another one causes. Each problem has a ``key``, the string that
+identifies it, and a symptom's ``cause`` is the key of that other problem. The *root* is the
+problem at the end of such a chain. Only roots are reported, each with a list of its symptoms.
+"""
 
 from __future__ import annotations
 
@@ -49,6 +54,7 @@ def capped(problems: Iterable[Problem], most: int = 10) -> list[Problem]:
 
 
 def _summary(others: list[Problem], most_named: int) -> Problem:
+    """Return one problem that stands for the ``others``, and quotes the first few."""
     text = ngettext(
         "And %(count)s more problem of this kind.",
         "And %(count)s more problems of this kind.",
@@ -74,6 +80,7 @@ def rank(problem: Problem) -> tuple[bool, int]:
 
 
 def _find_root(problem: Problem, by_key: Mapping[str, Problem]) -> Problem:
+    """Follow a problem's chain of causes, and return the problem at its end."""
     path = [problem.key]
     while problem.cause in by_key:
         if problem.cause in path:

@@ -60,6 +60,7 @@ def read_repeated_crashes(
 
 
 def _is_crash(failures: Failures) -> bool:
+    """Return whether these attempts lost their lease, other than during a worker's shutdown."""
     was_stopping = failures.fingerprint.startswith(KILLED_WHILE_STOPPING)
     return failures.error_class == _LEASE_LOST and not was_stopping
 
@@ -70,7 +71,8 @@ def _is_repeated(workers: Sequence[CrashedWorker], lease: timedelta) -> bool:
     recoveries = [worker.recovered_at for worker in workers if worker.recovered_at]
     if recoveries and max(recoveries) - min(recoveries) >= lease:
         return True
-    # In a fast loop, the next crash comes sooner, and maintenance may never get to run.
+    # In a fast crash loop, the crashes are closer together, and maintenance may never get to
+    # recover the jobs. So also check whether one worker started after another was last seen.
     starts = [worker.started_at for worker in workers if worker.started_at]
     last_seen = [worker.seen_at for worker in workers if worker.seen_at]
     return bool(starts) and max(starts) > min(last_seen)
@@ -92,7 +94,8 @@ def problems_of_crashes(workers: Sequence[CrashedWorker], lease: timedelta) -> I
         age=max(worker.age for worker in workers),
         size=len(workers),
         is_urgent=is_urgent,
-        # The suspects now run alone. If one is a poison pill, its death is the better alert.
+        # Unless it is urgent, wait. Each job that was in flight now runs alone, and if one is a
+        # poison pill, the alert about its death says more.
         grace=timedelta(0) if is_urgent else 2 * lease,
     )
 

@@ -1,8 +1,18 @@
-"""Deliberate holds: a pause or cap of one tenant or key, and a pause with an end time.
+"""Leave the jobs that an operator holds back on purpose out of the health check.
 
-With ``HOLDS_FAIL_HEALTH=False``, the jobs that wait for one aren't late. They are left out before
-problems are derived, so a hold is never the cause or the key under which another fault is folded.
-A hold without an end excuses only its own tenant: others that wait for it get their own problem.
+A *deliberate hold* is one of these:
+
+- a tenant's concurrency cap;
+- an override that pauses or lowers a limit for one tenant or key;
+- a pause of a queue or a job name that has an end time.
+
+The first two are *endless*: they last until an operator removes them. A job is *held* if it waits
+for a hold, or only for jobs that are held. The *blockers* of a gate are the jobs that keep it
+closed, such as a parent, or the first job of a group.
+
+With ``HOLDS_FAIL_HEALTH=False``, held jobs aren't late. They are left out before problems are
+derived, so that a real fault is never reported as a mere symptom of a hold. An endless hold
+excuses only its own tenant: other tenants' jobs that wait for it get their own problem.
 """
 
 from __future__ import annotations
@@ -60,6 +70,7 @@ class DeliberateHolds:
     ) -> None:
         self._queues = queues
         self._backlog = backlog
+        # The queues that are late only because of tenant caps, with what was found about them.
         self._capped = {
             name: queue_occupancy
             for name, queue_occupancy in occupancy.items()
@@ -74,8 +85,10 @@ class DeliberateHolds:
             *(rule.gate for rule in rules if rule.is_key_paused),
             *(PAUSE + pause.job_name for pause in pauses if is_timed(pause)),
         }
+        # The gates of the batches in which no job has finished for a while.
         self._quiet_batches = {f"{BATCH}{batch.id}" for batch in backlog.batches}
-        #: By the gate of a group or a dependency, one hold for each tenant that it waits for.
+        #: For the gate of each held group or dependency, the endless holds that it waits for, at
+        #: most one per tenant.
         self._endless: dict[str, list[_EndlessHold]] = {}
         self._add_gates_behind()
 
@@ -130,9 +143,11 @@ class DeliberateHolds:
                 self._endless[gate] = self._holds_behind(gate, remaining.pop(gate))
 
     def _holds_behind(self, gate: str, blockers: Sequence[Blocker]) -> list[_EndlessHold]:
+        """Return the endless holds that a gate's blockers wait for, the first for each tenant."""
         holds = [hold for job in blockers for hold in self._endless_holds(job)]
         if gate.startswith(BATCH) and gate not in self._quiet_batches:
-            # A batch that advances under a cap is slow, but not stuck.
+            # This batch is still advancing. Under a cap it is slow but not stuck, so count only
+            # pauses.
             holds = [hold for hold in holds if hold.is_pause]
         return list({hold.job.tenant_id: hold for hold in reversed(holds)}.values())
 
@@ -145,14 +160,17 @@ class DeliberateHolds:
         return [_EndlessHold(cap, job)] if cap else []
 
     def _is_held(self, job: Blocker) -> bool:
+        """Return whether a blocker is itself held, in its queue or at a gate."""
         if job.status == JobStatus.PENDING:
             return job.queue_name in self._held_queues
         return job.held_by in self._held_gates
 
     def _are_held(self, jobs: BlockedJobs) -> bool:
+        """Return whether the jobs that are blocked at one gate are held."""
         if jobs.gate in self._held_gates:
             return True
-        # A capped tenant's groups fall behind, including the few whose first job is running.
+        # A group also counts as held if its tenant is at its cap. All of that tenant's groups fall
+        # behind, including the few whose first job is running and so isn't held.
         occupancy = self._capped.get(jobs.queue_name)
         if occupancy is None or not jobs.gate.startswith(GROUP):
             return False
@@ -160,18 +178,21 @@ class DeliberateHolds:
         return at_cap.issuperset(jobs.tenant_ids)
 
     def _wait_without_holds(self, queue: QueueState) -> timedelta | None:
+        """Return the longest wait of a queue's pending jobs that are not held, if any."""
         if queue.queue_name in self._held_queues:
             return None
         capped = self._tenants_at_capped_keys(queue) & {0, *queue.tenants}
         if not capped or not queue.workers or queue.is_paused:
             return queue.oldest_pending_age
-        # Each job that a capped key lets through is late, and is pending for a moment.
+        # Ignore the tenants that have a lowered limit. Each job that such a limit lets through is
+        # already late, and is pending for a moment. Still count the jobs that passed no gate.
         waits = [age for tenant, age in queue.longest_waits.items() if tenant not in capped]
         if queue.oldest_ungated_age is not None:
             waits.append(queue.oldest_ungated_age)
         return max(waits, default=None)
 
     def _tenants_at_capped_keys(self, queue: QueueState) -> set[int]:
+        """Return the tenants with jobs in this queue that are blocked by a lowered limit."""
         return {
             tenant
             for jobs in self._backlog.blocked

@@ -1,6 +1,9 @@
 """Jobs that keep being requeued because their workers get no connection or no process for them.
 
 Each requeue sets a new due time and uses no attempt, so such a job is neither late nor failing.
+
+Each such requeue is a *denial*. A *symptom* is a problem that the denials cause, such as a late
+queue. Its ``cause`` is set to the key that identifies their problem.
 """
 
 from __future__ import annotations
@@ -25,7 +28,8 @@ from .lateness import ROWS_AT_MOST
 from .problems import Kind, Problem, Subject, counted, describe
 from .remedies import Remedy, remedy
 
-#: Longer than the time between two denials of a job: its delay, and the worker's next try.
+#: A gap this long ends a job's streak of denials. It exceeds the usual time between two of them:
+#: the job's delay, plus the time until the worker's next try.
 _LULL: Final = timedelta(minutes=2)
 
 #: How far back to read a job's denials.
@@ -60,11 +64,13 @@ def with_denials(others: Sequence[Problem], denied: Sequence[DeniedJobs]) -> lis
 
 
 def _has_lasted(jobs: DeniedJobs) -> bool:
-    # Report after half of the target, which leaves the other half for the alert to be sent.
+    """Return whether jobs have been denied often and long enough to report them."""
+    # Report after half of the target wait time, which leaves the other half to send the alert.
     return jobs.denials >= _REPEATEDLY and jobs.span > min(jobs.target, TARGET) / 2
 
 
 def _is_delayed_by(problem: Problem, denied: Sequence[DeniedJobs]) -> bool:
+    """Return whether a problem is about the queue of denied jobs, or work that waits for one."""
     if problem.subject is Subject.QUEUE:
         return any(jobs.queue_name == problem.name for jobs in denied)
     is_behind_job = problem.subject in {Subject.BLOCKING_JOB, Subject.SCHEDULE}
@@ -80,6 +86,7 @@ def _awaits_process(problem: Problem, unstarted: Sequence[DeniedJobs]) -> bool:
 def _blame(
     cause: Problem, denied: Sequence[DeniedJobs], problems: Sequence[Problem]
 ) -> list[Problem]:
+    """Return the problems plus ``cause``, which becomes the cause of those that it explains."""
     linked = (
         replace(problem, cause=cause.key) if _is_delayed_by(problem, denied) else problem
         for problem in problems
@@ -133,6 +140,7 @@ def _count(denied: Sequence[DeniedJobs]) -> int:
 def _problem(
     kind: Kind, text: str, denied: Sequence[DeniedJobs], *advice: str | Remedy
 ) -> Problem:
+    """Return an error about denied jobs. ``text`` is a template for their count, id and name."""
     first = denied[0]
     jobs = counted(_count(denied), has_more=first.has_more)
     return describe(

@@ -1,4 +1,8 @@
-"""Health check: the state of queues, workers and maintenance, and a list of problems."""
+"""Health check: the state of queues, workers and maintenance, and a list of problems.
+
+A problem's *key* is the string that identifies it. A *symptom* is a problem that another one
+causes. A *deliberate hold* is an operator's pause or cap: see deliberate_holds.py.
+"""
 
 from __future__ import annotations
 
@@ -188,14 +192,16 @@ class HealthData:
         unserved = [queue for queue in self.queues if queue.pending and not queue.workers]
         return frozenset(problem.key for problem in self._every_problem) | {
             *(problem_key("error", error.job_name, error.fingerprint or "") for error in errors),
-            # When the first cause is gone, the next one takes over its plain key. Keeping the
-            # longer key here stops that change from being reported as a recovery.
+            # Expired outbox events get one problem per error class. When the first is gone, the
+            # next takes over its shorter key. Keep its long key too, or that would look like a
+            # recovery.
             *(key_of_cause(jobs) for jobs in self.dead if jobs.fingerprint == EXPIRED),
             *(problem_key("queue", queue.queue_name) for queue in unserved),
         }
 
     @cached_property
     def _every_problem(self) -> list[Problem]:
+        """All problems in one flat list, before symptoms are grouped under their causes."""
         queues = self.queues
         backlog = self.backlog
         behind_holds: list[Problem] = []
@@ -235,6 +241,7 @@ class HealthData:
         if self.has_unchecked_dead:
             problems.append(unchecked_dead_jobs_problem())
         known_keys = {problem.key for problem in problems}
+        # Add the problems of blocked, hung and failing jobs, and link each to its cause.
         traced = Tracer(
             backlog,
             others=problems,

@@ -135,6 +135,7 @@ def _paused_queue(queue: QueueState, age: timedelta) -> Problem:
 
 
 def _unserved_queue(queue: QueueState, age: timedelta, close: str | None) -> Problem:
+    """Report a queue without workers. ``close`` is a served queue with a similar name."""
     text = ngettext(
         "Queue '%(queue)s' has no workers, and %(jobs)s job is pending.",
         "Queue '%(queue)s' has no workers, and %(jobs)s jobs are pending.",
@@ -280,6 +281,7 @@ def format_status_option(failures: Failures) -> str:
 
 
 def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem:
+    """Report the dead jobs of one name and error. ``latest`` has its recent failed attempts."""
     text = ngettext(
         "%(jobs)s %(name)s job is dead: %(error)s.",
         "%(jobs)s %(name)s jobs are dead: %(error)s.",
@@ -290,6 +292,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
     key = problem_key("error", jobs.job_name, jobs.fingerprint or "")
     advice = _advice_on_dead_jobs(jobs)
     is_typo = is_unknown_address(jobs.fingerprint)
+    # A redrive can't help a wrong address, or jobs that would all repeat a step's stored error.
     is_final = is_typo or jobs.repeating == jobs.jobs
     retry = _(
         "To retry the rest: `manage.py pgjobs_reschedule --job %(name)s --status %(status)s`"
@@ -332,6 +335,7 @@ def _explain_poison_pill() -> str:
 
 
 def _list_error_classes(jobs: DeadJobs) -> str:
+    """Return the filter value that selects these expired outbox events by their last error."""
     if jobs.fingerprint != EXPIRED:
         return ""
     classes = [jobs.error_class] if jobs.error_class else []
@@ -356,6 +360,7 @@ def unchecked_dead_jobs_problem() -> Problem:
 
 
 def _advice_on_dead_jobs(jobs: DeadJobs) -> Remedy:
+    """Say whether to redrive the dead jobs, and what to check first."""
     if is_unknown_address(jobs.fingerprint):
         mute = _("To hear less of mistyped addresses, mute this error in the admin.")
         return remedy(f"{advise_on_address()} {mute}")
@@ -403,7 +408,7 @@ def _unapplied_migration(waiting: Sequence[RefusedJobs]) -> Problem:
     )
     return describe(
         text % {"jobs": counted(total, has_more=waiting[0].has_more)},
-        # The handler's own error follows, which may quote the job's arguments.
+        # Keep only the first line: the handler's error follows, and may quote the job's arguments.
         _first_line(waiting[0].reason),
         remedy(
             _(
@@ -475,7 +480,7 @@ def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
     )
     return describe(
         text % {"jobs": counted(jobs.jobs, has_more=jobs.has_more), "name": jobs.job_name},
-        # A worker's message about an unknown name goes on to list every name that it knows.
+        # Keep only the first line: for an unknown name, the rest lists every name that is known.
         _first_line(jobs.reason),
         *([advice] if advice else _advice_on_missing_code(jobs)),
         kind=Kind.UNKNOWN_JOB,

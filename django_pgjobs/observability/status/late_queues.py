@@ -1,4 +1,9 @@
-"""Why a queue that has workers is late: who fills their slots, or which cap keeps them free."""
+"""Why a queue that has workers is late: who fills their slots, or which cap keeps them free.
+
+A queue is *late* if its oldest pending job has waited for longer than the target wait time. A
+*holder* is a set of jobs with one name, tenant and queue that occupy slots of its workers. A cap
+is *reached* if raising it would let more of its tenant's jobs start.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +27,8 @@ from .remedies import Action, Remedy, remedy
 #: One check examines this many late queues. The others get general advice.
 _QUEUES_AT_MOST: Final = 10
 
-#: Mail normally passes a backlog, so this wait is worth a mention even within the queue's target.
+#: Emails normally start ahead of a backlog, so mention those that have waited this long, even if
+#: that is within the queue's target.
 _MAIL_LATE_AFTER: Final = timedelta(seconds=30)
 
 
@@ -58,6 +64,7 @@ def read_occupancy(
 
 
 def _examine(connection: Executor, queue: QueueState, unresponsive_after: timedelta) -> Occupancy:
+    """Read which jobs fill a late queue's slots, and which caps hold its jobs back."""
     holders = _read_holders(connection, queue, unresponsive_after)
     holder_caps = list_caps(connection, {holder.tenant_id for holder in holders})
     caps = list_caps(connection, sorted({0, *queue.tenants})[:ROWS_AT_MOST])
@@ -70,11 +77,13 @@ def _examine(connection: Executor, queue: QueueState, unresponsive_after: timede
 def _read_holders(
     connection: Executor, queue: QueueState, unresponsive_after: timedelta
 ) -> list[SlotHolder]:
+    """Return the jobs that occupy the slots that this queue could use."""
     holders = list_slot_holders(
         connection, queue.queue_name, unresponsive_after=unresponsive_after, limit=COUNT_AT_MOST
     )
     queue_holders = [holder for holder in holders if holder.queue_name == queue.queue_name]
-    # With more jobs than slots, those of other queues may be in pools that this one doesn't use.
+    # If the workers have more jobs than this queue has slots, the jobs of other queues may be in
+    # pools that it doesn't use. Then count only its own.
     has_other_pools = sum(holder.jobs for holder in holders) > queue.slots
     return queue_holders if queue_holders and has_other_pools else holders
 
@@ -82,6 +91,7 @@ def _read_holders(
 def _find_cap(
     connection: Executor, queue: QueueState, reached: Mapping[int, TenantCap]
 ) -> TenantCap | None:
+    """Return the cap of the tenant that has waited longest, if only capped tenants are late."""
     waiting = {0, *queue.tenants}
     if not reached or _find_late(connection, queue, waiting - reached.keys()):
         return None
@@ -93,11 +103,13 @@ def _is_reached(cap: TenantCap, queue: QueueState) -> bool:
     """Return whether a higher cap would let more of its tenant's jobs start."""
     if cap.cap >= queue.slots:
         return False
-    # As in QueueState.is_busy, some slots are between two jobs at any instant.
+    # While workers have free slots, half of the cap counts as reached. At any instant, some of a
+    # tenant's slots are between two jobs, as in QueueState.is_busy.
     return cap.running >= cap.cap or (not queue.is_busy and 2 * cap.running >= cap.cap)
 
 
 def _find_late(connection: Executor, queue: QueueState, tenants: set[int]) -> QueueWait | None:
+    """Return the wait of these tenants' pending jobs if it exceeds the queue's target."""
     waits = read_waits(connection, walked=COUNT_AT_MOST, queue=queue.queue_name, tenants=tenants)
     return next((wait for wait in waits if wait.age > queue.target), None)
 
@@ -204,6 +216,7 @@ def _explain_tenant(
     jobs: int,
     total: int,
 ) -> Iterator[str | Remedy]:
+    """Name a tenant that has ``jobs`` of the ``total`` running jobs, and advise on its cap."""
     text = _("Tenant %(tenant)s has %(jobs)d of %(total)d running jobs, mostly %(name)s.")
     label = tenant_label(tenant)
     yield text % {"tenant": label, "jobs": jobs, "total": total, "name": job_name}

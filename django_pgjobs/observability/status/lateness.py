@@ -3,6 +3,12 @@
 A job is late when it has been due for longer than its queue's target, whatever holds it. A running
 job is late when it has not advanced for far longer than a usual run. A job that depends on others
 is late only if one of those is late or failing: until then it isn't its turn.
+
+A gate is named by a string, such as ``job 42``, ``limit api`` or ``limit api/KEY``. A limit or a
+breaker may have a separate gate for each *key*, and its *declared* name is the one without a key.
+A gate's *blockers* are the jobs that keep it closed. A *run* is a running job, and a *quiet* batch
+is one in which no job has finished for a while. A limit is *exhausted* while it is closed because
+a job raised ``LimitExhausted``. A wait is *excused* if it is not the site's problem.
 """
 
 from __future__ import annotations
@@ -27,7 +33,8 @@ from ...store.monitoring.jobs import TenantCap, UsualTime, list_caps, read_usual
 from ...store.monitoring.queues import TARGET
 from .problems import COUNT_AT_MOST
 
-#: Bounds on what one check reads.
+#: Bounds on what one check reads: the gates of each kind, the blockers of each gate, the attempts
+#: of each error, the keys of each breaker, and the rows of other lists.
 GATES_EACH: Final = 500
 BLOCKERS_EACH: Final = 10
 _ATTEMPTS_EACH: Final = 200
@@ -56,7 +63,8 @@ _STREAK: Final = 5
 _LONG_STREAK: Final = 100
 _STREAK_FOR: Final = timedelta(minutes=1)
 
-#: If this many hosts have gone down since the last delivery, the fault is probably the site's.
+#: If the webhook endpoints on this many hosts have gone down since the last successful delivery,
+#: the fault is probably the site's.
 _RECEIVERS: Final = 3
 
 
@@ -107,6 +115,7 @@ def read_backlog(
     batches = stuck.list_quiet_batches(connection, since=since, walked=GATES_EACH)
     skipped = stuck.list_skipped_schedules(connection, skips=_REPEATEDLY, limit=GATES_EACH)
     failures = read_failures(connection, now)
+    # Find the jobs that the late jobs, quiet batches and skipped schedules are waiting for.
     gates = {
         *(jobs.gate for jobs in blocked if is_late(jobs)),
         *(f"{BATCH}{batch.id}" for batch in batches),
@@ -114,6 +123,7 @@ def read_backlog(
     }
     blockers = defaultdict(list)
     for job in stuck.list_blockers(connection, gates, most=BLOCKERS_EACH):
+        # A job in EXPECTED_WAITS may snooze for any time without counting as stuck.
         is_excused = job.status == JobStatus.RETRYABLE and job.job_name in expected_waits
         blockers[job.gate].append(replace(job, has_lingered=False) if is_excused else job)
     names = {run.job_name for run in runs}
@@ -140,6 +150,7 @@ def read_backlog(
 def _read_key_errors(
     connection: Executor, breakers: list[BreakerState], excused: Collection[str], since: datetime
 ) -> dict[str, list[stuck.GateError]]:
+    """Return the errors of the jobs at breakers' keys that aren't excused, by declared name."""
     by_declared: defaultdict[str, list[str]] = defaultdict(list)
     for breaker in breakers:
         gate = BREAKER + breaker.name
@@ -154,8 +165,12 @@ def _read_key_errors(
 
 
 def _find_excused(connection: Executor, breakers: list[BreakerState]) -> set[str]:
-    """Return the gates of customers' webhook breakers, unless the fault seems the site's."""
+    """Return the gates of the breakers that are open because a customer's webhook is down.
+
+    Return none if so many hosts are down that the fault seems to be the site's.
+    """
     outbox = (job := registry.find(EVENT_JOBS[0])) and job.breaker
+    # For each customer's host, the time since its breaker last changed state.
     hosts: dict[str, timedelta] = {}
     excused = set()
     for breaker in breakers:
@@ -164,7 +179,8 @@ def _find_excused(connection: Executor, breakers: list[BreakerState]) -> set[str
             hosts[host] = min(breaker.changed_for, hosts.get(host, timedelta.max))
             excused.add(BREAKER + breaker.name)
     if len(hosts) >= _RECEIVERS:
-        # Look for a delivery since the last few hosts went down.
+        # Look for a delivery that has succeeded since the last few hosts went down. The outbox job
+        # has a usual run time only if there was one.
         within = min(sorted(hosts.values())[_RECEIVERS - 1], USUAL_WITHIN)
         if not read_usual_times(connection, EVENT_JOBS[:1], most=ROWS_AT_MOST, within=within):
             return set()
@@ -228,6 +244,7 @@ def seems_hung(run: stuck.LongRun, usual: UsualTime | None, *, share: float = 1)
     pause = definition.progress_timeout if definition else None
     if (timeout and run.age <= timeout) or (pause and run.idle_for <= pause):
         return False
+    # Work out how long the job may go without advancing, from its usual run time if it has one.
     longest = run.target
     if usual is not None:
         longest = max(min(run.target, TARGET), 5 * usual.median, 2 * usual.longest)

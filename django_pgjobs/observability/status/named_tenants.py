@@ -1,4 +1,8 @@
-"""The tenants that problems mention by a hashed id, so that their keys can be looked up."""
+"""Find the tenants that problems mention by a hashed id, so that they can be shown by name.
+
+If the project identifies a tenant by a string or a UUID (its *key*), its id is a hash of that: a
+large number that means nothing to a reader. The caller looks up the name or key to show instead.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,14 @@
-"""Root causes: trace late jobs, batches and schedules to the job or gate that holds them up."""
+"""Root causes: trace late jobs, batches and schedules to the job or gate that holds them up.
+
+A *key* in this module is the string that identifies a problem, from ``problem_key``. Problems with
+the same key are reported together. A *symptom* is a problem that another one causes, and its
+``cause`` is the key of that other problem.
+
+A gate is named by a string, such as ``job 42``, ``batch 7`` or ``limit api``. A blocked job's
+``held_by`` is the gate that it waits at. A gate's *blockers* are the jobs that keep it closed: a
+parent, the members of a batch, the first job of a group, or the jobs that hold a limit's permits.
+A blocker may be blocked itself, so tracing a gate is recursive.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +46,8 @@ class _Trace:
     """Why the jobs at a gate are late.
 
     Attributes:
-        key: the problem that reports them; empty if their wait is expected.
-        cause: the problem that explains that one, if any.
+        key: the key of the problem that reports these jobs; empty if their wait is expected.
+        cause: the key of that problem's cause, if any.
         job: the job that they are waiting for, if any.
     """
 
@@ -47,14 +57,16 @@ class _Trace:
 
 
 class Tracer:
-    """Derives the problems of a backlog, each with the key of its cause.
+    """Finds the problems in a backlog, and links each to the problem that causes it.
 
-    A job that is about to be reported as hung or failing is a *suspect*. It is reported as soon
-    as something behind it is late, so that a symptom is never announced before its cause.
+    A *suspect* is a job that looks hung or failing. It is *proven* once it has reached the
+    threshold for a report. An unproven suspect is reported too as soon as something behind it is
+    late, so that a symptom is never announced before its cause.
 
     Args:
         others: the problems that were found elsewhere.
-        breakers: the declared breakers that are open, at least for one key.
+        breakers: the declared circuit breakers that are open. One with a separate state for each
+            tenant or argument counts if any of those is open.
         muted: the fingerprints of muted errors.
         slow_limits: the names of the limits that are slow on purpose.
     """
@@ -76,15 +88,18 @@ class Tracer:
         self._queues = {queue.queue_name: queue for queue in queues}
         self._pauses = {f"{PAUSE}{pause.job_name}": pause for pause in pauses}
         self._slow_limits = slow_limits
+        # By gate, the blocked jobs that have been due for longer than their target wait time.
         self._late: defaultdict[str, list[BlockedJobs]] = defaultdict(list)
         for jobs in filter(is_late, backlog.blocked):
             self._late[jobs.gate].append(jobs)
         self._suspects: dict[str, Problem] = {}
+        # The keys of the suspects' problems that are proven.
         self._proven: set[str] = set()
         #: The key of a suspect by its job's id if it is running, or else by its job's name.
-        self._suspected: dict[int | str, str] = {}
+        self._suspect_key_by_job: dict[int | str, str] = {}
         self._traces: dict[str, _Trace] = {}
-        self._quiet = {f"{BATCH}{batch.id}": batch for batch in backlog.batches}
+        # The batches in which no job has finished for a while.
+        self._quiet_batches_by_gate = {f"{BATCH}{batch.id}": batch for batch in backlog.batches}
         self._find_long_runs()
         self._find_failures(breakers, muted)
 
@@ -94,11 +109,13 @@ class Tracer:
         symptoms = [
             *map(self._blame_hung_jobs, self._others),
             *exhausted.values(),
-            # The advice to raise such a limit would be wrong.
+            # Skip a limit that is already reported as exhausted, because its jobs raised
+            # LimitExhausted. The gate's problem would wrongly advise raising it.
             *(problem for problem in self._gate_problems() if problem.key not in exhausted),
             *self._batch_problems(),
             *self._schedule_problems(),
         ]
+        # Report a suspect if it is proven, causes a symptom, or causes another reported suspect.
         reported_keys = self._proven | {problem.cause for problem in symptoms}
         reported_keys |= {
             problem.cause for key, problem in self._suspects.items() if key in reported_keys
@@ -109,6 +126,7 @@ class Tracer:
         ]
 
     def _find_long_runs(self) -> None:
+        """Add the running jobs that look hung as suspects, with one problem per job name."""
         by_name: defaultdict[str, list[LongRun]] = defaultdict(list)
         for run in self._backlog.runs:
             # The problem of an unresponsive worker covers its jobs.
@@ -116,28 +134,36 @@ class Tracer:
                 by_name[run.job_name].append(run)
         for name, runs in by_name.items():
             usual = self._backlog.usual.get(name)
+            # A job is a suspect after half of the time at which it counts as hung.
             suspects = [run for run in runs if seems_hung(run, usual, share=0.5)]
             late = [run for run in suspects if seems_hung(run, usual)]
             if suspects:
                 problem = report.long_run_problem(late or suspects, usual)
                 problem = _blame_lock_holder(problem, late or suspects)
-                problem = self._name_noisy_tenant(problem, runs)
-                self._suspect(problem, [run.id for run in suspects], is_proven=bool(late))
+                problem = self._add_tenant_cap_advice(problem, runs)
+                self._add_suspect(problem, [run.id for run in suspects], is_proven=bool(late))
 
-    def _name_noisy_tenant(self, problem: Problem, runs: Sequence[LongRun]) -> Problem:
-        """Add a late queue's advice, because this problem alerts first and replaces that one."""
+    def _add_tenant_cap_advice(self, problem: Problem, runs: Sequence[LongRun]) -> Problem:
+        """Add the advice to cap the tenant whose long jobs fill the queue.
+
+        The problem of a late queue has that advice too, but this problem's alert comes first, and
+        is sent instead of that problem's alert.
+        """
         queue = self._queues.get(runs[0].queue_name)
         capped = {other.name for other in self._others if other.subject is Subject.CAPPED_QUEUE}
         if queue is None or queue.is_paused or queue.queue_name in capped:
             return problem
         advice = explain_long_runs(queue, runs, self._backlog.caps)
         if problem.is_error or any(run.lock_holder for run in runs):
-            # The jobs are known to be stuck, and a cap wouldn't free their slots.
+            # Put the cap last: the jobs are known to be stuck, and it wouldn't free their slots.
             return problem.with_detail(problem.facts, *problem.remedies, *advice)
         return problem.with_detail(problem.facts, *advice, *problem.remedies)
 
     def _find_failures(self, breakers: Sequence[BreakerState], muted: Collection[str]) -> None:
+        """Add the failing jobs as suspects. If their breaker is open, it is their cause."""
+        # The open breaker of each job name.
         guards = {name: breaker.name for breaker in breakers for name in breaker.job_names}
+        # Skip muted errors, and jobs that a worker requeued because it couldn't run them.
         for failure in self._backlog.failures:
             if (
                 failure.jobs
@@ -147,7 +173,7 @@ class Tracer:
                 problem = report.failing_problem(failure)
                 if (guard := guards.get(failure.job_name)) and self._may_explain(guard, failure):
                     problem = replace(problem, cause=problem_key("breaker", guard))
-                self._suspect(problem, [failure.job_name], is_proven=keeps_failing(failure))
+                self._add_suspect(problem, [failure.job_name], is_proven=keeps_failing(failure))
 
     def _may_explain(self, breaker: str, failures: Failures) -> bool:
         """Return whether an open breaker may explain these failures.
@@ -159,27 +185,32 @@ class Tracer:
             return True
         return any(error.fingerprint == failures.fingerprint for error in errors)
 
-    def _suspect(self, problem: Problem, jobs: Sequence[int | str], *, is_proven: bool) -> None:
+    def _add_suspect(
+        self, problem: Problem, jobs: Sequence[int | str], *, is_proven: bool
+    ) -> None:
+        """Record a suspect's problem. ``jobs`` are the ids of hung jobs, or a failing job name."""
         self._suspects[problem.key] = problem
         if is_proven:
             self._proven.add(problem.key)
         for job in jobs:
-            self._suspected.setdefault(job, problem.key)
+            self._suspect_key_by_job.setdefault(job, problem.key)
 
     def _blame_hung_jobs(self, problem: Problem) -> Problem:
         """Give a late queue a cause if hung jobs occupy half of the slots that it could use."""
         queue = self._queues.get(problem.name)
         if problem.subject != Subject.QUEUE or queue is None or not queue.is_busy:
             return problem
-        hung = [run for run in self._backlog.runs if run.id in self._suspected]
+        hung = [run for run in self._backlog.runs if run.id in self._suspect_key_by_job]
         hung_in_queue = [run for run in hung if run.queue_name == queue.queue_name]
         everywhere = sum(other.running for other in self._queues.values())
+        # Check the queue's own jobs first, and then all jobs, because queues may share workers.
         for runs, running in ((hung_in_queue, queue.running), (hung, everywhere)):
             if runs and 2 * len(runs) >= max(running, queue.slots):
-                return replace(problem, cause=self._suspected[runs[0].id])
+                return replace(problem, cause=self._suspect_key_by_job[runs[0].id])
         return problem
 
     def _exhausted_limit_problems(self) -> Iterator[Problem]:
+        """Yield a problem for each limit that jobs have long been reporting as exhausted."""
         for limit in self._backlog.exhausted:
             gate = LIMIT + limit.name
             blocked = [
@@ -189,12 +220,14 @@ class Tracer:
                 yield report.exhausted_limit_problem(limit, blocked)
 
     def _gate_problems(self) -> Iterator[Problem]:
+        """Yield the problems of late blocked jobs. Gates that trace to the same key share one."""
         by_key: defaultdict[str, list[BlockedJobs]] = defaultdict(list)
         # Parents first, which keeps the recursion shallow in a long chain.
         for gate in sorted(self._late, key=_parent_id):
             by_key[self._trace(gate).key] += self._late[gate]
         for key, blocked in by_key.items():
-            # An open breaker has a problem of its own, which counts the jobs.
+            # Skip an expected wait, which has no key. Also skip a key that is already reported,
+            # such as an open breaker's, whose problem counts the jobs.
             if key and key not in self._known_keys:
                 blocked.sort(key=lambda jobs: -jobs.age)
                 causes = (self._trace(jobs.gate).cause for jobs in blocked)
@@ -203,6 +236,7 @@ class Tracer:
                 )
 
     def _gate_problem(self, key: str, blocked: Sequence[BlockedJobs]) -> Problem:
+        """Describe late jobs by the gate of those that have waited longest, which come first."""
         gate = blocked[0].gate
         if limit := self._backlog.limits.get(gate):
             return report.limit_problem(limit, blocked, self._backlog.blockers.get(gate, []))
@@ -213,7 +247,8 @@ class Tracer:
         return report.blocked_problem(key, blocked)
 
     def _batch_problems(self) -> Iterator[Problem]:
-        for gate, batch in self._quiet.items():
+        """Yield a problem for each batch that has stopped advancing and has a stuck member."""
+        for gate, batch in self._quiet_batches_by_gate.items():
             if member := self._stuck_blocker(gate):
                 problem = report.stalled_batch_problem(batch, member)
                 yield replace(
@@ -221,23 +256,30 @@ class Tracer:
                 )
 
     def _schedule_problems(self) -> Iterator[Problem]:
+        """Yield a problem for each schedule that keeps being skipped for an unfinished job."""
         for schedule in self._backlog.skipped:
             for job in self._backlog.blockers.get(f"{JOB}{schedule.job_id}", ()):
                 problem = report.skipped_schedule_problem(schedule, job)
                 yield replace(problem, key=self._key("skipped", job), cause=self._find_cause(job))
 
     def _key(self, prefix: str, job: Blocker) -> str:
-        """Return one key for all that waits for similar jobs, so that it sends one alert."""
+        """Return a problem key based on the blocking job's cause, or else on its name.
+
+        That way, everything that such jobs hold up shares one alert.
+        """
         return problem_key(prefix, self._find_cause(job) or job.job_name)
 
     def _trace(self, gate: str) -> _Trace:
+        """Return why the jobs at a gate are late. The result is cached."""
         if gate not in self._traces:
-            # Ends the recursion if a member of a batch waits for that batch.
+            # Store an empty result first. It ends the recursion if a member of a batch waits for
+            # that batch.
             self._traces[gate] = _Trace()
             self._traces[gate] = self._follow(gate)
         return self._traces[gate]
 
     def _follow(self, gate: str) -> _Trace:
+        """Work out why the jobs at a gate are late, depending on the kind of gate."""
         name = declared_name(gate)
         blockers = self._backlog.blockers.get(gate)
         if gate in self._pauses:
@@ -257,6 +299,7 @@ class Tracer:
         return self._follow_dependency(gate, queue)
 
     def _follow_group(self, first: Blocker, queue: str) -> _Trace:
+        """Trace a group to its first job. A wait at a limit that is slow on purpose is fine."""
         cause = self._find_cause(first)
         gate = first.held_by or ""
         if not cause and gate.startswith(LIMIT) and declared_name(gate) in self._slow_limits:
@@ -264,8 +307,14 @@ class Tracer:
         return _Trace(problem_key("group", cause or queue), cause, first)
 
     def _follow_dependency(self, gate: str, queue: str) -> _Trace:
+        """Trace dependents to the parent job or batch member that is stuck, if there is one."""
         is_batch = gate.startswith(BATCH)
-        job = None if is_batch and gate not in self._quiet else self._stuck_blocker(gate)
+        # Waiting for a batch is expected as long as its members keep finishing.
+        job = (
+            None
+            if is_batch and gate not in self._quiet_batches_by_gate
+            else self._stuck_blocker(gate)
+        )
         if job is None:
             return _Trace()
         cause = self._key("batch", job) if is_batch else self._find_cause(job)
@@ -280,11 +329,16 @@ class Tracer:
         if gate.startswith(BATCH):
             moving = {job.queue_name for job in blockers if job.status == JobStatus.RUNNING}
             blockers = [job for job in blockers if not self._awaits_turn(job, moving)]
+        # A job has lingered if it began its work more than half of the target wait time ago.
         postponed = (job for job in blockers if job.has_lingered and job.status in _POSTPONED)
         return next(filter(self._find_cause, blockers), None) or next(postponed, None)
 
     def _awaits_turn(self, member: Blocker, moving: Collection[str]) -> bool:
-        """Return whether a member waits behind running ones, which is a backlog and no stall."""
+        """Return whether a member of a batch only waits behind other members that are running.
+
+        In that case the batch is slow, not stalled. ``moving`` has the queues of the running
+        members.
+        """
         if limit := self._backlog.limits.get(member.held_by or ""):
             return bool(moving) and not limit.is_zero
         return member.status == JobStatus.PENDING and member.queue_name in moving
@@ -295,20 +349,25 @@ class Tracer:
             return ""
         if job.held_by:
             return self._trace(job.held_by).key if job.held_by in self._late else ""
+        # List the problems that could explain the job's status, and return the first that exists.
+        # The "job" problem says that no worker can run jobs with this name.
         keys = [problem_key("job", job.job_name)]
         if job.status == JobStatus.RUNNING:
-            keys = [problem_key("worker", job.locked_by), self._suspected.get(job.id, "")]
+            keys = [problem_key("worker", job.locked_by), self._suspect_key_by_job.get(job.id, "")]
         elif job.status == JobStatus.PENDING:
             keys += [problem_key("queue", job.queue_name), Kind.NO_WORKERS]
         elif job.status == JobStatus.FAILED and job.has_lingered:
-            keys.append(self._suspected.get(job.job_name, ""))
+            keys.append(self._suspect_key_by_job.get(job.job_name, ""))
         elif job.status == JobStatus.SCHEDULED:
             return ""
         return next((key for key in keys if key in self._known_keys or key in self._suspects), "")
 
 
 def _blame_lock_holder(problem: Problem, runs: Sequence[LongRun]) -> Problem:
-    """Give jobs that wait for another job's lock one alert, whether or not that job is late."""
+    """If these jobs wait for a lock that another job holds, make that job the cause.
+
+    They then share one alert with it. It need not be late itself.
+    """
     holder = next((run.lock_holder for run in runs if run.lock_holder), None)
     if holder is None or holder.job_id is None or holder.job_name == problem.name:
         return problem
@@ -317,4 +376,5 @@ def _blame_lock_holder(problem: Problem, runs: Sequence[LongRun]) -> Problem:
 
 
 def _parent_id(gate: str) -> int:
+    """Return the id of the job or batch that a gate waits for, or 0 for any other gate."""
     return int(gate.partition(" ")[2]) if is_dependency(gate) else 0

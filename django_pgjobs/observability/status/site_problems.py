@@ -1,4 +1,12 @@
-"""Problems with workers, the maintenance process, schedules, breakers and the database."""
+"""Problems with workers, the maintenance process, schedules, breakers and the database.
+
+A problem's ``key`` is the string that identifies it, and its ``cause`` is the key of the problem
+that would explain it. Its ``grace`` is how long its alert waits for it to end by itself.
+
+A breaker's *key* is something else. A *keyed* breaker has a separate state for each key, such as a
+tenant or a webhook's host, and each state's ``keyed_by`` names the *declared* breaker. Those keys
+may come from job arguments, so they are marked as ``private``, and alerts leave them out.
+"""
 
 from __future__ import annotations
 
@@ -42,16 +50,19 @@ _MAX_NAMED: Final = 3
 #: The most rows to count in a default partition.
 STRAYS_AT_MOST: Final = 1_000
 
-#: Outlasts a default lease, and the time between two checks of the database.
+#: The grace of a problem that usually ends by itself. It outlasts a default lease, and the time
+#: between two checks of the database.
 _GRACE: Final = timedelta(seconds=90)
 
 #: How long a worker that was killed while stopping is reported.
 _KILLED_WITHIN: Final = timedelta(hours=1)
 
-#: Maintenance retries after a lock timeout, and meanwhile the DEFAULT partition takes the rows.
+#: The grace of a missing partition. Maintenance retries after a lock timeout, and meanwhile the
+#: DEFAULT partition takes the rows.
 _PARTITIONS_GRACE: Final = timedelta(minutes=5)
 
-#: A brief spike can fail these database checks. The others measure something that has lasted.
+#: The grace of the database checks that a brief spike can fail, by their id. The other checks
+#: measure something that has already lasted.
 _GRACE_OF_CHECKS: Final = {"partitions": _PARTITIONS_GRACE, "connections": _GRACE}
 
 #: An error that occurred longer than this before a breaker opened is not the reason for it.
@@ -102,6 +113,7 @@ def unresponsive_worker_problem(
     if unserved:
         start = _("No other worker serves %(queues)s.") + " " + advice_to_start()
         advice = remedy(start, queues=", ".join(f"'{name}'" for name in unserved))
+        # Once this worker is gone, these problems follow. They continue its alert.
         sequels = (Kind.NO_WORKERS, *(problem_key("queue", name) for name in unserved))
     return describe(
         text % values,
@@ -114,7 +126,8 @@ def unresponsive_worker_problem(
         sequels=sequels,
         key=problem_key("worker", worker.worker_id),
         alert_key=problem_key("host", worker.hostname),
-        # A restart needs no operator. If a job keeps causing one, it is reported when it is dead.
+        # Delay the alert if the worker was replaced, because a restart needs no operator. If a job
+        # keeps causing restarts, it is reported when it is dead.
         grace=_GRACE if worker.is_replaced else timedelta(0),
         # Without maintenance, nothing recovers the jobs once their leases have expired.
         cause="" if worker.lease_left else Kind.MAINTENANCE,
@@ -216,7 +229,10 @@ def problems_of_breakers(
 
 
 def _shared_by_all_keys(failures: Sequence[Failures]) -> list[Failures]:
-    """Return the failures if all have one class, without messages, which may be another key's."""
+    """Return a keyed breaker's failures if all have the same error class, and otherwise none.
+
+    Their messages are removed, because they may be about another key than the open one.
+    """
     if len({failure.error_class for failure in failures}) > 1:
         return []
     return [replace(failure, message="") for failure in failures]
@@ -237,6 +253,7 @@ def _with_error(problem: Problem, failures: Iterable[Failures | GateError]) -> P
 def _open_keys(
     declared: str, opened: Sequence[BreakerState], held: Mapping[str, HeldJobs]
 ) -> Problem:
+    """Report a breaker that is open for several keys. ``held`` has the jobs that each blocks."""
     jobs = sum(held[key.name].jobs for key in opened if key.name in held)
     first = list_first_names(gate_label(key.name) for key in opened) + "."
     text = ngettext(
@@ -259,6 +276,7 @@ def _open_keys(
 
 
 def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Problem:
+    """Report a breaker that is open or half-open as a whole, or for a single key."""
     held = counts.get(breaker.name, HeldJobs(breaker.name, 0))
     values = {
         "name": gate_label(breaker.name),
@@ -330,6 +348,7 @@ def problems_of_partitions(
 
 
 def _default_partition_problem(table: str, rows: str | None) -> Problem:
+    """Report the rows in a table's DEFAULT partition or, if ``rows`` is None, its absence."""
     if rows is None:
         text = _(
             "%(table)s has no DEFAULT partition. Jobs cannot finish on a day without a partition."

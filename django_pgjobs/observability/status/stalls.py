@@ -1,4 +1,12 @@
-"""Stalls: jobs that are never overdue, yet make no progress."""
+"""Stalls: jobs that are never overdue, yet make no progress.
+
+There are five kinds: jobs that keep snoozing, jobs that workers keep interrupting, workflows whose
+message was sent with a misspelled name, jobs that wait for each other (a deadlock), and jobs that
+are *denied* a connection or a process (see denials.py).
+
+A problem's ``key`` is the string that identifies it, and its ``cause`` is the key of the problem
+that explains it.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +30,8 @@ from .lateness import BLOCKERS_EACH, ROWS_AT_MOST, USUAL_WITHIN, is_dependency
 from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, problem_key
 from .remedies import Action, Remedy, remedy
 
-#: A job may snooze this often, and for this many times its queue's target.
+#: A job is reported once it has snoozed this often, and for this many times its queue's target
+#: wait time.
 _SNOOZES: Final = 10
 _TARGETS: Final = 5
 
@@ -72,6 +81,8 @@ def _read_wait_graph(connection: Executor) -> dict[int, list[Blocker]]:
     waits = undone.list_long_waits(connection, walked=ROWS_AT_MOST)
     edges = {(wait.job_id, wait.gate) for wait in waits}
     blockers: dict[str, list[Blocker]] = {}
+    # An edge is a job and the gate that it waits at. Each pass reads the jobs that keep the new
+    # gates closed, and adds an edge for each of those that waits for other jobs in turn.
     for _level in range(_DEPTH):
         gates = sorted({gate for _id, gate in edges} - blockers.keys())[:ROWS_AT_MOST]
         blockers |= {gate: [] for gate in gates}
@@ -81,12 +92,14 @@ def _read_wait_graph(connection: Executor) -> dict[int, list[Blocker]]:
                 edges.add((job.id, job.held_by))
     graph: defaultdict[int, list[Blocker]] = defaultdict(list)
     for job_id, gate in sorted(edges):
-        # The first job of a group stays at its gate until it is unblocked.
+        # A job doesn't wait for itself. It may seem to, because the first job of a group stays at
+        # its gate until it is unblocked.
         graph[job_id] += [job for job in blockers.get(gate, ()) if job.id != job_id]
     return graph
 
 
 def _find_cycles(graph: dict[int, list[Blocker]]) -> Iterator[list[Blocker]]:
+    """Yield the jobs of each cycle in the graph, up to a bound."""
     jobs = {job.id: job for awaited in graph.values() for job in awaited}
     remaining = {job_id: [job.id for job in awaited] for job_id, awaited in graph.items()}
     for _cycle in range(_DEADLOCKS_AT_MOST):
@@ -95,6 +108,7 @@ def _find_cycles(graph: dict[int, list[Blocker]]) -> Iterator[list[Blocker]]:
         except CycleError as error:
             ids = sorted(set(error.args[1]))
             yield [jobs[job_id] for job_id in ids]
+            # Break this cycle, so that the next pass finds another.
             remaining |= {job_id: [] for job_id in ids}
         else:
             return
@@ -103,6 +117,7 @@ def _find_cycles(graph: dict[int, list[Blocker]]) -> Iterator[list[Blocker]]:
 def with_stalls(others: Sequence[Problem], stalls: Stalls) -> list[Problem]:
     """Return ``others`` and the stalls, each linked with the work that is stuck behind it."""
     problems = []
+    # By job id, the key of the stall that the job is in.
     causes: dict[int | None, str] = {}
     for cycle in stalls.deadlocks:
         problems.append(_deadlock_problem(cycle))
@@ -113,7 +128,8 @@ def with_stalls(others: Sequence[Problem], stalls: Stalls) -> list[Problem]:
             causes[message.job_id] = problems[-1].key
     for jobs in stalls.snoozing:
         if jobs.age > max(_TARGETS * jobs.target, 2 * jobs.longest):
-            # The work behind a snoozing job is late much sooner, so that alert has named the job.
+            # If a problem already names one of these jobs, make it the cause, to avoid a second
+            # alert. The work behind a snoozing job is late much sooner than the job is reported.
             earlier_key = next(
                 (problem.key for problem in others if problem.job_id in jobs.ids), ""
             )

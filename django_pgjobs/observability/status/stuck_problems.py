@@ -1,4 +1,12 @@
-"""Problems with work that stands still: hung, failing and blocked jobs, batches and schedules."""
+"""Problems with work that stands still: hung, failing and blocked jobs, batches and schedules.
+
+These functions only word the problems: roots.py decides which exist, and what causes each.
+
+``blocked`` always has the late jobs, with one entry per gate and queue, the longest wait first. A
+``Blocker`` is a job that keeps a gate closed, and a limit's ``holders`` have its permits. A
+problem's ``key`` is the string that identifies it. A limit's *key* is something else: the tenant
+or argument for which it keeps a separate count.
+"""
 
 from __future__ import annotations
 
@@ -66,6 +74,7 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
 
 
 def _explain_lock(runs: Sequence[stuck.LongRun]) -> Sequence[str | Remedy]:
+    """Return the cause and remedy for the first job that waits for a database lock, if any."""
     for run in runs:
         if holder := run.lock_holder:
             return describe_lock_wait(run.id, holder)
@@ -73,6 +82,7 @@ def _explain_lock(runs: Sequence[stuck.LongRun]) -> Sequence[str | Remedy]:
 
 
 def failing_problem(failures: stuck.Failures) -> Problem:
+    """Report the jobs of one name that keep failing with one error."""
     text = ngettext(
         "%(jobs)s %(name)s job keeps failing: %(error)s.",
         "%(jobs)s %(name)s jobs keep failing: %(error)s.",
@@ -85,7 +95,8 @@ def failing_problem(failures: stuck.Failures) -> Problem:
         "pgjobs_reschedule --job %(name)s --status %(status)s`"
     )
     advice = remedy(retry, name=name, status=format_status_option(failures))
-    # The button's filter takes only one status.
+    # The admin's button can select only one status, so choose the one that most jobs have. A job
+    # that is retrying a step is stored as snoozed (RETRYABLE).
     status = JobStatus.RETRYABLE if 2 * failures.in_steps > failures.jobs else JobStatus.FAILED
     return describe(
         text % {"jobs": counted(failures.jobs, has_more=failures.has_more), **values},
@@ -145,6 +156,7 @@ def limit_key(limit: stuck.LimitRule) -> str:
 def limit_problem(
     limit: stuck.LimitRule, blocked: Blocked, holders: Sequence[stuck.Blocker]
 ) -> Problem:
+    """Report the late jobs at a limit, with what it allows and which jobs hold its permits."""
     if limit.is_of_schedule:
         return _schedule_behind_problem(limit, blocked, holders)
     count, jobs = _count(blocked)
@@ -174,6 +186,7 @@ def limit_problem(
 def _schedule_behind_problem(
     limit: stuck.LimitRule, blocked: Blocked, holders: Sequence[stuck.Blocker]
 ) -> Problem:
+    """Report late runs at the built-in limit that starts a schedule's runs one at a time."""
     count, jobs = _count(blocked)
     text = ngettext(
         "Schedule '%(name)s' can't keep up: %(jobs)s run is waiting for an earlier one.",
@@ -353,6 +366,7 @@ def skipped_schedule_problem(schedule: stuck.SkippedSchedule, job: stuck.Blocker
 
 
 def missing_job_problem(name: stuck.ScheduledName) -> Problem:
+    """Report schedules that enqueue a job name that no job has."""
     text = ngettext(
         "Schedule '%(schedule)s' enqueues %(name)s, which does not exist (%(count)d schedule).",
         "Schedule '%(schedule)s' enqueues %(name)s, which does not exist (%(count)d schedules).",
