@@ -6,9 +6,11 @@ after it leaves a completed job. If the reply to the commit is lost, the worker 
 recorded success with ``resolve_rejected`` (worker/finish/heartbeat.py).
 
 Above READ COMMITTED, a transaction can't delete a row that has changed since its snapshot, and
-every heartbeat changes the job's row. The transaction then commits a *receipt* instead. A job with
-a receipt can only be completed: by the finisher, or by the reaper if the worker dies first. A
-job whose output could not be stored in time also commits a receipt, so the finisher stores both.
+every heartbeat changes the job's row. The transaction then commits a *receipt* instead: a separate
+record that the job has succeeded. A job with a receipt can only be completed: by the finisher (the
+worker's thread that writes outcomes), or by the reaper if the worker dies first. A job whose
+output could not be stored in time also commits a receipt, so that the finisher stores the output
+and the success.
 """
 
 from __future__ import annotations
@@ -86,6 +88,11 @@ def run_atomically(attempt: Attempt, call: Callable[[], object]) -> Recorded | S
 def _record(
     connection: BaseDatabaseWrapper, success: Success, context: JobContext
 ) -> Recorded | Success:
+    """Write the success in the handler's transaction, by completing the job or with a receipt.
+
+    Return ``Recorded`` if the job is completed. After a receipt, return ``success``, which the
+    finisher still has to write.
+    """
     recorder = Recorder(connection)
     if context._output and not context._output.flush():
         begin_record(connection)
@@ -96,6 +103,7 @@ def _record(
     except OperationalError as error:
         if not isinstance(error.__cause__, SerializationFailure):
             raise
+        # The job's row has changed since the transaction's snapshot.
         recorder.undo()
         if _save_receipt(connection, success):
             return success
@@ -105,16 +113,20 @@ def _record(
 
 
 def _save_receipt(connection: BaseDatabaseWrapper, success: Success) -> bool:
+    """Save a receipt if the job may commit. Return False after a serialization failure."""
     key = success.id, success.fence_token
     with unless_changed(connection):
         _check_may_commit(success, hold_job(connection, *key))
         save_receipt(connection, success)
         return True
+    # This is reached only if unless_changed() has suppressed a serialization failure. Raise if its
+    # cause is a lost lease or a cancellation.
     _check_may_commit(success, recheck_job(connection, *key))
     return False
 
 
 def _complete(recorder: Recorder, success: Success, worker_id: WorkerId) -> list[EndedJob]:
+    """Move the job to the history, and try again if no partition accepts its row just then."""
     for _ in range(_TRIES - 1):
         try:
             return recorder.complete(success, worker_id)

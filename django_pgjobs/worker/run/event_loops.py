@@ -1,4 +1,9 @@
-"""Set up the event loops in which handlers run, and track the loops that handlers start."""
+"""Set up the event loops in which handlers run, and track the loops that handlers start.
+
+When the worker ends an attempt early, it cancels the asyncio tasks that the attempt has started.
+So each task needs an *origin*, which names its attempt (stopping/origins.py). An attempt that has
+been ended early is *fenced*.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +33,8 @@ def prepare_loop(loop: AbstractEventLoop) -> None:
 def _report_error(loop: AbstractEventLoop, context: dict[str, Any]) -> None:
     """Log an error that no task has retrieved, unless it only ended a call of a stopped attempt.
 
-    That attempt has been reported already. And the garbage collector calls this, where logging can
-    crash Python 3.11 if a log handler uses a context variable, as Sentry's does.
+    That attempt has been reported already. Also, this runs during garbage collection, when logging
+    can crash Python 3.11 if a log handler uses a context variable, as Sentry's does.
     See https://github.com/python/cpython/issues/148891
     """
     is_stopped = "future" in context and isinstance(context.get("exception"), (Halted, LeaseLost))
@@ -60,6 +65,11 @@ def track_async_to_sync() -> None:
 async def _run_for(
     job: JobContext, origin: Origin, start: Callable[[], Awaitable[None]], *, is_cleanup: bool
 ) -> None:
+    """Give the current task its origin, and then await the call.
+
+    ``is_cleanup`` means that the attempt was already fenced when it made the call. The call is
+    then part of the handler's cleanup, and isn't cancelled here.
+    """
     # In one of our own loops, the task already has an origin.
     if (task := current_task()) is not None and task not in origins:
         origins[task] = origin

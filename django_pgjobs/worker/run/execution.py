@@ -2,7 +2,7 @@
 
 A pool calls ``run``, which takes the attempt through these phases::
 
-    CLAIMED     decode the arguments, record a once-only start, send job_started
+    CLAIMED     decode the arguments, record the start if max_attempts=1, send job_started
     RUNNING     call the handler through the middleware               handler_call.py
     DECIDED     set the outcome, send job_finished and job_failed     end_attempt.py
     SUBMITTED   the finisher writes the outcome, and the database     finish/finisher.py
@@ -11,6 +11,9 @@ A pool calls ``run``, which takes the attempt through these phases::
 A *chunk* is the attempts that share one handler call. An ordinary job runs as a chunk of one.
 A pool or a watchdog can end an attempt in any phase, with ``end_attempt.end``. A job with
 ``atomic=True`` records its success in the handler's own transaction: see atomic.py.
+
+An attempt is *cut short* if it has timed out or was told to stop. Its *leftovers*, such as
+subprocesses and running queries, are then ended (stopping/leftovers.py).
 """
 
 from __future__ import annotations
@@ -97,6 +100,7 @@ Chunk = Sequence[Attempt]
 
 @once
 def _track_commit_hooks() -> None:
+    """Patch ``on_commit``, so that a unique enqueue in a callback knows what has caused it."""
     patch(BaseDatabaseWrapper, "on_commit", noting_hooks(BaseDatabaseWrapper.on_commit))
 
 
@@ -116,6 +120,7 @@ class _Driver:
     on_exhaustion: Callable[[], None] = lambda: None
 
     def __post_init__(self) -> None:
+        # Prepare the process before the first job: install our patches, and fill caches.
         track_programs()
         track_calls()
         keep_context_from_threads()
@@ -143,6 +148,7 @@ class _Driver:
     def _decide(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
         """Turn the handler's result or error into the outcome of each attempt that has none."""
         first = chunk[0]
+        # If the lease turns out to be lost from here on, cancel_lost() calls this.
         first.end_leftovers = end_leftovers
         if error is not None and has_timed_out(first.handler_context):
             explain_timeout(error, first.definition)
@@ -201,6 +207,7 @@ class Execution(_Driver):
             attempt.submit()
 
     def _run(self, definition: JobDefinition, chunk: Chunk, deadline: Deadline | None) -> None:
+        """Prepare the attempts, call the handler, and decide the outcomes."""
         first = chunk[0]
         result = None
         with sentry_scope(definition, first):
@@ -219,12 +226,13 @@ class Execution(_Driver):
                 self._end(chunk, result, None)
 
     def _prepare(self, definition: JobDefinition, chunk: Chunk) -> Chunk:
+        """Do the work of the CLAIMED phase, and return the attempts that the handler gets."""
         _enter(chunk[0])
         ready = _decode_all(definition, chunk)
         if starting := needing_start(ready):
             record_starts(starting)
             if not definition.atomic:
-                # The handler may run for hours before its first query, or have none.
+                # Don't hold a connection: the handler may run for hours before its first query.
                 clean_connections()
         if signals.job_started.receivers:
             for attempt in ready:
@@ -232,6 +240,7 @@ class Execution(_Driver):
         return ready
 
     def _call(self, definition: JobDefinition, ready: Chunk, deadline: Deadline | None) -> Any:
+        """Call the handler through the middleware, within its deadline if it has one."""
         begin(ready)
         context = ready[0].context
         chain = self.chain
@@ -252,14 +261,16 @@ class Execution(_Driver):
             return None
 
     def _end(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
+        """Clean up if the handler was cut short, decide the outcomes, and send the signals."""
         first = chunk[0]
         if first.is_cut_short:
             release_logging_locks()
-            # A reply may still be on its way, which the next job would take for its own.
+            # Drop the Redis connections. A reply may still be on its way, which the next job would
+            # mistake for its own.
             self._redis_pools.discard()
             with first.cleaning_up():
                 end_leftovers(first.handler_context)
-            # The stopped job's queries are refused, so don't attribute those of receivers to it.
+            # The stopped job's queries are refused, so signal receivers must not run as that job.
             set_running_job(None)
             clean_connections()
         self._decide(chunk, result, error)
@@ -412,6 +423,8 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
     arguments = _read_current(definition, attempt)
     attempt.context.arguments = arguments
     is_outdated = job.payload_version < definition.payload_version
+    # Rebuild objects from the handler's annotations; a Typed holds the data of one. Then check
+    # that a later attempt would get the same objects.
     if is_outdated or Typed in map(type, arguments.values()):
         built = definition.rebuilt(arguments)
         check_attempt(
@@ -422,6 +435,7 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
             is_converted=is_outdated or attempt.context.slot is not None,
         )
         attempt.context.arguments = built
+    # Fail a job that keeps enqueueing itself again, as by saving the row that triggers it.
     if job.meta and (error := find_rerun_error(job.job_name, job.meta)):
         mark_final_error(attempt.context, error)
         raise error
@@ -430,6 +444,7 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
     reruns.payload = job.payload
     reruns.started_at = monotonic()
     start_timeouts(attempt.context, definition.effective_timeout, definition.progress_timeout)
+    # A handler that acknowledges early records its own start, and never runs again after that.
     if definition.lifecycle.acknowledges_early(definition.max_attempts):
         attempt.context.max_attempts = 1
 
@@ -448,6 +463,7 @@ def _read_current(definition: JobDefinition, attempt: Attempt) -> dict[str, Any]
 
 
 def _enter(first: Attempt) -> None:
+    """Make ``first`` the running job of this thread or task, and activate its language."""
     note_job()
     set_running_job(first.context)
     # All jobs of a chunk have the same language: see claim/chunks.py.

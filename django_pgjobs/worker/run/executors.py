@@ -62,8 +62,9 @@ def cancel_calls(job: JobContext) -> None:
             future for future in started_by(job, Future) if not (future.running() or future.done())
         ]
         shared = find_shared(job) if queued else {}
-        # Skip the calls of a process pool that isn't shared: the worker kills its processes. On
-        # Python 3.11, a cancelled call would then crash the executor before it fails the others.
+        # Don't cancel the calls of a process pool that isn't shared, because the worker kills its
+        # processes. On Python 3.11, a cancelled call would then crash the executor before it has
+        # failed its other calls.
         cancellable = (
             future
             for future in queued

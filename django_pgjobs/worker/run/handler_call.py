@@ -2,12 +2,16 @@
 
 ::
 
-    first ──> second ──> handler
-          <──        <──
+    first middleware ──> second middleware ──> handler
+                     <──                   <──
 
 The chain is built the way Django builds its own: each factory is called once, with the rest of the
 chain, and an asgiref adapter is inserted wherever sync and async middleware meet.
 See https://docs.djangoproject.com/en/stable/topics/http/middleware/#asynchronous-support
+
+Each handler runs in a ``Haltable`` block, through which the worker can stop it by force. A job's
+*lifecycle* has the hooks that its kind of job, such as a workflow or a Celery task, runs after the
+handler. A context is marked as *cut short* when its handler has run out of time.
 """
 
 from __future__ import annotations
@@ -119,13 +123,14 @@ def _call_in_own_loop(definition: JobDefinition, context: JobContext) -> Any:
 
     def end_calls() -> None:
         # The handler may have been cancelled during a sync_to_async call. asgiref waits for that
-        # call to return, so stop the queries and programs that it may be waiting for.
+        # call to return, so stop the queries and subprocesses that it may be waiting for.
         rounds = 0
         while not has_returned.wait(0.05):
             cancel_queries(context)
             kill_awaited_programs(context)
             rounds += 1
-            # Only in rounds 1, 2, 4 and so on: this is expensive, and the call may never return.
+            # Kill the attempt's other subprocesses only in rounds 1, 2, 4 and so on, because
+            # finding them is expensive, and the call may never return.
             if rounds.bit_count() == 1:
                 kill_programs(context)
 
@@ -161,6 +166,7 @@ async def _await(awaitable: Awaitable[Any], lifecycle: Lifecycle, context: JobCo
 
 
 async def _await_noted(result: Awaitable[Any], lifecycle: Lifecycle, context: JobContext) -> Any:
+    """Like ``_await``, but register the task, so that the worker can inspect or cancel it."""
     with task_noted(context):
         return await _await(result, lifecycle, context)
 
@@ -199,8 +205,10 @@ async def _acall_noted(definition: JobDefinition, context: JobContext) -> Any:
 async def _acall_in_time(
     definition: JobDefinition, context: JobContext, timeout: timedelta
 ) -> Any:
+    """Await an async handler, cancel it at its timeout, and then raise JobTimeout."""
     context._expires_at = monotonic() + timeout.total_seconds()
     loop = asyncio.get_running_loop()
+    # The limit has no time of its own. The timer expires it, because progress can extend it.
     limit = asyncio.timeout(None)
     timer = _LoopTimer(limit, loop.time() + timeout.total_seconds(), context._timeout_extension)
     try:
@@ -311,6 +319,10 @@ def _checked(result: Any, registry: Registry, context: JobContext) -> Any:
 
 
 def _chain(paths: Sequence[str], innermost: GetResult, *, is_async: bool) -> GetResult | None:
+    """Wrap ``innermost`` in the middleware, last one first. Return None if none is in use.
+
+    ``is_async`` says whether ``innermost`` is async, and so whether the result must be.
+    """
     chain = innermost
     chain_is_async = is_async
     for path in reversed(paths):

@@ -1,4 +1,9 @@
-"""Repair what a handler leaves behind in its slot, so that unrelated jobs don't fail."""
+"""Repair what a handler leaves behind in its slot, so that unrelated jobs don't fail.
+
+Two things can be left in a worker's thread: connections that the handler's own threads took from
+Django's connection pool and never returned, and an event loop that is still marked as running. To
+*suspend* such a loop is to remove that mark. It is restored if a later job uses the loop.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +44,7 @@ def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
             "returned the connections of finished threads after a job: id=%s name=%s count=%s"
         )
         log_in_thread(logging.INFO, message, attempt.job.id, attempt.job.job_name, count)
-    # Green threads see each other's loops.
+    # Leave the loop alone under green threads, which see each other's loops.
     if (loop := _get_running_loop()) is None or has_green_threads():
         return
     with errors_logged("Could not suspend the event loop that a job has left running"):
@@ -58,14 +63,17 @@ def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
 
 
 def _kill_programs_of(loop: asyncio.AbstractEventLoop, attempt: Attempt) -> None:
-    """Kill the programs that an event loop has started, unless other jobs share them.
+    """Kill the subprocesses that an event loop has started, unless other jobs share them.
 
     Otherwise each retry of a Playwright job would leave another browser running.
     """
-    # This context lacks the attempt's fencing token, so the attempt's other programs are spared.
+    # Assign the loop's subprocesses to a stand-in context, and kill those of the stand-in. It
+    # lacks the attempt's fencing token, so the attempt's other subprocesses are spared.
     owner = JobContext(id=attempt.job.id, name=attempt.job.job_name)
-    # The programs have no origin yet, because a greenlet doesn't inherit the context variables.
-    # Avoid gc.get_objects(): its references break the tuples that other threads are building.
+    # Find the subprocesses through their asyncio transports. They weren't recorded when they
+    # started, because Playwright starts them in a greenlet, which doesn't inherit the job's
+    # context variables. Avoid gc.get_objects(): its references break the tuples that other threads
+    # are building.
     for referrer in gc.get_referrers(*BaseSubprocessTransport.__subclasses__()):
         if (
             issubclass(type(referrer), asyncio.SubprocessTransport)

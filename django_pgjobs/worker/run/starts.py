@@ -42,7 +42,8 @@ def record_starts(attempts: Sequence[Attempt]) -> None:
             sleep(pause)
             if any(attempt.is_lost for attempt in attempts):
                 break
-            # One retry replaces a stale connection. In an outage, the job waits in its queue.
+            # Retry once without a pause, which replaces a stale connection. Don't wait for an
+            # outage to end: the job is requeued, and waits in its queue instead.
             if len(retry_write(lambda: start_attempts(connection, keys), [0.0])) == len(keys):
                 if not (connection.autocommit or connection.in_atomic_block):
                     connection.commit()

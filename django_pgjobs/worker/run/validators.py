@@ -1,4 +1,9 @@
-"""Keep the validators of arguments and results out of the event loop: they may query or block."""
+"""Keep the validators of arguments and results out of the event loop: they may query or block.
+
+A *validator* is the project's code that runs when an annotated class, such as a pydantic model, is
+built from stored data or checked before it is stored. The ``may_validate_`` functions say whether
+that can happen, so that other async jobs avoid the cost of a thread.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +31,8 @@ def may_validate_arguments(definition: JobDefinition, attempts: Sequence[Attempt
     for attempt in attempts:
         job = attempt.job
         is_outdated = job.payload_version < definition.payload_version
+        # Arguments are also converted to the annotated classes if they have an older payload
+        # version, or come from a schedule (``slot`` is the scheduled time).
         is_converted = is_outdated or attempt.context.slot is not None
         if is_converted or TYPED in job.payload or has_encrypted(job.payload):
             names = definition.signature.parameters

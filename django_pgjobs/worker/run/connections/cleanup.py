@@ -5,10 +5,15 @@ session state was changed, for example by ``SET search_path``, is closed instead
 ``QueryMonitor`` detects such queries. It also prefixes each query with a comment that contains the
 job's id, which shows up in ``pg_stat_activity`` and the server log.
 
+Three things are told apart here. Django's connection object, or *wrapper*, holds a psycopg
+connection, which leads to a *session* on the server. A session is *spoiled* if it must not serve
+another job. This module stores its notes on the wrapper, in attributes named ``pgjobs_...``.
+
 With ``CONN_MAX_AGE = 0`` every connection is closed, but reuse.py may keep its session.
 
 The monitor also records which attempt uses each connection, so that ``cut_off`` can end the
-queries and transactions of an attempt that is interrupted.
+queries and transactions of an attempt that is interrupted. That record is the connection's
+*origin*. ``cut_off`` also *fences* the attempt, after which its queries raise LeaseLost.
 
 The monitor only sees queries made through Django's cursors, not those inside database functions or
 on connections that the handler opens itself.
@@ -97,6 +102,7 @@ def share_connections() -> list[BaseDatabaseWrapper]:
 
 
 def _install_drivers() -> None:
+    """Make this thread's connections to the job databases connect through reuse.py."""
     # The test helpers run jobs without a monitor, on connections that aren't ours to change.
     if QueryMonitor.is_started:
         for alias in get_shards():
@@ -180,6 +186,7 @@ def _close_if_spoiled(connection: BaseDatabaseWrapper) -> None:
 
 
 def _drop(connection: BaseDatabaseWrapper) -> None:
+    """Close Django's connection, even in an atomic block."""
     # Inside an atomic block, close() would keep the closed connection until the block exits.
     connection.in_atomic_block = False
     connection.closed_in_transaction = False
@@ -187,7 +194,10 @@ def _drop(connection: BaseDatabaseWrapper) -> None:
 
 
 def _note_error(connection: BaseDatabaseWrapper, error: Error) -> None:
-    """Make a connection obsolete. ``errors_occurred`` isn't enough: a rollback resets it."""
+    """After a failed query, have the connection closed when its job ends, if it may be broken.
+
+    Django's ``errors_occurred`` isn't enough for that, because a rollback resets it.
+    """
     # A server that keeps the session but refuses the statement may have become a standby.
     if is_unavailable(error) and not getattr(connection.connection, "closed", True):
         _note_failover(connection)
@@ -240,15 +250,17 @@ def _connections_used_by(job: JobContext) -> list[Any]:
 
 
 def _cut_off(wrapper: Any, connection: psycopg.Connection[Any], job: JobContext) -> None:
+    """If a session is busy or spoiled, cancel its query and shut down its socket."""
     # Forbid reuse first, so that the cancellation can't hit the next job to use this session.
     forbid_reuse(wrapper)
     is_busy = (
         wrapper.pgjobs_is_querying or connection.info.transaction_status != TransactionStatus.IDLE
     )
-    # A spoiled session may hold an advisory lock.
+    # End a spoiled session even if it is idle, because it may hold an advisory lock.
     if is_busy or wrapper.close_at == _SPOILED:
         wrapper.close_at = _SPOILED
-        # psycopg's own methods would wait for the lock that the handler's thread holds.
+        # Use the socket directly. psycopg's own methods would wait for the lock that the handler's
+        # thread holds.
         with socket.socket(fileno=os.dup(connection.fileno())) as sock:
             if wrapper in _connections_used_by(job):
                 _cancel_query(connection)
@@ -289,11 +301,13 @@ class QueryMonitor:
                 connection.execute_wrappers.remove(self.execute)
 
     def _watch(self, connection: BaseDatabaseWrapper, **kwargs: Any) -> None:
+        """Receive ``connection_created``, and add the monitor and our checks to the connection."""
         if _is_borrowed(connection):
             return
         _watched[id(connection)] = connection
         ConnectionCheck.install(connection, _thread.is_slot)
-        # An embedded worker shares its process with the threads that serve requests.
+        # Skip the threads that serve web requests, with which an embedded worker shares its
+        # process.
         if may_serve_jobs():
             keep_alive_once(connection)
         if running_job() or _thread.is_slot():
@@ -328,8 +342,10 @@ class QueryMonitor:
             elif not connection.autocommit:
                 label_transaction(connection, job.id)
         else:
-            # There is no telling what a composed query sets.
+            # A psycopg.sql object can't be inspected, so assume that it changes the session.
             forbid_reuse(connection)
+        # Tell watch.py whether a pooler may send this query to a replica. Only the statements of
+        # this package use a NumberedCursor.
         is_ours = isinstance(getattr(context.get("cursor"), "cursor", None), NumberedCursor)
         token = may_use_replica.set(connection.autocommit and not is_ours)
         try:
@@ -378,7 +394,8 @@ def _warn_of_shared_session(job_name: str) -> None:
 
 
 def _is_borrowed(connection: BaseDatabaseWrapper) -> bool:
-    # run_jobs() lends handlers the test's own session, which must never be closed.
+    """Return whether a connection uses a test's own session, which must never be closed."""
+    # The test helper run_jobs() lends that session to handlers.
     return hasattr(connection, "_lender")
 
 

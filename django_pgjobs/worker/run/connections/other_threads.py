@@ -65,8 +65,11 @@ class ConnectionCheck:
         self._is_slot = is_slot
         self._check_as_django = wrapper.close_if_health_check_failed
         self._session: object = None
+        # How many jobs had started at the last check.
         self._checked_after = 0
+        # Whether a query has changed the session's state, such as its parameters or locks.
         self._has_state = False
+        # Whether a query has failed because the database was unavailable.
         self._was_refused = False
 
     @classmethod
@@ -112,6 +115,7 @@ class ConnectionCheck:
             raise
 
     def _may_replace(self) -> bool:
+        """Return whether the session is one that this check manages, and is not in use."""
         wrapper = self._wrapper
         if wrapper.connection is None or wrapper.connection is not self._session:
             return False
@@ -119,6 +123,7 @@ class ConnectionCheck:
         return wrapper.autocommit and not (is_in_use or self._is_slot())
 
     def _is_dead(self) -> bool:
+        """Return whether the session is broken, and may be replaced without hiding an error."""
         wrapper = self._wrapper
         # After a raw BEGIN, only the driver knows of the transaction. Zero means idle.
         status = getattr(getattr(wrapper.connection, "info", None), "transaction_status", 0)

@@ -6,6 +6,9 @@ any thread of the process next connects with the same parameters, it gets that s
 psycopg connection. Django and the project's backend close and connect as usual, so they forget
 what they have cached, set the time zone and role, and send ``connection_created``.
 
+A *wrapper* is Django's connection object, and a *session* is its connection as the server sees it.
+The *driver* is our stand-in for the psycopg module, through which a wrapper connects.
+
 Whenever a session is in doubt, it is closed and the next job opens a new one.
 """
 
@@ -49,11 +52,13 @@ _RESET_WITHIN: Final = 1.0
 #: What ``psycopg.connect()`` sets on a connection, besides the adapters.
 _ATTRIBUTES: Final = ("autocommit", "cursor_factory", "prepare_threshold", "row_factory")
 
+#: Matches a SET of a name with a dot, and a set_config() of anything but a plain quoted name.
 _SETS_CUSTOM_PARAMETER: Final = re.compile(
     r"""set(?:_config\s*\((?!\s*'\w+')|\s+(?:local\s+|session\s+)?"?\w+"?\.)"""
 )
 
 
+#: Matches the start of a statement whose effect on the session outlasts its transaction.
 _SETS_STATE: Final = re.compile(
     # Some tools put a comment first.
     r"(?:\s|/\*.*?\*/|--[^\n]*\n)*+(?:set\s+(?!local\b|transaction\b|constraints\b)"
@@ -61,6 +66,8 @@ _SETS_STATE: Final = re.compile(
     r"|create\s+(?:local\s+|global\s+)?temp(?:orary)?\b)",
     re.IGNORECASE | re.DOTALL,
 )
+#: Matches the same anywhere in a query: a session's advisory lock, a cursor WITH HOLD, or a
+#: set_config() that isn't local.
 _CALLS_FOR_STATE: Final = re.compile(
     r"\bpg_(?:try_)?advisory_lock(?:_shared)?\s*\("
     r"|\bwith hold\b"
@@ -119,6 +126,7 @@ class _Session:
         self.connection.pgconn.send_query(b"DISCARD ALL")
 
     def _read_reset(self) -> bool:
+        """Read the reply to ``DISCARD ALL``. Return whether it came in time and is a success."""
         libpq = self.connection.pgconn
         libpq.consume_input()
         statuses = []
@@ -134,6 +142,7 @@ class _Session:
             statuses.append(result.status)
         # This raises if the server has closed the session since it answered.
         libpq.consume_input()
+        # Discard the notifications that were meant for the previous job.
         while libpq.notifies():
             pass
         return statuses == [ExecStatus.COMMAND_OK]
@@ -147,6 +156,7 @@ class _IdleSessions:
 
     def forget(self) -> None:
         """Turn reuse off, without touching any session."""
+        #: The timer thread that closes idle sessions. None while reuse is off.
         self.watch: DeadlineWatch | None = None
         self._by_alias = defaultdict[str, deque[_Session]](deque)
         self._is_sweep_scheduled = False
@@ -234,6 +244,7 @@ class _Driver:
         return connection
 
     def _open(self, *args: Any, **params: Any) -> psycopg.Connection[Any]:
+        """Open a new session. If it is watched, notice when the server stops answering it."""
         if not self._is_watched:
             return psycopg.connect(*args, **params)
         if self._alias in get_shards():

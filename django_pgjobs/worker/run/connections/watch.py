@@ -9,6 +9,10 @@ connection.
 The server may not have noticed. The orphaned session would keep locks that the job's next attempt
 needs, so the worker cancels its query. If the session remains, the worker terminates it, except
 behind Pgpool-II.
+
+A *job database* is one with the job tables. Pgpool-II is a connection pooler and load balancer.
+Behind any pooler, the session's process id is unknown, so the worker finds the session by a
+*comment* with the job's id, which is in the job's queries or its ``application_name``.
 """
 
 from __future__ import annotations
@@ -71,7 +75,7 @@ def detect_pgpool(wrapper: BaseDatabaseWrapper) -> None:
 def label_query(wrapper: BaseDatabaseWrapper, job_id: int, query: str) -> str:
     """Prefix a query with the comment by which a force stop finds the job's session.
 
-    Behind Pgpool-II, a second comment says so.
+    Behind Pgpool-II, add a second comment, which marks the session as one of Pgpool-II's.
     """
     if _uses_pgpool.get(wrapper.alias):
         return f"{job_query_comment(job_id)} {PGPOOL_COMMENT} {query}"
@@ -114,7 +118,8 @@ class _Watch:
         return cast("psycopg.Connection[Any]", self._reference())
 
     def __call__(self, gen: Generator[Any, Any, Any], *args: Any, **options: Any) -> Any:
-        # Not through the property: this runs several times for each transaction.
+        """Wait for a response, and check at intervals that the session is still working on it."""
+        # Skip the _connection property, to save a call: this runs several times per transaction.
         connection: Any = self._reference()
         self._was_missing = False
         watched = bounded(connection, gen, self._seconds, self._is_lost)
@@ -138,6 +143,7 @@ class _Watch:
         return bool(self._connection.pgconn.transaction_status == TransactionStatus.ACTIVE)
 
     def _comment(self) -> str | None:
+        """Return the comment that identifies the session, or None outside a job's transaction."""
         job = running_job()
         return None if job is None or self._connection.autocommit else job_query_comment(job.id)
 
@@ -151,12 +157,14 @@ class _Watch:
         return was_missing and self._was_missing
 
     def _is_missing(self) -> bool:
+        """Ask the server, and return whether the session is gone or isn't working on a query."""
         with self._inquiry(self._comment()) as (inspector, pid, comment):
             if pid is None and may_use_replica.get():
                 return False
             return not is_session_working(inspector, pid, comment, age=self._interval / 2)
 
     def _end_orphan(self, comment: str | None, lost_at: float) -> None:
+        """End the session that a lost connection has left behind, and retry during an outage."""
         while monotonic() - lost_at < LONGEST_OUTAGE:
             try:
                 self._cancel_or_terminate(comment, lost_at)
@@ -167,6 +175,8 @@ class _Watch:
             return
 
     def _cancel_or_terminate(self, comment: str | None, lost_at: float) -> None:
+        """Cancel the orphaned session's query, and terminate the session if it remains."""
+
         def ages() -> tuple[timedelta, timedelta]:
             """Return the time since the connection was opened, and since it was lost."""
             return _since(self._opened_at), _since(lost_at)

@@ -1,6 +1,17 @@
-"""Decide the endings of jobs whose chunk has failed as a whole.
+"""Decide what happens to each job of a chunk whose shared handler call has failed.
 
-``definitions/attempts/chunk_splits.py`` explains how a chunk is split to find the job at fault.
+One bad job, or an outage of a service, can fail the whole call. To find out which, the worker
+*splits* the chunk: it requeues the jobs in *parts*, each of which gets its own call.
+
+1. After the first failure, up to three jobs run alone, as *samples*. A sample's *verdict* says
+whether it has passed, has failed or is still untried.
+
+2. If a sample has passed, the service works, so a part that fails is halved.
+
+3. Otherwise the service may be down, so the other jobs are retried together.
+
+An *ending* is the record of an unsuccessful attempt, and carries the job's ``Split``. See also
+``definitions/attempts/chunk_splits.py``.
 """
 
 from __future__ import annotations
@@ -38,13 +49,16 @@ def isolate_failure(
         return failure
     split = read_split(attempt.job.meta)
     if split and split.verdict:
+        # The job is a sample and has run alone, so the failure is its own.
         return replace(failure, split=replace(split, verdict=Verdict.FAILED).as_json())
     failed = _list_failed_together(attempt)
-    # A handler that asks for a delay is reporting on the service, as after a 429, and not on one
-    # job.
+    # Don't split if the handler asks for a delay. It is then reporting on the service, as after an
+    # HTTP 429, and not on one job.
     names_delay = isinstance(error, Retry) and error.delay is not None
     if job.id not in failed or names_delay or is_final_error(job, error):
         return failure
+    # The branches are steps 1, 3 and 2 of the module's docstring. An error that allows no retry is
+    # no outage, so it needs no samples. job.verdict is the best verdict of the part's samples.
     if failure.may_retry and split is None:
         ending = _requeue_with_samples(failure, failed)
     elif failure.may_retry and split and attempt.job.verdict in {Verdict.UNTRIED, Verdict.FAILED}:
@@ -68,6 +82,7 @@ def _list_failed_together(attempt: Attempt) -> list[JobId]:
 
 
 def _requeue_with_samples(failure: UnsuccessfulEnding, failed: list[JobId]) -> UnsuccessfulEnding:
+    """Requeue a job after its chunk's first failure, as a sample or with the other jobs."""
     split = take_samples(failure.id, failed)
     delay = failure.delay or timedelta(0)
     ending = _requeued(failure, delay + _HEAD_START if split.samples else delay, split)
@@ -81,6 +96,7 @@ def _retry_together(
 ) -> UnsuccessfulEnding:
     """Retry jobs in one call, because the service may be down."""
     retry = count_retry(attempt.context, UNSAMPLED)
+    # While the samples have yet to run, a limited number of retries don't count as attempts.
     if attempt.job.verdict == Verdict.UNTRIED and retry.is_allowed:
         delay = max(failure.delay or timedelta(0), slowdown(retry.number, after=0))
         return replace(_requeued(failure, delay, split), outages=retry.counts)
@@ -95,6 +111,7 @@ def _retry_together(
 
 
 def _requeued(failure: UnsuccessfulEnding, delay: timedelta, split: Split) -> UnsuccessfulEnding:
+    """Turn a failure into an ending that requeues the job in its part, without counting it."""
     return replace(
         failure,
         outcome=Outcome.RELEASED,

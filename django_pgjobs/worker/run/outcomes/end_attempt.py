@@ -3,6 +3,9 @@
 The handler's thread, a watchdog and a shutdown can all try to end the same attempt at once. The
 first call of ``decide`` sets the outcome. Any of those threads may then send the signals or submit
 the outcome, but each happens only once.
+
+An outcome is a ``Success`` or an *ending*, which is the record of any other attempt (failures.py).
+A job is *external* if it is the task of another framework, such as Celery.
 """
 
 from __future__ import annotations
@@ -79,6 +82,7 @@ def end(
 
 
 def _copy_scope(attempt: Attempt) -> Context:
+    """Return a copy of the context variables that hold the attempt's Sentry scope."""
     return Context() if attempt.scope is None else attempt.scope.copy()
 
 
@@ -159,10 +163,12 @@ def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
     if not isinstance(outcome, Success) or attempt.lifecycle.is_external:
         return False
     job = attempt.definition
+    # Without PGJOBS["EXACT_OUTCOMES"], assume that any handler that can see its context has seen
+    # the request.
     if not has_exact_outcomes():
         return job is None or bool(job.takes_context or job.chunk)
     if job is not None and job.atomic:
-        # It has committed a receipt.
+        # Its success has been committed with its work, so it stands. See atomic.py.
         return False
     # An outage tells all jobs of a chunk to stop, but the handler may have checked only one.
     is_seen = any(has_seen_stop(member.context) for member in attempt.chunk)
@@ -184,6 +190,7 @@ def _with_start(attempt: Attempt, ending: UnsuccessfulEnding) -> UnsuccessfulEnd
 def _signals(
     attempt: Attempt, decided: AttemptOutcome, error: BaseException | None
 ) -> Iterator[tuple[Signal, dict[str, Any]]]:
+    """Yield the signals to send for an outcome, each with its arguments."""
     outcome, will_retry = _forecast(attempt, decided)
     arguments = {
         "context": attempt.context,
@@ -209,6 +216,7 @@ def _forecast(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]
     outcome = decided.outcome
     reason = context._stop_reason
     has_attempts = context.attempt < context.max_attempts
+    # A success is irrevocable if a cancellation can no longer replace it.
     is_committed = attempt.lifecycle.is_external or (definition and definition.atomic)
     overrides_cancellation = isinstance(decided, Success) and decided.overrides_cancellation
     is_irrevocable = overrides_cancellation or (outcome is Outcome.COMPLETED and is_committed)
@@ -218,8 +226,10 @@ def _forecast(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]
         return Outcome.CANCELLED, False
     if reason is StopReason.CANCELLED and not is_irrevocable:
         return Outcome.CANCELLED, False
+    # A success finishes the job. If the handler was never called, the job runs again.
     if not isinstance(decided, UnsuccessfulEnding) or decided.has_started is False:
         return outcome, outcome is not Outcome.COMPLETED
+    # A job with max_attempts=1 can't be requeued once it has started.
     if outcome is Outcome.RELEASED and attempt.runs_once:
         return Outcome.LOST, False
     return outcome, outcome not in FAILURES or (decided.may_retry and has_attempts)
@@ -241,6 +251,7 @@ async def asend_signals(attempts: Sequence[Attempt]) -> None:
 
 
 def _send_later(attempts: Sequence[Attempt], delay: float) -> None:
+    """Give the handler's thread ``delay`` seconds to send the signals, then send what is left."""
     deadline = monotonic() + delay
     while monotonic() < deadline and attempts[-1].unsent_signals:
         sleep(0.01)

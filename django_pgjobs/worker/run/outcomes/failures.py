@@ -1,7 +1,10 @@
-"""Endings: the record of an attempt that did not succeed, which decides if the job runs again.
+"""Build *endings*: the records of unsuccessful attempts, which decide if the job runs again.
 
-``classify`` turns a handler's exception into an ending. The other functions cover attempts that
-the worker ends itself. The outcome ``RELEASED`` requeues a job without counting the attempt.
+``classify`` turns a handler's exception into an ending. The other public functions cover attempts
+that the worker ends itself. The outcome ``RELEASED`` requeues a job without counting the attempt.
+
+A *free retry* is any retry that doesn't count as an attempt. ``count_retry`` numbers them by
+cause, so that they can be limited or slowed down. An ending stores those counts in ``outages``.
 """
 
 from __future__ import annotations
@@ -97,6 +100,7 @@ def classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
 
 
 def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
+    """Return the ending for an exception: first the special kinds, then an ordinary failure."""
     job_id, fence_token = attempt.key
     match error := suspension_in(error) or exhaustion_in(error) or error:
         case LimitExhausted():
@@ -169,6 +173,7 @@ def _exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnding:
     job = attempt.job
     name = error.limit_name
     duration = _checked_delay(error.delay)
+    # A limit's gate is named after it, with any key after a slash.
     own_gate = next((gate for gate in job.gates if gate.partition("/")[0] == LIMIT + name), None)
     if own_gate is None:
         message = "The job reports limit %r as exhausted. Add it to its limits: id=%s name=%s"
@@ -211,6 +216,7 @@ def _interrupted(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding |
 
 
 def _failed(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
+    """Return the ending of an ordinary error. It counts, unless the job isn't to blame."""
     job_id, fence_token = attempt.key
     if (definition := attempt.definition) is None:
         return UnsuccessfulEnding(id=job_id, fence_token=fence_token, outcome=Outcome.FAILED)
@@ -231,7 +237,9 @@ def _failed(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
         fault=find_fault(error),
         max_attempts=extended_attempts(error, max_attempts=attempt.context.max_attempts),
     )
-    # Don't requeue the task of another framework, which has already acted on the error.
+    # The rest looks for reasons not to count the failure: a shutdown, an unapplied migration or a
+    # database outage. After a shutdown, don't requeue the task of another framework, such as
+    # Celery, which has already acted on the error.
     if not attempt.lifecycle.is_external and is_caused_by_shutdown(attempt.handler_context, error):
         return uncounted_after_shutdown(attempt, failure)
     if definition.breaker:
@@ -254,7 +262,10 @@ def _until_storage_works(attempt: Attempt, error: StorageUnavailable) -> Unsucce
 
 
 def _until_upcast(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
-    """Requeue a job whose arguments don't match its handler. None of the handler has run."""
+    """Requeue a job whose arguments don't match its handler. None of the handler has run.
+
+    It can run once the code has an ``upcast`` function, which converts old arguments.
+    """
     problem = with_restart_advice(problem)
     message = "%s The job is requeued. If the arguments have changed, add upcast. id=%s"
     log(logging.WARNING, message, problem.replace("\n", " "), attempt.job.id)
@@ -268,6 +279,7 @@ def _unbuilt(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | Non
     arguments, so with ``EXACT_TYPES`` the job is dead once its free retries are used up.
     """
     definition = attempt.definition
+    # A Typed is the stored data of an argument that has yet to be rebuilt as an object.
     if definition is None or Typed not in map(type, attempt.context.arguments.values()):
         return None
     job = attempt.job
@@ -404,6 +416,7 @@ def refusal_delay(claims: int) -> timedelta:
 
 
 def _postponed(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
+    """Requeue a job that this process can't run, with a delay that grows with each claim."""
     return replace(
         requeued(attempt),
         delay=refusal_delay(attempt.job.claims),

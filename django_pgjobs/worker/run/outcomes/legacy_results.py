@@ -1,7 +1,9 @@
 """Store results in the form that the site's previous release reads, for deploys and rollbacks.
 
-No form of a tuple, a set or a dict with integer keys suits every release: 0.3 raises an error for
-the very tags that 0.4 to 0.6 need.
+JSON has no tuples, sets or dicts with integer keys, so they are stored with type tags. No form
+suits every release of this package: versions 0.4 to 0.6 need the tags, and 0.3 raises an error for
+them. If 0.3 may read the database, such a result gets a *guard*, which makes it look to 0.3 like a
+result that wasn't stored.
 """
 
 from __future__ import annotations

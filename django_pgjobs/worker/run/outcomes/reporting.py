@@ -90,6 +90,7 @@ def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> N
     """Log one line for an attempt, without its arguments. Tell Sentry if the job is finished."""
     context = attempt.context
     outcome = stored.outcome
+    # A step that is to be retried is stored as a snooze. Report it as a failure, with its error.
     if outcome == Outcome.SNOOZED and _is_step_failure(attempt.outcome):
         outcome = Outcome.FAILED
         retry = None if error is None else attempt.lifecycle.retried_step(context, error)

@@ -12,8 +12,9 @@ from ....outcomes import suspension_in
 def add_handler_frames(step_error: BaseException, error: BaseException) -> None:
     """Extend a step's traceback up to the handler, which ``error`` has suspended.
 
-    The handler never got the step's error. With these frames, it is in the same error group as the
-    step's last failure, which the handler does get.
+    When a step is to be retried, its error isn't raised in the handler, so its traceback lacks the
+    handler's frames. The error of the step's last try is raised there. Adding the frames gives
+    both the same fingerprint, and so puts them in the same error group.
     """
     suspension = suspension_in(error) or error
     step_frames = {frame for frame, _ in traceback.walk_tb(step_error.__traceback__)}

@@ -49,7 +49,9 @@ def is_success(chunk: Sequence[Attempt], error: SystemExit) -> bool:
     """
     first = chunk[0]
     is_zero = error.code is None or (isinstance(error.code, int) and error.code == 0)
-    # The worker stops handlers with SystemExit too, and Celery stores no result after an exit.
+    # Only exit code 0 can be a success, and only with PGJOBS["EXACT_OUTCOMES"]. Rule out a handler
+    # that was cut short, because the worker stops handlers with SystemExit too. Also rule out the
+    # task of another framework, because Celery stores no result after an exit.
     if (
         not (is_zero and has_exact_outcomes())
         or first.handler_context._is_cut_short
@@ -70,6 +72,7 @@ def is_success(chunk: Sequence[Attempt], error: SystemExit) -> bool:
 
 
 def _find_damage(chunk: Sequence[Attempt], error: SystemExit) -> str | None:
+    """Return words for the work that the exit has undone or skipped, or None if there is none."""
     if _ROLLED_BACK in vars(error):
         return "rolled back an atomic block"
     if any(frame.f_code in _STEP_CALLS for frame, _ in walk_tb(error.__traceback__)):

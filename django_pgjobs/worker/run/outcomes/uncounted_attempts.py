@@ -1,8 +1,9 @@
 """An attempt that failed because of a shutdown or its database's outage doesn't count.
 
 A handler can also cause such an error itself, by ending its session or filling the disk, and
-the worker can't tell that from an outage. So a job has a limited number of free retries, which are
-counted in its ``meta``.
+the worker can't tell that from an outage. So a job has a limited number of *free retries*, which
+use no attempt. They are counted by cause in its ``meta``, through the ``outages`` field of the
+*ending*, which is the record of an unsuccessful attempt.
 """
 
 from __future__ import annotations
@@ -110,6 +111,7 @@ def _free_retry_cause(
     error: BaseException,
     outage: BaseException | None,
 ) -> str | None:
+    """Return the cause under which to count a free retry, or None if the failure gets none."""
     if not attempt.has_begun:
         return "unstarted" if outage or isinstance(error, JobInterrupted) else None
     if outage is None or not may_repeat(attempt, failure):
@@ -118,6 +120,7 @@ def _free_retry_cause(
 
 
 def _is_outage(error: BaseException, attempt: Attempt) -> bool:
+    """Return whether an error means that the job's own database was unavailable."""
     if not is_unavailable(error) or (connection := find_failed_connection(error)) is None:
         return False
     failed_settings = connection.settings_dict
@@ -125,6 +128,6 @@ def _is_outage(error: BaseException, attempt: Attempt) -> bool:
     is_job_database = all(
         failed_settings[key] == job_settings[key] for key in ("HOST", "PORT", "NAME", "USER")
     )
-    # A timeout that interrupts a query breaks the connection.
+    # A timeout that interrupts a query breaks the connection too, but that is no outage.
     is_timeout = any(isinstance(cause, JobTimeout) for cause in error_chain(error))
     return is_job_database and not (is_timeout or attempt.handler_context._is_cut_short)

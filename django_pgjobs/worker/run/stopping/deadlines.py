@@ -1,12 +1,16 @@
 """Timeouts for sync handlers: a timer thread raises JobTimeout in the handler's thread.
 
-The exception arrives in the project's code (interrupts.py). A handler that is still running after
-the grace period is reported as overdue, and pools/stuck_handlers.py abandons and halts it.
+A ``Deadline`` limits one handler call. It schedules ``Alarm`` callbacks on the ``DeadlineWatch``,
+which is the timer thread. A ``SlotTimer`` reuses one deadline for one attempt after another.
+
+The exception is raised in the project's code rather than in a library (interrupts.py). The handler
+then has a *grace period* in which to end. If it is still running after that, it is *overdue*:
+pools/stuck_handlers.py abandons it, and keeps raising an exception in it (halts.py).
 
 A library may discard the timeout, if it had called the project's code or was itself interrupted.
 Python also discards it after a destructor or a garbage collector callback, which
-``sys.unraisablehook`` reveals. Such a lost timeout is raised again. A timeout that the project's
-code catches is not.
+``sys.unraisablehook`` reveals. A timeout that was discarded in either way is called *lost* here,
+and is raised again. A timeout that the project's code catches is not.
 
 Known limit on Python 3.11: a thread that fails to start leaves its state registered under the id
 of the thread that tried to start it, and receives that thread's exceptions. A handler in that
@@ -84,6 +88,8 @@ class Deadline:
         self._thread_id: int | None = None
         self._timeout_extension = NO_EXTENSION
         self._afterwards = afterwards
+        # Times on the monotonic clock: when the limit is reached unless progress extends it, when
+        # the alarm is scheduled to ring, and when the deadline did expire.
         self._at = self._rings_at = self._expired_at = math.inf
         self._alarm = Alarm(self._ring)
         self._later_alarms: list[Alarm] = []
@@ -133,12 +139,15 @@ class Deadline:
             self._watch.drop(self._alarm)
 
     def _schedule(self, at: float) -> None:
-        # An alarm that rings too early reschedules itself, so most starts needn't touch the watch.
+        """Make sure that the alarm rings no later than ``at``."""
+        # Leave an earlier alarm in place: it reschedules itself when it rings. That way, most
+        # starts needn't touch the watch.
         if at < self._rings_at:
             self._rings_at = at
             self._watch.add(at, self._alarm)
 
     def _ring(self) -> None:
+        """Handle the alarm: reschedule it if time is left, and otherwise expire the deadline."""
         with self._lock:
             self._rings_at = math.inf
             if (at := self._at + self._timeout_extension.seconds) > monotonic():
@@ -162,8 +171,9 @@ class Deadline:
     def raise_again(self, frame: FrameType) -> None:
         """Raise JobTimeout again, after this thread has lost it in ``frame`` or a callback."""
         interrupt = self._interrupt_for(threading.get_ident())
-        # Set the trace hook now. If this waited for the alarm, the handler would meanwhile go on
-        # as if a killed program had finished, or an interrupted condition were false.
+        # Set the trace hook, which raises the exception at this thread's next safe instruction,
+        # right away. If this waited for the alarm below, the handler would meanwhile go on as if a
+        # killed program had finished, or an interrupted condition were false.
         self._trace_hooks.append(interrupt.trace_hook)
         interrupt.set_own_trace_hook(frame)
         alarm = Alarm(lambda: run_in_thread(self._send, interrupt))
@@ -176,6 +186,7 @@ class Deadline:
         return Interrupt(thread_id, JobTimeout, self._lock, is_wanted, since=self._expired_at)
 
     def _send(self, interrupt: Interrupt) -> None:
+        """Deliver the timeout inside the ``around`` context, which is skipped if it's too late."""
         is_over = interrupt.is_raised or self._thread_id is None
         with nullcontext() if is_over else self._around(interrupt.thread_id):
             interrupt.send()
@@ -220,6 +231,7 @@ class DeadlineWatch:
         return StallDetector(self._thread, self._progress, limit)
 
     def _progress(self) -> int | None:
+        """Return a counter that grows while the thread works, or None if it needn't be working."""
         is_asleep = monotonic() < self._wakes_at < math.inf
         return self._rounds if self._thread.is_alive() and not is_asleep else None
 
@@ -248,7 +260,8 @@ class DeadlineWatch:
 
     def _run(self) -> None:
         while not self._is_stopped:
-            # Until the next time is known, every new deadline must cause another round.
+            # With an infinite time, add() queues a wake-up for every new deadline. So none is
+            # missed while this round computes when to wake next.
             self._wakes_at = math.inf
             self._expire_due()
             self._wakes_at = min([monotonic() + _LONGEST_SLEEP, *self._pending.copy().values()])
@@ -296,9 +309,10 @@ def _catch_lost_timeouts() -> None:
 
 @uninterruptible
 def _raise_again_if_swallowed(error: JobTimeout) -> None:
-    """Finalize a JobTimeout: if a library has discarded it, raise it again.
+    """The ``__del__`` of JobTimeout: if a library has discarded the exception, raise it again.
 
-    Its traceback starts at the frame that caught it last.
+    A traceback starts at the frame that caught the exception last. If the exception is freed in
+    that same frame, then that frame has discarded it.
     """
     deadline = _interrupted.get(threading.get_ident())
     if deadline is None or error.__traceback__ is None:
@@ -333,7 +347,8 @@ class SlotTimer:
             is_wanted=lambda: not self._attempt.handler_context._is_cut_short,
             around=lambda thread_id: waits_ended(self._attempt.handler_context),
             afterwards=(
-                # These free a handler that only waits for a program or an executor.
+                # Halfway through the grace period, kill the attempt's subprocesses and cancel its
+                # queued executor calls. That frees a handler that is only waiting for them.
                 (grace / 2, lambda: run_in_thread(kill_programs, self._attempt.handler_context)),
                 (
                     grace / 2,

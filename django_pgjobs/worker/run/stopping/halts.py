@@ -1,7 +1,12 @@
 """Halt the code of an attempt after its grace period, whichever exceptions it catches.
 
-That code is the handler, and the calls that an async handler makes in other threads. Each runs in
-a ``Haltable`` block. A thread that waits in C code is halted as soon as that returns.
+The *grace period* is the time that a handler gets to end by itself after it was interrupted. To
+*halt* code is to raise ``Halted`` in it again and again, until it has ended. Only the code of a
+*fenced* attempt is halted: one that the worker has ended early (origins.py).
+
+An attempt's code is its handler, and the calls that an async handler makes in other threads. Each
+of them runs in a ``with Haltable(...)`` statement, which this module calls a *block*. A thread
+that waits in C code is halted as soon as that code returns.
 """
 
 from __future__ import annotations
@@ -54,8 +59,9 @@ class Halted(BaseException):
 
     @uninterruptible
     def __del__(self) -> None:
-        # The code may have discarded this exception. A bare except does that as it ends, so a new
-        # one that is raised now arrives outside its try.
+        # The exception is being freed. If its block is still executing, the code has caught and
+        # discarded it, so halt the block again. A bare except frees the exception as the clause
+        # ends, so the new one is raised outside that try statement.
         for block in _blocks.copy():
             if block.halted_at and block.thread_id == self._thread_id and block.is_executing():
                 block.halt_again()
@@ -66,11 +72,14 @@ class Haltable:
 
     def __init__(self, job: JobContext) -> None:
         self.job = job
+        # Which of the handler's asyncio tasks starts the code, if any.
         self._branch = current_branch()
         self.thread_id = 0
         self.halted_at = 0.0
         self._frame: FrameType | None = None
         self._sending: Future[None] | None = None
+        # Once the code has discarded a Halted, this hook is called before each of its
+        # instructions, to raise another one where that skips no cleanup (a *safe point*).
         self._trace_hook: TraceHook | None = None
         self._first_caught_at = 0.0
 
@@ -119,6 +128,7 @@ class Haltable:
             self._trace_hook.remove()
 
     def _raise_if_safe(self, frame: FrameType) -> None:
+        """The trace hook's callback: raise Halted if the frame is at a safe point."""
         is_safe = can_raise(frame) and may_raise_in(frame, self._first_caught_at)
         if is_safe and self._trace_hook and self.is_executing():
             self._trace_hook.set(())
@@ -126,6 +136,7 @@ class Haltable:
 
 
 def _is_ours(frame: Frame) -> bool:
+    """Return whether a frame runs code of this module."""
     return frame.f_globals is globals()
 
 
@@ -231,7 +242,10 @@ def _running_blocks(job: JobContext) -> list[Haltable]:
 
 
 def _halt_blocks(job: JobContext) -> bool:
-    """Halt the attempt's blocks that are due. Return whether it has any blocks."""
+    """Halt the attempt's fenced blocks, except any that were halted a moment ago.
+
+    Return whether the attempt still has any running blocks.
+    """
     for block in (blocks := _running_blocks(job)):
         if block.origin.is_fenced(job) and monotonic() - block.halted_at > _REPEAT_AFTER:
             block.halt()

@@ -1,12 +1,23 @@
 """Have another thread raise an exception in the project's code, where that skips no cleanup.
 
+Two threads take part. The *sender* creates an ``Interrupt`` and calls ``send``, which *looks* at
+the other thread's stack at short intervals. The exception gets into that thread in two ways:
+
+- The thread raises it itself, in a *trace hook*: a callback that Python runs before each
+  instruction of the *watched* frames (trace_hooks.py).
+- The sender raises it *from outside*, through CPython's API for asynchronous exceptions.
+
+A *safe point* is an instruction at which an exception skips no ``with``, ``finally`` or ``except``
+(safe_points.py). Code in those clauses is *cleanup*, and gets ``CLEANUP_WITHIN`` seconds to end.
+Libraries, which are all code that isn't the project's own, are *spared* at first.
+
 A library would mistake the exception for a failure of its own. It might then retry a request,
 reject valid input or keep a lock that other jobs need. So a library call may finish, and a trace
-hook raises the exception at the next safe point after it (safe_points.py). The exception is raised
+hook raises the exception at the next safe point after it. The exception is raised
 inside a library only in these cases:
 
-- The library keeps going (library_calls.py), or sleeps before its next try.
-- It waits for something that the worker is about to end, and would take that end for a result.
+- The library call runs for too long (library_calls.py), or sleeps before its next try.
+- It waits for something that the worker is about to end, and would mistake that for a result.
 - The exception is *final*: it isn't a subclass of ``Exception``. Only those interrupt an import.
 
 If the library then wraps or discards the exception, its caller gets a second one in place of the
@@ -56,7 +67,9 @@ _CONTROL_FLOW: Final = (StopIteration, StopAsyncIteration, Snooze, Retry, Cancel
 #: The interrupt that each thread has yet to raise, by thread id.
 _waiting: Final[dict[int, Interrupt]] = {}
 
-# These hold a lock that all threads need, while they may call the project's own log handler.
+# Delay interrupts while a thread is in the following functions, except in the two that are marked
+# as interruptible. Logging holds a lock that all threads need, while it may call the project's own
+# log handler.
 uninterruptible(logging.Logger.handle)
 uninterruptible(logging.Handler.handle)
 # An executor that other jobs use would lose track of a process.
@@ -74,6 +87,11 @@ class Interrupt:
     """An exception to raise in a thread.
 
     The sender holds ``lock`` from its call of ``is_wanted`` until it has set the exception.
+
+    Attributes:
+        kind: The class of the exception.
+        is_wanted: Returns False once the exception should no longer be raised.
+        since: When the exception became due, on the monotonic clock.
     """
 
     thread_id: int
@@ -96,8 +114,9 @@ class Interrupt:
         self._library_call = LibraryCall()
         self._last_seen: list[Frame] = []
         self._second: _SecondInterrupt | None = None
-        # Decides whether the sender or the thread raises it. Without the GIL, the sender's
-        # exception can arrive just as the thread takes this lock, which then stays held.
+        # This lock makes sure that the sender and the thread don't both raise the exception.
+        # Without the GIL, the sender's exception can arrive just as the thread takes this lock,
+        # which then stays held.
         self._raising = threading.Lock()
 
     def set_own_trace_hook(self, frame: FrameType) -> None:
@@ -117,7 +136,9 @@ class Interrupt:
                 _waiting[self.thread_id] = self
         self.wait()
         if self._second:
-            # Our caller may have to end the thread's wait before the first exception can arrive.
+            # Wait for the second interrupt in another thread, so that this call returns. Our
+            # caller may have to end the thread's wait, as by killing a subprocess, before even the
+            # first exception can arrive.
             run_in_thread(self._second.wait)
 
     def wait(self) -> None:
@@ -149,6 +170,8 @@ class Interrupt:
             return should_send and self._raise_from_outside(frames)
 
     def _raise_from_outside(self, frames: list[Frame]) -> bool:
+        """Send the exception if the thread is still at ``frames``. Return whether it was sent."""
+
         def is_due() -> bool:
             # The thread may have run since its stack was read. After this check, the GIL keeps it
             # from running. Without the GIL, the trace hook stops it in raise_here().
@@ -175,12 +198,15 @@ class Interrupt:
         return second
 
     def _hand_over_to(self, second: _SecondInterrupt | None) -> None:
+        """Stop being the thread's pending interrupt, and put ``second``, if any, in its place."""
         self._second = second
         if self._stop_waiting() and second:
             _waiting[self.thread_id] = second
 
     def _prepare(self, frames: list[Frame]) -> bool:
         """Set the trace hook. Return whether to send the exception from outside too."""
+        # First, track how long the current call has been running. Stop sparing libraries if it has
+        # used up its time, or if the exception is final and the thread isn't moving.
         has_moved = frames != self._last_seen
         self._last_seen = frames
         exposed = _interruptible_frames(frames, in_imports=self._is_final)
@@ -189,6 +215,8 @@ class Interrupt:
         if self._library_call.is_overdue() or (self._is_final and not has_moved):
             self._stop_sparing()
 
+        # Next, find out whether the thread is blocked in a C call, where no trace hook runs. A
+        # library isn't spared if there is no point in letting its wait finish.
         may_send = frames[0] in exposed and _spares_cleanup(frames, self.since)
         is_waiting = may_send and not has_moved and safe_points.is_in_call(frames[0])
         if is_waiting and is_futile_wait(frames):
@@ -197,12 +225,15 @@ class Interrupt:
             # Without a trace hook, the handler would go on after the library call.
             return may_send
 
+        # Finally, send from outside only to a blocked thread, and only if the exception is due in
+        # its innermost frame and would skip no cleanup there.
         since = self._due_since(frames[0])
         if since is None or not (is_waiting and _spares_cleanup(frames, since)):
             return False
         return safe_points.can_receive(frames[0], is_late=_is_late(since))
 
     def _set_trace_hook(self, frames: list[Frame]) -> bool:
+        """Watch the project's frames, and later those of libraries. Return whether that works."""
         is_anywhere = self._anywhere_since is not None
         # Watch libraries only after a while: watched code is slow, so a short loop in a library
         # would become a long one.
@@ -216,13 +247,19 @@ class Interrupt:
         )
         if not in_libraries:
             watched = list(filter(is_project_code, watched))
+        # Also watch the return of each function that a watched frame has called.
         calls = [callee for callee, caller in pairwise(frames) if caller in watched]
         self._pause_while_waiting(frames)
         return self.trace_hook.set(watched, calls)
 
     def _pause_while_waiting(self, frames: list[Frame]) -> None:
-        """Keep a thread's wait from slowing down other jobs that run the same functions."""
-        # The trace hook's own call causes no events, so nothing would end a pause there.
+        """While the thread is in a call, watch only its innermost frame.
+
+        Watching a function slows it down in all threads, so a long wait would slow down other
+        jobs.
+        """
+        # Don't pause while the thread is inside the trace hook. Python reports no events from
+        # there, so nothing would end the pause.
         may_wait = self.thread_id != threading.get_ident() and frames == without_trace_hook(frames)
         if may_wait and safe_points.is_in_call(frames[0]):
             self.trace_hook.pause_in(frames[0])
@@ -230,28 +267,33 @@ class Interrupt:
             self.trace_hook.resume()
 
     def _stop_sparing(self) -> None:
-        # Start the time that the library's cleanup code gets.
+        """Make the exception due in library code too."""
+        # Count from now, so that the library's cleanup code gets its full time.
         self._anywhere_since = self._anywhere_since or monotonic()
 
     def _due_since(self, frame: Frame | FrameType) -> float | None:
+        """Return since when the exception is due in a frame, or None if the frame is spared."""
         return self.since if is_project_code(frame) else self._anywhere_since
 
     def _on_instruction(self, frame: FrameType) -> None:
+        """Called before each watched instruction: raise the exception if it is due and safe."""
         if self._due_since(frame) is None:
             if self._library_call.is_looping(frame):
                 self._stop_sparing()
             elif self._library_call.is_retrying(frame):
-                # Don't restart the time for cleanup: a retry in an except block would pass for
-                # cleanup.
+                # Stop sparing the library, but give it no new time for cleanup. A retry is often
+                # made in an except block, where it would be mistaken for cleanup.
                 self._anywhere_since = self.since
         if self._due_since(frame) and safe_points.can_raise(frame):
             self.raise_here(frame)
 
     def _on_return(self, frame: FrameType) -> None:
+        """Called as a call returns to a watched frame: raise instead, if that is safe."""
         if frame.f_back and safe_points.can_raise_for_return(frame, frame.f_back):
             self.raise_here(frame.f_back)
 
     def _on_error(self, frame: FrameType, error: BaseException) -> None:
+        """Called when an error reaches a watched frame: raise the exception in its place."""
         if isinstance(error, Exception) and not isinstance(error, _CONTROL_FLOW):
             self.raise_here(frame, cause=error)
 
@@ -273,9 +315,9 @@ class Interrupt:
     def _stop_waiting(self) -> bool:
         """Stop being the thread's pending interrupt, and return whether this was it.
 
-        If this exception was lost, another interrupt may have taken its place.
+        If a library has discarded this exception, another interrupt may have taken its place.
         """
-        # The frames would keep the handler's variables alive.
+        # Drop all references to frames, which would keep the handler's variables alive.
         self._last_seen, self._library_call = [], LibraryCall()
         self.trace_hook.frames = self.trace_hook.calls = frozenset()
         is_waiting = _waiting.get(self.thread_id) is self
@@ -321,7 +363,11 @@ def may_raise_in(frame: FrameType, since: float) -> bool:
 
 
 def _interruptible_frames(frames: list[Frame], *, in_imports: bool) -> list[Frame]:
-    """Return those frames of a stack that may be interrupted."""
+    """Return those frames of a stack that may be interrupted, outermost first.
+
+    A frame inherits the answer from its caller, unless its function is marked as ``interruptible``
+    or ``uninterruptible``. Without ``in_imports``, everything that an import runs is left out.
+    """
     exposed, is_allowed = [], True
     for frame in reversed(frames):
         if is_import(frame) and not in_imports:
@@ -332,10 +378,12 @@ def _interruptible_frames(frames: list[Frame], *, in_imports: bool) -> list[Fram
 
 
 def _is_late(since: float) -> bool:
+    """Return whether cleanup code has used up its time, for an exception due at ``since``."""
     return monotonic() - since > CLEANUP_WITHIN
 
 
 def _spares_cleanup(frames: list[Frame], since: float) -> bool:
+    """Return whether raising now is fine for cleanup code: none is running, or its time is up."""
     return _is_late(since) or not safe_points.is_cleaning_up(frames)
 
 

@@ -1,7 +1,11 @@
-"""End what an attempt alone holds: its programs, tasks, queued calls, queries and transactions.
+"""End what an attempt has started and left running, unless other jobs use it too.
+
+These *leftovers* are its subprocesses (*programs*), asyncio tasks, calls that are queued in an
+executor, queries and transactions. Whatever other jobs can reach is *shared*, and keeps running:
+see sharing.py. To *fence* an attempt is to refuse its further queries and programs (origins.py).
 
 Every early end of an attempt goes through ``leftovers_ended``, whether its handler has returned or
-not. What other jobs can use keeps running: see sharing.py.
+not.
 """
 
 from __future__ import annotations
@@ -40,7 +44,8 @@ def leftovers_ended(job: JobContext) -> Iterator[None]:
         try:
             with awaited_programs_killed(job):
                 yield
-                # Fence before the search for shared objects, during which the handler would go on.
+                # Fence the handler now, because it would keep running during the slow search for
+                # shared objects. cut_off() fences its tasks, once the shared ones are known.
                 fence(job, with_tasks=False)
         finally:
             cancel_tasks(job)
@@ -62,7 +67,7 @@ async def aend_leftovers(job: JobContext) -> None:
             await asyncio.wrap_future(run_in_thread(cancel_tasks, job))
         if tasks := _running_tasks(job):
             await asyncio.wait(tasks, timeout=_TASKS_END_WITHIN)
-    # Not in the loop's executor, whose threads may all be waiting for such programs.
+    # Don't use the loop's executor: its threads may all be waiting for programs that this kills.
     with suppress(asyncio.CancelledError):
         await asyncio.wrap_future(run_in_thread(end_leftovers, job))
 
@@ -112,6 +117,10 @@ def needs_new_process(job: JobContext, threads: list[threading.Thread]) -> bool:
 
 
 def _has_untracked(threads: list[threading.Thread], shared: Mapping[int, Any]) -> bool:
+    """Return whether any unshared program is running, or an unshared thread that is new.
+
+    A thread is new if it isn't in ``threads``. The worker's own threads don't count.
+    """
     new_threads = [
         thread
         for thread in threading.enumerate()

@@ -1,4 +1,9 @@
-"""Tell a library call that is finishing from one that keeps going."""
+"""Decide how long an interrupt, such as a timeout, waits for a library call to finish.
+
+The worker prefers to raise its exception in the project's code, after the library has returned
+(interrupts.py). Meanwhile it *looks* at the thread's stack at regular intervals. This module tells
+from those looks whether the call is about to finish, or is looping, retrying or waiting in vain.
+"""
 
 from __future__ import annotations
 
@@ -14,10 +19,12 @@ from ...frames import Frame
 from ...project_code import is_project_code
 from .safe_points import is_recursing, is_sleeping
 
-#: Seconds between looks at a thread's stack. A call that two looks in a row find is waiting.
+#: Seconds between looks at a thread's stack. If two looks in a row find the same stack, the thread
+#: is taken to be waiting.
 LOOK_EVERY: Final = 0.05
 
-#: Names and not code objects, because Sentry replaces methods of Popen with wrappers.
+#: The functions that wait for a subprocess. They are matched by name and not by code object,
+#: because Sentry replaces methods of Popen with wrappers.
 PROGRAM_WAITS: Final = ("Popen.wait", "Popen.communicate", "BaseProcess.join")
 _QUERY_WAITS: Final = ("Connection.wait", "Connection.connect")
 
@@ -29,8 +36,10 @@ class LibraryCall:
     """
 
     def __init__(self) -> None:
-        # Most of a short grace period is left for cleanup.
+        # Allow only a fraction of a short grace period, so that most of it is left for cleanup.
         self.patience = min(1.0, get_settings().timeout_grace.total_seconds() / 8)
+        # The number of all looks, of the latest looks that found the same stack, and of the
+        # longest such series. That series is the one wait that doesn't count against the call.
         self._looks = self._same_looks = self._most_same_looks = 0
         #: For each frame on the stack, when it was first seen at a line and instruction.
         self._seen_at: dict[FrameType, dict[tuple[int, int], float]] = {}

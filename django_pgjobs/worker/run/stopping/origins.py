@@ -1,7 +1,12 @@
-"""Track which attempt has started each program, task or call, and whether its code is fenced.
+"""Track which attempt has started each subprocess, asyncio task or executor call.
 
-Attempts share a process, so the origin is recorded when each of these starts. The code of a
-*fenced* attempt, which has ended early, may no longer run queries or programs.
+Attempts share a process, so the worker records an ``Origin`` when each of these starts. If it has
+to end an attempt early, as after a timeout, it can then find what belongs to that attempt.
+
+It also *fences* that attempt: any of its code that is still running may no longer run queries or
+start subprocesses (*programs*). This is a flag in this process, and separate from the fencing
+token, which here only identifies the attempt. A task that other jobs can reach is *shared*
+(sharing.py), and is never fenced.
 """
 
 from __future__ import annotations
@@ -62,8 +67,8 @@ executor_processes: Final = WeakSet[Any]()
 #: The contexts of attempts that have ended early, whose code may still run, by their ``id()``.
 _fenced: Final = WeakValueDictionary[int, JobContext]()
 
-#: The fenced attempts whose tasks are fenced too. That has to wait until the shared tasks are
-#: known.
+#: The fenced attempts whose asyncio tasks are fenced too. The tasks are fenced in a second step,
+#: because the worker must first find out which of them are shared.
 _fenced_with_tasks: Final = WeakValueDictionary[int, JobContext]()
 
 
@@ -84,7 +89,8 @@ def create_task(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> a
         return asyncio.Task(coro, loop=loop, **options)
     parent = _branch.get()
     branch = Branch(is_shared=parent is not None and parent.is_shared)
-    # A context that the caller has passed may be in use elsewhere.
+    # Set the branch only in a context of our own. One that the caller has passed may be in use
+    # elsewhere.
     if options.get("context") is None:
         options["context"] = copy_context()
         options["context"].run(_branch.set, branch)

@@ -1,7 +1,19 @@
-"""Track the programs that handlers start, and kill those that an attempt alone holds.
+"""Track the subprocesses that handlers start, and kill those of an attempt that is interrupted.
 
-A program is the attempt's own if the thread that started it waits for its exit, or if no other job
-can reach it (sharing.py).
+A *program* is such a subprocess: a ``subprocess.Popen`` or a ``multiprocessing`` process. Its
+*origin* records the attempt and the thread that started it (origins.py).
+
+Jobs share a process, so another job may use a program too. The worker kills only an attempt's
+*own* programs, of which there are two kinds:
+
+- A program is *awaited* if the thread that started it is waiting for it to exit.
+- Any other program is the attempt's own unless it is *shared*, which means that an object that
+  other jobs can reach refers to it. Finding that out takes a slow search of the process's objects
+  (sharing.py).
+
+Every kill goes through ``_suspend_then_kill``. The public functions differ in which programs they
+choose, and in whether the caller runs a ``with`` block between the suspension and the kill. The
+second half of the module, from ``track_programs``, has the patches that record each program.
 """
 
 from __future__ import annotations
@@ -35,17 +47,21 @@ from .library_calls import PROGRAM_WAITS, is_import
 from .origins import Origin, check_not_fenced, executor_processes, origins, started_by
 from .sharing import find_shared
 
+#: A thread whose stack has this code may be starting a process for an executor.
 _SUBMIT: Final = ProcessPoolExecutor.submit.__code__
+#: The exceptions with which the worker stops a handler.
 _INTERRUPTS: Final = (JobTimeout, Halted, SystemExit)
 
-#: In the command lines of the processes that multiprocessing starts once, for all of its users.
+#: Text in the command lines of the helper processes that multiprocessing starts once and shares
+#: among all of its users.
 _HELPERS: Final = (b"from multiprocessing.resource_tracker ", b"from multiprocessing.forkserver ")
 
 #: Each attempt's running programs, by the ``id()`` of its context. This keeps them from being
 #: garbage collected when the handler drops them.
 _kept: Final[dict[int, list[Popen[Any]]]] = {}
 
-#: The programs that this process has signaled. Their exit codes are no sign of a shutdown.
+#: The programs to which code in this process has sent a signal. A program that died from a signal
+#: usually suggests that the host is shutting down, but these programs don't.
 _signaled: Final[WeakSet[Any]] = WeakSet()
 
 
@@ -60,22 +76,24 @@ def kill_programs(job: JobContext) -> None:
 
 
 def kill_awaited_programs(job: JobContext) -> None:
-    """Kill only the programs whose exit an attempt waits for, which needs no search."""
+    """Kill only an attempt's awaited programs. This skips the slow search for shared ones."""
     _kill(job, _awaited(job))
 
 
 def awaited_programs_killed(job: JobContext) -> AbstractContextManager[None]:
     """Suspend the programs that an attempt waits for, and kill them after the block."""
-    return _killed(job, _awaited(job))
+    return _suspend_then_kill(job, _awaited(job))
 
 
 @contextmanager
 def waits_ended(job: JobContext) -> Iterator[None]:
-    """If an attempt waits for a program, suspend it. Kill all its own programs after the block.
+    """If an attempt has awaited programs, suspend them, and kill its programs after the block.
 
-    The handler can't receive an exception until its wait has ended.
+    The caller sends the handler its exception in the block. Python delivers it only when the
+    handler's blocking wait returns, which the kill brings about. If the attempt has no awaited
+    program, nothing is killed.
     """
-    with _killed(job, awaited := _awaited(job)):
+    with _suspend_then_kill(job, awaited := _awaited(job)):
         yield
     if awaited:
         kill_programs(job)
@@ -96,6 +114,7 @@ def _live_pid(program: Any) -> int | None:
 
 
 def _awaited(job: JobContext) -> list[Any]:
+    """Return an attempt's running programs whose exit their starting thread is waiting for."""
     return [
         program
         for program, origin in _running(job).items()
@@ -104,6 +123,10 @@ def _awaited(job: JobContext) -> list[Any]:
 
 
 def _waits_for(thread_id: int, program: object) -> bool:
+    """Return whether a thread is waiting for a program to exit, other than during an import.
+
+    An import that is cut short can leave its module broken for every later job.
+    """
     frames = frames_of_thread(thread_id)
     waits = (frame for frame in frames if frame.f_code.co_qualname in PROGRAM_WAITS)
     is_waiting = any(read_local(frame, "self") is program for frame in waits)
@@ -111,28 +134,32 @@ def _waits_for(thread_id: int, program: object) -> bool:
 
 
 def _is_pooled(program: object, origin: Origin) -> bool:
-    # A multiprocessing.Pool would replace its workers, and then deadlock in terminate(). And an
-    # executor, which may be shared, refers to a process only after it has started it.
+    """Return whether a process must be spared, because a process pool still needs it."""
+    # Spare the workers of a multiprocessing.Pool, which would replace them and then deadlock in
+    # terminate(). Also spare a process while ProcessPoolExecutor.submit() is starting it. The
+    # executor may be shared, but it has no reference to the process yet, so that looks unshared.
     return isinstance(program, BaseProcess) and (
         "PoolWorker" in program.name or is_inside(origin.thread_id, _SUBMIT)
     )
 
 
 def _is_shared(program: object, shared: Mapping[int, Any]) -> bool:
+    """Return whether other jobs can reach a program, or the pipe of its input or output."""
     pipes = (program.stdin, program.stdout) if isinstance(program, Popen) else ()
     return any(id(resource) in shared for resource in (program, *pipes))
 
 
 def _kill(job: JobContext, programs: list[Any]) -> None:
-    with _killed(job, programs):
+    with _suspend_then_kill(job, programs):
         pass
 
 
 @contextmanager
-def _killed(job: JobContext, programs: list[Any]) -> Iterator[None]:
+def _suspend_then_kill(job: JobContext, programs: list[Any]) -> Iterator[None]:
     """Suspend programs and their descendants, and kill them after the block."""
     pids, names = list(filter(None, map(_live_pid, programs))), []
-    # A suspended process starts no more children. The loop also visits those that it appends.
+    # Suspend each process before listing its children, so that it can't start more. The loop
+    # appends the children to pids, and so visits all descendants.
     for pid in pids:
         _signal(pid, signal.SIGSTOP)
         _wait_until_suspended(pid)
@@ -142,12 +169,14 @@ def _killed(job: JobContext, programs: list[Any]) -> Iterator[None]:
     try:
         yield
     finally:
-        # A library that reads from a killed program would go on with half of its output.
+        # Let a pending interrupt be raised inside library code too. Otherwise a library that reads
+        # from a killed program would treat its truncated output as complete.
         for origin in filter(None, map(origins.get, programs)):
             stop_sparing_libraries(origin.thread_id)
         for pid in pids:
             _signal(pid, signal.SIGKILL)
-        # Several threads may be killing the same programs. One of them logs it.
+        # Several threads may be killing the same programs. Only the one that removes their
+        # origins logs the kill.
         if [program for program in programs if origins.pop(program, None)] and names:
             message = "killed the programs of an interrupted job: id=%s name=%s programs=%s"
             log_in_thread(logging.WARNING, message, job.id, job.name, names)
@@ -162,18 +191,20 @@ def _wait_until_suspended(pid: int) -> None:
 
 
 def _signal(pid: int, number: int) -> None:
+    """Send a signal to a process, or to its whole process group if it is the group's leader."""
     with suppress(OSError):
         os.kill(-pid if os.getpgid(pid) == pid else pid, number)
 
 
 def _read(pid: int, name: str) -> bytes:
-    """Return a file of a process. It is empty if the process is gone, or this isn't Linux."""
+    """Read a process's file in /proc. It is empty if the process is gone, or outside Linux."""
     with suppress(OSError):
         return Path(f"/proc/{pid}/{name}").read_bytes()
     return b""
 
 
 def _process_state(pid: int) -> bytes:
+    """Return Linux's letter for a process's state: R is running, D is in I/O, Z is a zombie."""
     return _read(pid, "stat").rpartition(b") ")[2][:1]
 
 
@@ -184,7 +215,11 @@ def _child_pids(pid: int) -> Iterator[int]:
 
 
 def has_programs_in_group(shared: Mapping[int, Any]) -> bool:
-    """Return whether this process's group may contain programs that aren't shared."""
+    """Return whether the OS process group that this process leads may have unshared programs.
+
+    ``shared`` is the result of ``find_shared``. Outside Linux, the processes can't be listed, so
+    this always returns True.
+    """
     tracked = [*shared.values(), *(key() for key in origins.keyrefs())]
     programs = [resource for resource in tracked if isinstance(resource, (Popen, BaseProcess))]
     spared = [
@@ -201,7 +236,9 @@ def has_programs_in_group(shared: Mapping[int, Any]) -> bool:
 
 
 def _is_helper(pid: int) -> bool:
-    # The children of a fork server have its command line.
+    """Return whether a process is the resource tracker or the fork server of multiprocessing."""
+    # Require a direct child, because the processes that the fork server forks have the same
+    # command line as the server.
     is_child = pid in _child_pids(os.getpid())
     return is_child and any(text in _read(pid, "cmdline") for text in _HELPERS)
 
@@ -219,10 +256,13 @@ def track_programs() -> None:
 
 
 def _noting_signal(send: Callable[..., None]) -> Callable[..., None]:
+    """Wrap a method that signals a program, so that it adds the program to ``_signaled``."""
+
     @wraps(send)
     def note(program: Any, *args: Any, **kwargs: Any) -> None:
         send(program, *args, **kwargs)
-        # Afterward, because Popen first checks whether the program has already exited.
+        # Check after sending, because that is when Popen finds out if the program had already
+        # exited.
         if getattr(program, "returncode", None) is None:
             _signaled.add(program)
 
@@ -230,6 +270,7 @@ def _noting_signal(send: Callable[..., None]) -> Callable[..., None]:
 
 
 def _exit_codes(job: JobContext) -> Iterator[int]:
+    """Yield the nonzero exit codes of an attempt's programs, except of those in ``_signaled``."""
     for program in started_by(job, Popen, BaseProcess):
         # It may be closed.
         with suppress(AttributeError, ValueError):
@@ -239,6 +280,12 @@ def _exit_codes(job: JobContext) -> Iterator[int]:
 
 
 def _tracked(start: Callable[..., None]) -> Callable[..., None]:
+    """Wrap a method that starts a program, so that it records the program's origin.
+
+    An attempt that has been ended early is *fenced*. It may start no more programs, and gets
+    LeaseLost instead.
+    """
+
     @wraps(start)
     @uninterruptible
     def tracked(program: Any, *args: Any, **kwargs: Any) -> None:
@@ -252,7 +299,8 @@ def _tracked(start: Callable[..., None]) -> Callable[..., None]:
         elif is_inside(origin.thread_id, _SUBMIT):
             executor_processes.add(program)
         try:
-            # The cleanup may have run meanwhile, and missed the program.
+            # Check again: another thread may have fenced the attempt and killed its programs
+            # before this one had an origin.
             check_not_fenced(job)
         except LeaseLost:
             _kill(job, [program])
@@ -263,6 +311,7 @@ def _tracked(start: Callable[..., None]) -> Callable[..., None]:
 
 
 def _keep(job: JobContext, program: Popen[Any]) -> None:
+    """Keep a program referenced for as long as its job's context lives, and drop exited ones."""
     if id(job) not in _kept:
         # Use a plain function as the callback. With a method of _kept, the search in sharing.py
         # would reach all programs, and count them as shared.
@@ -280,6 +329,7 @@ def _forget(key: int) -> None:
 
 
 def _has_exited(program: Popen[Any]) -> bool:
+    """Return whether a program has exited, without collecting its exit status."""
     # poll() would take the exit status from asyncio. macOS has no waitid() before Python 3.13.
     if program.returncode is not None or not hasattr(os, "waitid"):
         return program.returncode is not None
@@ -290,7 +340,10 @@ def _has_exited(program: Popen[Any]) -> bool:
 
 
 def _with_descendants(kill: Callable[..., None]) -> Callable[..., None]:
-    """Keep an interrupted ``subprocess.run()`` from orphaning the children of its program."""
+    """Wrap ``Popen.kill``, so that during an interrupt it also kills the program's descendants.
+
+    An interrupted ``subprocess.run()`` kills only its program, which would orphan the children.
+    """
 
     @wraps(kill)
     def kill_all(program: Popen[Any]) -> None:

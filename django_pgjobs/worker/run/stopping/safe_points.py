@@ -1,5 +1,14 @@
 """Find safe points: where an exception skips no ``with``, ``finally`` or ``except`` of a frame.
 
+To stop a job, the worker raises an exception in its thread: an *interrupt* (interrupts.py). This
+module reads a frame's bytecode to say whether that is safe at the current instruction. Its terms:
+
+- A *handler* is the code that Python jumps to on an exception, and not a job's function.
+- A *block* is the instructions that have the same handler, such as the body of a ``try``.
+- *Cleanup* is the code of a ``finally`` or ``except`` clause, or the exit of a ``with``.
+- An instruction is identified by its bytecode offset, as in the variables ``at``, ``call`` and
+  ``jump``. See https://docs.python.org/3/library/dis.html for the names of the instructions.
+
 Python finds the handler of an exception in a table of bytecode offsets. That table is reliable
 only for instructions that can fail, and an interrupt can arrive at others too:
 
@@ -25,12 +34,13 @@ from typing import Final, NamedTuple
 from ...frames import Frame
 from ...project_code import expects_timeout
 
-#: Instructions that have the right exception handler, and never lie between a block and its
-#: ``__exit__()``.
+#: Instructions that read a variable or a loop's next item. It is safe to raise before them: they
+#: have the right handler, and never lie between the body of a ``with`` and its ``__exit__()``.
 _READING: Final = ("LOAD_FAST", "LOAD_GLOBAL", "LOAD_NAME", "LOAD_DEREF", "FOR_ITER")
 
 _CALLS: Final = ("CALL", "CALL_KW", "CALL_FUNCTION_EX")
 
+#: Instructions that do nothing that the program could observe.
 _IDLE: Final = ("NOP", "NOT_TAKEN", "PUSH_NULL")
 
 #: These only assign a call's result to a variable, or drop it.
@@ -42,6 +52,7 @@ _PASSING: Final = ("BEFORE_", "LOAD_SPECIAL", "GET_AWAITABLE", "YIELD_VALUE")
 #: A jump after one of these is part of an await, which an exception must not bypass.
 _AWAITING: Final = ("RESUME", "CLEANUP_THROW", "END_ASYNC_FOR")
 
+#: The instructions of a conditional jump.
 _CONDITIONAL: Final = ("POP_JUMP", "NOT_TAKEN")
 
 #: Instructions that may have no entry in the exception table.
@@ -55,16 +66,14 @@ class _Guard(NamedTuple):
     """
 
     call: int
+    #: The conditional jump that tests the call's result.
     jump: int
     #: The first instructions of the branches that skip the ``try`` and stay in the call's block.
     others: list[int]
 
 
 class _Layout:
-    """The blocks and loops of a code object, by bytecode offset.
-
-    Here a *handler* is the code that the exception table names for an offset, and not a job's.
-    """
+    """The blocks and loops of a code object, by bytecode offset."""
 
     def __init__(self, code: CodeType) -> None:
         bytecode = dis.Bytecode(code)
@@ -72,8 +81,10 @@ class _Layout:
         self.names = {step.offset: step.opname for step in steps}
         self.arguments = {step.offset: step.argval for step in steps}
         self.end = len(code.co_code)
+        # Whether the code names JobTimeout or Exception, as an except clause would.
         self.may_catch_timeout = expects_timeout(code) or "Exception" in code.co_names
         self.previous = {at: before for before, at in pairwise(self.names)}
+        # The target of each backward jump, which is how a loop repeats.
         self.jumps = {step.offset: step.argval for step in steps if "JUMP_BACKWARD" in step.opname}
         self.lines = {at: line for low, end, line in code.co_lines() for at in range(low, end, 2)}
         self.handlers: dict[int | None, int] = {
@@ -81,7 +92,8 @@ class _Layout:
             for entry in bytecode.exception_entries  # type: ignore[attr-defined]
             for at in range(entry.start, entry.end, 2)
         }
-        # By line, because a finally block has a second copy for when there is no exception.
+        # Identify cleanup by line and not by offset. Python compiles a finally clause twice, and
+        # the copy that runs when there is no exception looks like ordinary code.
         self.cleanup_lines = {self.lines.get(at) for at in self.names if self._is_handling(at)}
         self.cleanup_lines.discard(None)
         self.with_lines = {
@@ -90,6 +102,7 @@ class _Layout:
         self.sleep_lines = {
             self.lines.get(step.offset) for step in steps if step.argval == "sleep"
         }
+        # The instructions that begin to load the function itself, as ``self.name`` or ``name``.
         self.recursions = {
             step.offset
             for step, following in pairwise(steps)
@@ -100,7 +113,10 @@ class _Layout:
         self.guards = list(filter(None, map(self._find_guard, calls)))
 
     def _is_handling(self, at: int | None) -> bool:
-        # The code of a handler is guarded by a block that begins with COPY.
+        """Return whether an instruction runs while an exception is being handled."""
+        # Walk outward through the handlers. Python covers the code of each except or finally
+        # clause with a hidden handler that begins with COPY. A handler that begins with
+        # PUSH_EXC_INFO is a clause that hasn't been entered, so skip its hidden handler.
         while (at := self.handlers.get(at)) is not None:
             if self.names[at] == "COPY":
                 return True
@@ -131,12 +147,16 @@ class _Layout:
         return self._find_guard(call) is not None
 
     def _find_guard(self, call: int) -> _Guard | None:
+        """Return the ``_Guard`` of a call, or None if no ``try`` depends on the call's result."""
         if (jump := self._find_test(call)) is None:
             return None
+        # Find where the code continues if the jump isn't taken, and if it is.
         branches = [self._step_after(jump), self._step_after(self.arguments[jump] - 1)]
         others = [at for at in branches if not self._has_more_cleanup(at, than=call)]
         in_block = [at for at in others if self.is_same_block(call, at)]
-        # A branch that leaves the block at once would bypass an except clause around the call.
+        # It is no guard if neither branch begins a try. Nor is it treated as one if a branch
+        # leaves the call's block at once: raising there would bypass an except clause around the
+        # call.
         if others == branches or (self.may_catch_timeout and in_block != others):
             return None
         return _Guard(call, jump, in_block)
@@ -156,12 +176,16 @@ class _Layout:
         return None
 
     def _has_more_cleanup(self, at: int, *, than: int) -> bool:
+        """Return whether a ``with`` or a ``finally`` covers ``at`` but doesn't cover ``than``."""
         return bool(self._cleanups(at) - self._cleanups(than))
 
     def _cleanups(self, at: int | None) -> set[int]:
         """Return the handlers around an instruction that belong to a ``with`` or a ``finally``."""
         cleanups = set()
         while (at := self.handlers.get(at)) is not None:
+            # Tell the kinds of handler apart by their first instruction that loads nothing. An
+            # except clause matches the exception (CHECK_E...), or drops it if it is bare
+            # (POP_TOP).
             names = (self.names[offset] for offset in self.after(at))
             test = next(name for name in names if not name.startswith(("LOAD_", "BUILD_TUPLE")))
             if self.names[at] == "PUSH_EXC_INFO" and not test.startswith(("CHECK_E", "POP_TOP")):
@@ -171,8 +195,10 @@ class _Layout:
     def should_fail(self, call: int) -> bool:
         """Return whether to raise in place of a call's result, instead of at the next safe point.
 
-        Cleanup code may need the result. But no other statement may run, and the exception must
-        meet the ``except`` clauses of the call, and no others.
+        It is better to let the result be assigned first, because cleanup code may need it. But
+        that is possible only if a safe point follows at once, in the same block: no other
+        statement may run, and the exception must meet the same ``except`` clauses as the call's.
+        A result that a ``with`` or a ``finally`` is about to release is never replaced.
         """
         at = self._step_after(call)
         can_wait = self.names[at].startswith(_READING) and self.is_same_block(call, at)
@@ -196,11 +222,13 @@ class _Layout:
         loop = [at for at in range(self.jumps[jump], jump, 2) if at in self.names]
         names = [self.names[at] for at in loop if self.names[at] != "EXTENDED_ARG"]
         previous = names[-1] if names else ""
+        # This jump belongs to an await, and not to a loop in the source.
         if previous in _AWAITING:
             return False
         if jump in self.handlers or not previous.startswith(_CONDITIONAL):
             return True
-        # The condition itself shows whether the loop is in a block.
+        # A jump after a condition may be missing from the table. Having no handler is right only
+        # if the condition has none either, which means that the loop is outside any try or with.
         tests = [at for at in loop if not self.names[at].startswith(_UNLISTED)]
         return not tests or tests[-1] not in self.handlers
 
@@ -231,6 +259,8 @@ def is_recursing(frame: FrameType) -> bool:
 def can_receive(frame: Frame, *, is_late: bool) -> bool:
     """Return whether another thread may interrupt a call. The frame needs a trace hook too."""
     layout, call = _layout_of(frame.f_code), frame.f_lasti
+    # Since 3.13, the exception may arrive after the call, so the next instruction must be in the
+    # same block. That is waived with is_late, when the interrupt has waited long enough.
     is_exact = sys.version_info < (3, 13) or layout.is_same_block(call, next(layout.after(call)))
     return (is_exact or is_late) and not layout.may_need_release(call)
 
@@ -239,16 +269,20 @@ def can_raise(frame: FrameType) -> bool:
     """Return whether a thread may raise an exception just before the frame's next instruction."""
     layout = _layout_of(frame.f_code)
     at = layout.past_prefix(frame.f_lasti)
-    # Readers of a traceback, such as Jinja, fail on an instruction that belongs to no line.
+    # Never raise at an instruction that belongs to no line. Readers of the traceback, such as
+    # Jinja, would fail on it.
     if layout.lines.get(at) is None:
         return False
+    # A lock may just have been acquired, and the try that releases it hasn't begun.
     if any(guard.call < at <= guard.jump for guard in layout.guards):
         return False
     if at in layout.jumps:
         return layout.has_right_handler(at)
+    # It is safe where a guard has skipped its try, and before reading a variable.
     is_other_branch = any(at in guard.others for guard in layout.guards)
     if is_other_branch or layout.names.get(at, "").startswith(_READING):
         return True
+    # Otherwise, raise only directly after a call, as if the call itself had failed.
     call = layout.previous.get(frame.f_lasti, at)
     is_after_call = layout.names.get(call) in _CALLS and layout.is_same_block(call, at)
     return is_after_call and layout.should_fail(call)
@@ -258,6 +292,7 @@ def can_raise_for_return(frame: FrameType, caller: FrameType) -> bool:
     """Return whether a frame may raise an exception instead of returning to its caller."""
     if not _layout_of(frame.f_code).names.get(frame.f_lasti, "").startswith("RETURN_"):
         return False
+    # A generator that returns ends its caller's loop, and has no result that could be lost.
     is_end_of_loop = bool(frame.f_code.co_flags & CO_GENERATOR)
     return is_end_of_loop or _layout_of(caller.f_code).should_fail(caller.f_lasti)
 

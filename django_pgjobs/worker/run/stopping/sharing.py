@@ -1,5 +1,8 @@
 """Find the programs, asyncio tasks, futures and threads that other jobs can use.
 
+When the worker ends an attempt early, it kills or cancels what the attempt has started, including
+its subprocesses (*programs*). It must spare those that are *shared*, which ``find_shared`` lists.
+
 The job that starts one need not be its only user: a module's executor or connection pool starts
 them on first use. But another job can only use what it can reach. So this follows references as
 the garbage collector does, from the modules and the middleware, and never into a handler's frames.
@@ -51,7 +54,9 @@ _OPAQUE_NAMES: Final = (
 
 _PIPES: Final = (io.FileIO, io.BufferedReader, io.BufferedWriter, io.TextIOWrapper)
 _PROGRAMS: Final = (Popen, BaseProcess, ProcessPoolExecutor)
+#: The kinds of object that the search reports.
 _RESOURCES: Final = (*_PROGRAMS, asyncio.Task, Future, threading.Thread, *_PIPES)
+#: The kinds of object that need a closer look: see ``_parts_to_follow``.
 _NOTABLE: Final = (*_RESOURCES, asyncio.Future, asyncio.Queue)
 
 #: How many objects to expand in one call, during which no other thread runs.
@@ -67,6 +72,8 @@ class _Search:
         self._seen: dict[int, object] = {}
 
     def run(self) -> Iterator[object]:
+        """Yield the resources that the modules, the middleware or the project's threads reach."""
+        # Mark the modules to skip as already seen.
         modules = sys.modules.copy()
         for name, module in modules.items():
             if f"{name}.".startswith(_BOOKKEEPERS) and type(module) is ModuleType:
@@ -83,6 +90,8 @@ class _Search:
                 yield resource
 
     def _follow(self, roots: Iterable[object]) -> Iterator[object]:
+        """Yield the resources that are reachable from ``roots``, and haven't been seen yet."""
+        # is_plain caches, by the id of a type, whether its objects are simply followed.
         seen, is_plain = self._seen, dict[int, bool]()
         pending: list[object] = [list(roots)]
         while batch := pending[-_BATCH:]:
@@ -91,7 +100,7 @@ class _Search:
                 if (key := id(referent)) in seen:
                     continue
                 seen[key] = referent
-                # By type, because isinstance() would evaluate a lazy object.
+                # Test the type, because isinstance() would evaluate a lazy object.
                 if id(kind := type(referent)) not in is_plain:
                     is_plain[id(kind)] = not (_is_opaque(kind) or issubclass(kind, _NOTABLE))
                 if is_plain[id(kind)]:
@@ -120,17 +129,21 @@ def _runs_handler(value: object) -> bool:
 
 
 def _parts_to_follow(value: Any) -> list[object]:
+    """Return the objects whose references the search follows on behalf of ``value``."""
     if isinstance(value, asyncio.Task) and not value.done():
-        # Not its callbacks, which lead to the tasks that wait for it.
+        # Follow only the task's coroutine. Its callbacks lead to the tasks that wait for it, which
+        # aren't shared for that reason.
         return [value.get_coro()]
     if isinstance(value, asyncio.Queue):
         # A task that waits for the items of a shared queue works for all jobs.
         return [value, *getattr(value, "_getters", ())]
-    # A task that only waits for a shared lock or connection isn't shared because of that.
+    # Don't follow a pending future to the task that awaits it. A task that only waits for a shared
+    # lock or connection isn't shared because of that.
     return [] if type(value) is asyncio.Future and not value.done() else [value]
 
 
 def _may_serve_jobs(thread: threading.Thread) -> bool:
+    """Return False for the threads that only do bookkeeping, for the worker or for Python."""
     manages_executor = type(thread).__module__ == "concurrent.futures.process"
     return not (manages_executor or thread.name.startswith(("pgjobs-", "asyncio-waitpid-")))
 

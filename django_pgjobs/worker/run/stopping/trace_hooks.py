@@ -1,7 +1,13 @@
-"""Have a thread call a function at each step of some of its frames.
+"""Have a thread call a function before each instruction of some of its frames.
 
-This uses ``sys.monitoring``, and a trace function on Python 3.11.
-See https://docs.python.org/3/library/sys.monitoring.html
+The worker uses this to stop a handler: the function raises an exception once the thread has
+reached a place where that is safe (interrupts.py). Those frames are *watched*. A *watched call* is
+a frame of which only the return is reported.
+
+There are two implementations. ``sys.monitoring`` reports *events* to a registered *tool*, and they
+arrive in ``_on_event``. On Python 3.11, or if no tool id is free, a trace function is used
+instead, which is ``_trace``. Both end in ``_interrupt_here``, which calls the hooks. See
+https://docs.python.org/3/library/sys.monitoring.html
 """
 
 from __future__ import annotations
@@ -108,6 +114,7 @@ class TraceHook:
             _update_events(code)
 
     def _set_trace(self) -> bool:
+        """Watch the frames with a trace function. Return whether it could be installed."""
         if threading.get_ident() == self.thread_id:
             if (previous := sys.gettrace()) is not _trace and self._restore is None:
                 self._restore = lambda: sys.settrace(previous)
@@ -135,6 +142,7 @@ def without_trace_hook(frames: list[Frame]) -> list[Frame]:
 
 @cache
 def _claim_tool_id(name: str) -> int | None:
+    """Register a tool of this name with ``sys.monitoring``. Return its id, or None on failure."""
     for tool in _TOOL_IDS if _monitoring else ():
         # The id may be taken, possibly by another thread that is running this function.
         with suppress(ValueError):
@@ -146,6 +154,7 @@ def _claim_tool_id(name: str) -> int | None:
 
 @cache
 def _tool_id() -> int | None:
+    """Return our tool's id, or None if there is none. The first call registers its callbacks."""
     if (tool := _claim_tool_id(__name__)) is not None:
         for name, event in _EVENTS.items():
             callback = partial(_on_event, event)
@@ -156,8 +165,9 @@ def _tool_id() -> int | None:
 def _prepare_for_other_tools(code: CodeType) -> None:
     """Keep a debugger, coverage or a profiler that starts later from disabling a trace hook.
 
-    When two tools first want the same event of a code object, CPython forgets who has enabled its
-    instruction events. So a second tool of ours, which has no callbacks, is there before them.
+    The first time that two tools want the same event of a code object, CPython forgets which tool
+    has enabled its instruction events. So make that happen in advance, by enabling an event for a
+    second tool of ours, which has no callbacks.
     """
     idle_tool = _claim_tool_id(f"{__name__} (idle)")
     if idle_tool is not None and not _monitoring.get_local_events(idle_tool, code):
@@ -187,6 +197,11 @@ def _all_local_events() -> int:
 
 @uninterruptible
 def _on_event(event: str, code: CodeType, offset: int, value: Any = None) -> None:
+    """Receive an event of ``sys.monitoring``, in whichever thread runs the code.
+
+    An event shows that the thread is running again, so its paused hooks resume. If no hook watches
+    the code any longer, its events are turned off.
+    """
     for trace_hook in _trace_hooks.copy():
         if trace_hook.thread_id == threading.get_ident():
             trace_hook.resume()
@@ -198,6 +213,7 @@ def _on_event(event: str, code: CodeType, offset: int, value: Any = None) -> Non
 
 @uninterruptible
 def _trace(frame: FrameType, event: str, value: Any) -> None:
+    """The trace function. It uninstalls itself once its thread is no longer watched."""
     if _is_watched():
         error = value[1].with_traceback(value[2]) if event == "exception" else None
         try:
@@ -229,6 +245,7 @@ class _TraceAgain:
 
 
 def _interrupt_here(frame: FrameType, event: str, error: Any) -> None:
+    """Pass an event to each hook that watches the frame. The hook's callback may raise."""
     try:
         for trace_hook in _trace_hooks.copy():
             if event == "opcode" and frame in trace_hook.frames:
@@ -238,6 +255,7 @@ def _interrupt_here(frame: FrameType, event: str, error: Any) -> None:
             elif event == "exception" and frame in trace_hook.frames:
                 trace_hook.on_error(frame, error)
     except BaseException as raised:
-        # The user wants to see where the handler was, and not how it was stopped.
+        # Drop the hook's frames from the traceback. The user wants to see where the handler was,
+        # and not how it was stopped.
         raised.__traceback__ = None
         raise
