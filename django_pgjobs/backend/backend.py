@@ -42,7 +42,7 @@ from .unique import brief_result, existing_result
 
 logger = logging.getLogger("django_pgjobs.backend")
 
-#: The tasks that this process has enqueued with arguments that don't fit.
+#: The tasks that this process has enqueued with arguments that don't match their function.
 _warned: Final[WeakSet[JobDefinition]] = WeakSet()
 
 
@@ -106,6 +106,7 @@ class PgJobsBackend(BaseTaskBackend):
     def _write(
         self, task: Task[..., Any], job: NewJob, arguments: dict[str, Any]
     ) -> TaskResult[..., Any]:
+        """Insert the job of a task without a unique key, and send ``task_enqueued``."""
         # Commit together with what the receivers write, so no worker starts before they have run.
         block = partial(transaction.atomic, using=get_connection().alias, savepoint=False)
         with fast_enqueue(job, block=block) as written:
@@ -124,6 +125,7 @@ class PgJobsBackend(BaseTaskBackend):
     def _write_unique(
         self, task: Task[..., Any], job: NewJob, arguments: dict[str, Any]
     ) -> TaskResult[..., Any]:
+        """Like ``_write``, but return the existing task's result if the job is a duplicate."""
         # With a savepoint, so that a refusal such as a quota's leaves the caller's block usable.
         with transaction.atomic(using=get_connection().alias):
             handle = enqueue_one(job)
@@ -160,6 +162,7 @@ class PgJobsBackend(BaseTaskBackend):
         return definition
 
     def _row(self, task: Task[..., Any], arguments: dict[str, Any]) -> NewJob:
+        """Return the job to insert for a call of ``task``."""
         definition = self.job_definition(task)
         _warn_of_arguments(definition, arguments)
         options = EnqueueOptions(
@@ -207,7 +210,10 @@ class PgJobsBackend(BaseTaskBackend):
 
 
 def _warn_of_arguments(definition: JobDefinition, arguments: dict[str, Any]) -> None:
-    """Log a call that doesn't fit, once per task. Django accepts it, and a deploy may fix it."""
+    """Warn, once per task, if the arguments don't match the task's function.
+
+    This is no error, because Django accepts such a call, and a deploy may fix it.
+    """
     if not isinstance(definition, DjangoTaskDefinition) or definition in _warned:
         return
     if error := definition.find_call_error(**arguments):

@@ -31,7 +31,7 @@ def job_context(context: TaskContext[..., Any]) -> JobContext:
     """
     if isinstance(context, PgJobsTaskContext):
         return context.job
-    # Not running_job(): the immediate backend may be running this task inside another job.
+    # Don't use running_job(): the immediate backend may be running this task inside another job.
     result = context.task_result
     return _StandIn(
         id=0,

@@ -126,7 +126,7 @@ def send_finished(
 ) -> None:
     """Send ``task_finished``, unless the job will be retried."""
     is_crash = isinstance(error, ProcessDied) and not context.is_cancelled
-    # Any other lost attempt is left to send_lost().
+    # Report a lost attempt here only if its process crashed. send_lost() reports the others.
     if will_retry or (outcome is Outcome.LOST and not is_crash):
         return
     if outcome is Outcome.CANCELLED and error is None:
@@ -144,7 +144,8 @@ def send_finished(
         TaskError(exception_class_path=class_path(error), traceback=format_traceback(error))
     )
     try:
-        # Receivers read sys.exc_info(), which is empty in the thread that an event loop uses.
+        # Raise the error again, because receivers read it from sys.exc_info(). For an async task,
+        # this runs in another thread, where that would be empty.
         raise error
     except BaseException:
         _send_failure(result, is_cancelled=outcome is Outcome.CANCELLED)
@@ -169,6 +170,7 @@ def _result_of(context: JobContext) -> TaskResult[..., Any]:
 
 
 def _contexts(context: JobContext, result: TaskResult[..., Any]) -> list[PgJobsTaskContext]:
+    """Return the arguments that precede a task's own: its context, if it takes one."""
     takes_context = result.task.takes_context
     return [PgJobsTaskContext(task_result=result, job=context)] if takes_context else []
 

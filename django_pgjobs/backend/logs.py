@@ -29,6 +29,7 @@ def logged_as_cancelled(result_id: str) -> Iterator[None]:
 
 
 def _lower_level(record: logging.LogRecord) -> bool:
+    """A log filter: lower the record about the cancelled task to INFO, and pass all others."""
     result_id = _cancelled_id.get()
     # A receiver may run another task on the immediate backend, whose failure is a real one.
     if result_id is None or result_id not in (record.args or ()):
@@ -37,7 +38,7 @@ def _lower_level(record: logging.LogRecord) -> bool:
     record.levelname = "INFO"
     if record.exc_info and isinstance(record.exc_info[1], Cancel | None):
         record.exc_info = None
-    # The logger has compared its level only with the original one.
+    # The logger checked its level while this record was an ERROR, so check again for INFO.
     return logging.getLogger(record.name).isEnabledFor(logging.INFO)
 
 

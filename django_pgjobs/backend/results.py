@@ -91,6 +91,7 @@ def running_result(context: JobContext) -> TaskResult[..., Any]:
     """Return a task's result at the start of an attempt. May raise like :func:`find_result`."""
     task = find_task(context.name)
     meta = claimed_meta(context)
+    # The claim has all that the result needs only in a first attempt with decoded arguments.
     is_known = context.attempt == 1 and ENQUEUED_AT in meta and "args" in context.arguments
     if task is None or not is_known:
         # Only the database has earlier attempts, or the arguments after a child process died.
@@ -151,6 +152,7 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
 def _as_enqueued(
     task: Task[..., Any], priority: int, queue: str, meta: Mapping[str, Any]
 ) -> Task[..., Any]:
+    """Return a copy of the task with the priority, queue and ``run_after`` of its job."""
     run_after = meta.get(RUN_AFTER)
     return copy_task(
         task,
