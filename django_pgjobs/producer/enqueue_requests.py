@@ -1,4 +1,8 @@
-"""The record that the stages of an enqueue pass along: a job, and what became of it."""
+"""The record that the stages of an enqueue pass along: a job, and what became of it.
+
+An enqueue makes one *request* for each job, and passes them through the stages in pipeline.py. A
+stage *resolves* a request by setting its result. Later stages skip the resolved requests.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,8 @@ class EnqueueRequest:
             because the caller may enqueue a prepared job again.
         result: the new job, or the existing one that the caller gets instead. None until a stage
             has decided.
-        may_be_outgoing: that existing job may be about to end without doing its work.
+        may_be_outgoing: the existing job may be about to end without doing its work, as when its
+            cancellation has been requested.
     """
 
     job: NewJob

@@ -1,4 +1,8 @@
-"""Build a job's row, route it to its shard, and pass it to ``fast_path`` or ``pipeline``."""
+"""Build a job's row, route it to its shard, and pass it to ``fast_path`` or ``pipeline``.
+
+The fast path inserts one job with one statement. The pipeline handles everything else. A job's
+*key* is its ``idempotency_key``, and the key's *holder* is the unfinished job that already has it.
+"""
 
 from __future__ import annotations
 
@@ -59,6 +63,7 @@ def new_job(
         PayloadNotStored: the storage for large arguments failed.
     """
     conf = get_settings()
+    # Encode the arguments. A foreign job is the task of another framework, such as Celery.
     allows_large = (
         conf.payload_storage is not None or definition.is_foreign or definition.large_payload
     )
@@ -66,7 +71,8 @@ def new_job(
     limit = conf.max_stored_payload_bytes if allows_large else conf.max_payload_bytes
     payload = encode_call(definition.receiver, arguments, max_bytes=limit, setting=setting)
     tenant = choose_tenant(definition, options.tenant, arguments)
-    # Positional arguments and assignments take half as long as keyword arguments.
+    # Build the row with the defaults, and then apply the options. Positional arguments and
+    # assignments take half as long as keyword arguments.
     job = NewJob(
         definition.name,
         conf.default_queue,
@@ -95,6 +101,8 @@ def new_job(
     job.dependencies = options.dependencies
     if definition.unique_by is not None or options.replace:
         make_unique(job, definition, options)
+    # Note what is needed if the key is taken: the options that would be ignored, and whether the
+    # running job may be enqueueing itself.
     if job.idempotency_key:
         job.given = given_options(options)
         job.meta = meta_with_time(job.meta, job.scheduled_at)
@@ -103,18 +111,21 @@ def new_job(
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
     if job.meta is not None:
         safeguard_meta(job.meta, definition.name)
+    # A tenant that is a UUID or a string is stored as a hash, so keep the original in meta.
     if tenant >= SMALLEST_HASH or type(tenant) is HashedTenant:
         job.meta = meta_with_key(job.meta, key_to_store(tenant, definition))
     if conf.payload_storage is not None and not definition.large_payload:
         job.payload = _offload_payload(job.payload, definition)
     has_kwargs = not arguments.keys() <= definition.signature.parameters.keys()
-    # Read the key order after encryption, so that meta reveals nothing about encrypted arguments.
+    # Record the order of dict keys, which jsonb doesn't keep. Do that after encryption, so that
+    # meta reveals nothing about encrypted arguments.
     if (order := describe_key_order(job.payload, has_kwargs=has_kwargs)) is not None:
         job.meta = meta_with_order(job.meta, order)
     return job
 
 
 def _override_defaults(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> None:
+    """Set each field that can be declared from the enqueue's options, or else the definition."""
     for name in _DECLARED:
         if (value := getattr(options, name)) is None:
             value = getattr(definition, name)
@@ -187,7 +198,10 @@ def _write_to_shards(by_shard: dict[str, list[EnqueueRequest]]) -> None:
 
 
 def _savepoint_if_grouped(job: NewJob) -> AbstractContextManager[None]:
-    """Keep the caller's transaction usable after a grouped enqueue fails, as after a bulk one."""
+    """Return a savepoint for a job in a group, if the caller has a transaction open.
+
+    If the enqueue fails, that transaction then stays usable, as it does after a bulk insert.
+    """
     if job.group_key:
         alias = get_settings().database
         if is_in_transaction(connections[alias]):

@@ -1,10 +1,11 @@
 """The fast path: one job in one statement, without the pipeline's transaction.
 
-Most single enqueues take it. So do all Celery tasks, and Django's tasks without ``unique_by``:
-their backends set none of the options that ``fits_fast_path`` rules out.
+The *pipeline* is the general way to enqueue (pipeline.py). Most single enqueues skip it. So do all
+Celery tasks, and Django's tasks without ``unique_by``: their backends set none of the options that
+``fits_fast_path`` rules out.
 
-A large bulk insert also skips the pipeline if its only stage would be the COPY. A request for each
-job would add to its CPU time.
+A large bulk insert also skips the pipeline if its only stage would be the COPY. The pipeline
+creates an object for each job, which would add to the CPU time.
 """
 
 from __future__ import annotations
@@ -39,6 +40,8 @@ _Scope = Callable[[], AbstractContextManager[None]]
 
 def fits_fast_path(job: NewJob) -> bool:
     """Return whether one statement can write a job, leaving its key to the unique index."""
+    # The pipeline is needed for a batch or dependencies, for unique_for, debounce and replace, for
+    # a running job that may be enqueueing its own key, and for a key of a renamed job.
     if job.is_linked or job.key_policy or job.may_be_next_run or job.may_repeat_caller:
         return False
     return not copies_under_former_names(job)

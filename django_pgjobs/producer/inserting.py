@@ -1,4 +1,20 @@
-"""Insert jobs with their links and keys: one or many with INSERT, very many with COPY."""
+"""Insert jobs with their links and keys: one or many with INSERT, very many with COPY.
+
+Start reading at ``insert_or_find``. The terms are:
+
+- A *request* is one job of an enqueue. It is *resolved* once it has the job to return, and
+  *reopened* if that result no longer holds.
+- A *key* is a job's ``idempotency_key``. Its *holder* is the unfinished job that has it in the
+  unique index. A *shared* key is kept outside that index, so that several jobs can have it.
+- A *key policy* is ``unique_for``, ``debounce`` or ``replace``.
+- A *successor* is inserted when the holder is being cancelled, and runs unless the holder
+  completes (keys/restarts.py).
+- A *next run* is a job that a running job enqueues with its own key (keys/next_runs.py).
+- A job's *links* are its dependencies and its membership in a batch.
+
+To avoid deadlocks, only a call with a single job may wait for a holder's lock (``may_wait``). A
+larger one raises ``ContendedKeyError``, and keys/key_order.py splits it and tries again.
+"""
 
 from __future__ import annotations
 
@@ -55,6 +71,9 @@ def insert_or_find(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRe
     is_single = len(requests) == 1
     without_policy = [request for request in requests if not request.job.key_policy]
     remaining = requests
+    # Insert the jobs or find their holders. Repeat that for the requests whose holder turns out
+    # not to count: it is about to be cancelled with its workflow, or is a successor that won't
+    # run.
     while remaining:
         keyed = [request for request in remaining if request.job.idempotency_key]
         keyed_without_policy = [request for request in keyed if not request.job.key_policy]
@@ -89,7 +108,7 @@ def insert_successor(
 
 
 def _follow_up(connection: BaseDatabaseWrapper, written: Sequence[EnqueueRequest]) -> None:
-    """Finish inserted or resolved requests: record needs, add links, and wake workers."""
+    """Protect the existing jobs that requests have found, link the new ones, and wake workers."""
     rely_on_existing(connection, [request for request in written if request.job.idempotency_key])
     _link(connection, written)
     wake_for(connection, [request.job for request in written if not request.job.dependencies])
@@ -135,7 +154,8 @@ def _insert_rows(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequ
         for request, handle in zip(requests, copy_rows(connection, jobs), strict=True):
             request.result = handle
         return
-    # The statement for one job is cheaper to plan, but it refuses a key that may be shared.
+    # Try the statement for one job, which is cheaper to plan. It inserts nothing if the key is
+    # taken or may be shared, and then the general statement below decides.
     if not has_ids and len(jobs) == 1:
         inserted = enqueue_job(connection, jobs[0])
         if inserted is not None:
@@ -146,6 +166,7 @@ def _insert_rows(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequ
         request = at_position(requests, row.position)
         request.result = EnqueuedJob(row.id, request.job.job_name, created=True)
     _find_in_index(connection, requests)
+    # These jobs were neither inserted nor matched to a holder, so their holder may have expired.
     if remaining := unresolved(requests):
         _release_expired(connection, job_rows(remaining), may_wait=len(jobs) == 1)
         _insert_rows(connection, remaining)
@@ -190,6 +211,7 @@ def _find_in_index(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRe
 def _warn_if_both_may_run(
     requests: Sequence[EnqueueRequest], with_sharers: set[EnqueueRequest]
 ) -> None:
+    """Warn about each new job that has the same key as another, but different parents."""
     created = [request for request in requests if request.handle.created]
     jobs_per_key = Counter(key_gate(job) for job in job_rows(created) if job.shared_key)
     for request in created:

@@ -303,11 +303,13 @@ def arguments_by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[st
 
 
 def _callback_row(prepared: PreparedJob, members: list[NewJob]) -> NewJob:
+    """Return a callback's row. Unless it names its own tenant, it may get that of the members."""
     row = _row_to_enqueue(prepared)
     return row if prepared._names_tenant else with_tenant_of(members, row)  # noqa: SLF001
 
 
 def _row_to_enqueue(prepared: PreparedJob) -> NewJob:
+    """Return a prepared job's row, linked to the workflow that is enqueueing it, if any."""
     if isinstance(prepared, PreparedJob):
         meta = meta_with_lineage(prepared.row.meta)
         return prepared.row if meta == prepared.row.meta else replace(prepared.row, meta=meta)
@@ -330,7 +332,9 @@ def write_batch(
             EnqueueRequest(replace(row, batch_id=batch.id, new_batch_id=batch.id)) for row in rows
         ]
         callback_rows = {Dependency(batch.id, True, wants): row for row, wants in callbacks}
-        # A callback is inserted last, but its key has to be taken in order with the members'.
+        # The callbacks are inserted last. But to avoid deadlocks, all unique keys must be taken in
+        # one order. So a callback with unique_for reserves its key now, along with the members'
+        # keys.
         reservations = {
             parent: EnqueueRequest(replace(row, is_reservation=True))
             for parent, row in callback_rows.items()
@@ -340,7 +344,8 @@ def write_batch(
         handles = [request.handle for request in requests]
         members = [handle for handle in handles if handle.outcome != "missing"]
         holders = {parent: reservation.handle for parent, reservation in reservations.items()}
-        # An existing job that holds a member's key is in another batch or in none.
+        # A member that is a duplicate has returned an existing job, which is in another batch or
+        # in none. Make the new batch wait for these outsiders too.
         existing_ids = {member.id for member in members if not member.created}
         if outsiders := existing_ids - {member.id for member in members if member.created}:
             keep_outsiders(connection, batch.id, outsiders)
@@ -355,10 +360,15 @@ def write_batch(
 def _add_callback(
     connection: BaseDatabaseWrapper, job: NewJob, holder: EnqueuedJob | None
 ) -> None:
-    """Insert a callback unless it is a duplicate. ``holder`` is the result of its reservation."""
+    """Insert a callback unless it is a duplicate.
+
+    ``holder`` is None unless the callback has tried to reserve its key. Its id is then
+    ``RESERVED`` if that worked, and otherwise that of the existing job with the key.
+    """
     if holder and holder.id != RESERVED:
         check_members(connection, [(holder.id, job)])
-    # An insert would wait, out of key order, for a transaction that is replacing the duplicate.
+    # Look for a duplicate before trying to insert. The insert would wait for any transaction that
+    # is replacing that duplicate. This call already holds other keys, so that could deadlock.
     elif (
         job.shared_key
         and not job.new_batch_id
@@ -373,7 +383,7 @@ def _add_callback(
 def _find_duplicate_id(connection: BaseDatabaseWrapper, job: NewJob) -> JobId | None:
     """Return the id of a callback's duplicate, unless that may be about to be cancelled.
 
-    In that case the callback may have to be inserted as its successor.
+    In that case the callback may have to be inserted after all, to run in the duplicate's place.
     """
     holders = find_unfinished(connection, [job])
     return holders[0].id if holders and not holders[0].may_be_outgoing else None

@@ -1,4 +1,8 @@
-"""Job metadata: tags, the project's own data, and the language, as one JSON text."""
+"""Job metadata: tags, the project's own data, and the language, as one JSON text.
+
+A job that is enqueued by a running job is that job's *child*, and the running job is its *parent*.
+A child can inherit tags, and its *lineage*: the workflows and jobs that have led to it.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +54,8 @@ def encode_meta(
     if (reporter := find_reporter()) and (headers := reporter.trace_headers()):
         entries = {**entries, SENTRY_TRACE: headers}
     if (parent := running_job()) is not None:
-        # Other people's jobs may share a unique child, so an erasure only reports it.
+        # A unique child may also stand in for the enqueues of other people's jobs. So it gets the
+        # parent's tags as parent_tags, for which an erasure by tag only reports it.
         is_shared = (is_unique and not is_next_run) or (options.idempotency_key and not is_foreign)
         inherited = (
             _pass_on_tags(parent, options.tags, bool(is_shared)) if conf.inherit_tags else {}
@@ -116,9 +121,12 @@ def _pass_on_tags(
 
 
 def _inherited_tags(parent: JobContext, key: str, child_tags: tuple[str, ...]) -> list[str]:
-    """Return the parent's tags for a child. Its own "customer:2" overrides "customer:1"."""
+    """Return the parent's tags that a child inherits, from the entry ``key`` of its meta.
+
+    A child's own tag overrides those with the same prefix: "customer:2" replaces "customer:1".
+    """
     kinds = {tag.partition(":")[:2] for tag in child_tags}
-    # There is no telling which job of a chunk the child is for.
+    # In a chunk, use only the tags that all jobs have: there is no telling which the child is for.
     chunk = parent.chunk if isinstance(parent, ChunkedJob) else []
     tags, *others = (claimed_meta(context).get(key, []) for context in (parent, *chunk))
     common = set(tags).intersection(*others)
@@ -126,10 +134,15 @@ def _inherited_tags(parent: JobContext, key: str, child_tags: tuple[str, ...]) -
 
 
 def _lineage(parent: JobContext) -> dict[str, list[str]]:
-    """Return what links the jobs that ``parent`` enqueues to workflows: see children.sql."""
+    """Return the meta entries that link a child of ``parent`` to its workflows.
+
+    They are the workflows that it descends from, the jobs in between, and the requests to cancel
+    children that a redrive has overruled. See children.sql.
+    """
     inherited = claimed_meta(parent)
     parent_ids = [str(parent.id)]
     outer = inherited.get(WORKFLOWS, [])
+    # A parent with a journal of steps is a workflow itself.
     workflows = outer if parent._journal is None else outer + parent_ids
     if not workflows:
         return {}

@@ -1,4 +1,10 @@
-"""The stages of an enqueue on one shard. ``run_pipeline`` lists them in order."""
+"""The stages of an enqueue on one shard. ``run_pipeline`` lists them in order.
+
+Each job of the enqueue is a *request*, which a stage *resolves* with the new job or an existing
+one. A *key* is a job's unique key, and its *holder* is the existing job that has it. A *key
+policy* is ``unique_for`` (throttle), ``debounce`` or ``replace``. A *correction* is a replace of a
+job that isn't debounced.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +79,8 @@ def run_pipeline(
             #    because jobs with keys aren't always inserted in the caller's order.
             _assign_group_positions(connection, to_write)
 
-            # 6. Warn about duplicates that lost something, and note the jobs for the web request.
+            # 6. Warn about options that duplicates have ignored, and note the jobs for the
+            #    web request.
             report_results(connection, to_write)
             note_enqueue(
                 (request.handle.id for request in reservations),
@@ -94,8 +101,9 @@ def _checking_batches(
 ) -> Iterator[None]:
     """Check the jobs that the block adds to existing batches.
 
-    Those of a cancelled batch are cancelled. A duplicate of a job outside its batch undoes the
-    block. A new batch waits for such outsiders instead: see ``write_batch``.
+    A job that joins a cancelled batch is cancelled. If a job is a duplicate of one outside its
+    batch, the batch wouldn't wait for it, so this raises EnqueueError and undoes the block. A new
+    batch waits for such outside jobs instead: see ``write_batch``.
     """
     joining = {
         request: request.job.batch_id
@@ -111,6 +119,7 @@ def _checking_batches(
 
 
 def _check_joined(connection: BaseDatabaseWrapper, joining: Mapping[EnqueueRequest, int]) -> None:
+    """Run the checks of ``_checking_batches``. ``joining`` maps each request to its batch."""
     members = {
         request: Member(request.handle.id, batch_id, request.job.tenant_id)
         for request, batch_id in joining.items()
@@ -118,7 +127,8 @@ def _check_joined(connection: BaseDatabaseWrapper, joining: Mapping[EnqueueReque
     # This transaction has locked each batch that got a new member: see hold_batch.
     cancelled = set(find_cancelled_members(connection, list(members.values())))
     late = [request for request, member in members.items() if member in cancelled]
-    # A cancelled batch needn't wait for a job outside it, but must not change its arguments.
+    # Allow a duplicate of an outside job if the batch is cancelled, since it needn't wait for that
+    # job. But don't allow one that would change that job's arguments.
     harmless = {request for request in late if not _may_update(request)}
     duplicates = [
         (request.handle.id, request.job)

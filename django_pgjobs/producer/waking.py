@@ -39,7 +39,8 @@ class AwakeWorkers:
 
     def are_awake(self, alias: str, queue: str) -> bool:
         """Return whether the queue is in the cache."""
-        # freezegun moves the monotonic clock, and leaves entries that would last for decades.
+        # Ignore an entry that expires too far ahead. freezegun moves the monotonic clock, and can
+        # leave entries that would last for decades.
         return 0 < self._until.get((alias, queue), 0.0) - monotonic() <= 2 * AWAKE_CACHE_TTL
 
     def note(self, alias: str, queue: str, *, since: float) -> None:

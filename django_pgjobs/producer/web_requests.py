@@ -39,7 +39,8 @@ class RequestRecord:
         return shown_id in ids or len(self.job_ids) >= _MAX_JOBS
 
 
-# Not a context variable: a view's subtasks have their own, but query in the request's thread.
+# The record of the request that this thread serves. It isn't a context variable, because a view's
+# asyncio tasks have their own contexts, but all of them query in the request's thread.
 _thread: Final = threading.local()
 
 # An async view renders in another thread, and finds its record by the id() of its carrier. The

@@ -17,8 +17,8 @@ from ..waking import wake_queues
 from .dependents import gates_of_unfinished, mark_parents
 from .unblocking import unblock_waiting
 
-#: How often to try to mark a parent whose row is locked (by its claim, say), and the seconds
-#: between the tries.
+#: How often to try to mark a parent whose row is locked, as by its claim, and the seconds between
+#: the tries. The mark tells the parent's worker to unblock the dependents when it finishes.
 _TRIES: Final = 10
 _PAUSE: Final = 0.01
 
@@ -35,14 +35,16 @@ def unblock_after_commit(gates: Iterable[str]) -> None:
     alias = get_settings().database
     record_changes(connections[alias], gate_names)
     _gates_to_check.setdefault(connections[alias], set()).update(gate_names)
-    # No partial(): Django logs the error of a robust hook by its name, and fails without one.
+    # Don't use partial(): Django logs the error of a robust hook by its name, and a partial has
+    # none.
     transaction.on_commit(lambda: _unblock(alias), using=alias, robust=True)
 
 
 def _unblock(alias: str) -> None:
     connection = connections[alias]
     gates = _gates_to_check.pop(connection, None)
-    # Inside a transaction, the locks would be held until the caller's next commit.
+    # Do nothing inside a transaction, where the locks would be held until the caller's next
+    # commit.
     if not gates or not connection.get_autocommit() or not may_unblock_jobs(connection):
         return
     for _ in range(_TRIES):

@@ -1,4 +1,12 @@
-"""Link new jobs to their batch and to the jobs that they depend on."""
+"""Link new jobs to their batch and to the jobs that they depend on.
+
+Two special cases change which jobs a new job waits for:
+
+- A member of a new batch may be a duplicate of an existing job with the same unique key. That job
+  is an *outsider*: it isn't in the batch, but the batch's dependents wait for it too.
+- A parent may have been superseded by ``replace``. The new job then waits for the parent's
+  *successor*, which is the job that has replaced it.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +47,8 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
         batches = read_outsiders(connection, parent_ids) if parent_ids - new_batch_ids else []
         outsiders = {batch.batch_id: batch.job_ids for batch in batches}
         gates = _add_parents(connection, _collect_dependencies(connection, jobs, outsiders))
-        # A new batch can't end before its callbacks are visible, so its last member unblocks them.
+        # Check the gates after the commit, in case a parent has finished already. Skip a batch
+        # that this call creates: it can't end before the commit, so its last member will do that.
         unblock_after_commit(gate for gate in gates if parse_gate_id(gate) not in new_batch_ids)
     for batch_id, ids in _by_batch(jobs).items():
         if batch_id not in new_batch_ids:

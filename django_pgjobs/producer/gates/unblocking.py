@@ -45,7 +45,12 @@ class Unblocked:
 
 
 def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked:
-    """Unblock the jobs that may start now. ``gates`` maps each gate to its last served tenant."""
+    """Unblock the jobs that may start now.
+
+    ``gates`` maps each gate's name, whose prefix gives its kind, to the tenant that it served
+    last. Tenants take turns at a limit, starting after that one.
+    """
+    # Superseded jobs wait at a special gate to be cancelled, which may open other gates.
     if SUPERSEDED in gates:
         with open_transaction(connection):
             cancelled, freed_gates = cancel_superseded(connection)
@@ -53,6 +58,8 @@ def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked
             signals.jobs_cancelled.send_robust(None, job_ids=ids, reason="superseded")
         gates = {**dict.fromkeys(freed_gates, 0), **gates}
     limits = {gate: tenant for gate, tenant in gates.items() if gate.startswith(LIMIT)}
+    # A schedule whose runs must not overlap has a limit. Free the permits of its finished runs,
+    # and skip it if it blocks no jobs.
     if schedules := {gate for gate in limits if gate.startswith(SCHEDULE)}:
         for gate in schedules.difference(sweep_schedules(connection, schedules)):
             del limits[gate]
@@ -66,7 +73,7 @@ def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked
     }
     if paused:
         # A limit moves on to the next tenant only when a job starts, and a paused job never
-        # starts. So take the paused jobs out of the limit's queue.
+        # starts. So unblock the paused tenant's jobs to get them out of the line, and try again.
         queues.update(unblock_stalled(connection, paused, limit=_PAUSED_AT_MOST))
         reopened = unblock_limits(connection, paused)
         queues.update(queue for limit in reopened for queue in limit.queues)
@@ -94,8 +101,12 @@ def cancel_superseded(
 
 
 def lock_children(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, Cause]:
-    """Lock jobs without waiting, and map those that are to be cancelled to their workflows."""
-    # The check follows the lock, or it could miss a request that has just debounced into the job.
+    """Lock jobs without waiting, and return the cause of each that its workflow cancels.
+
+    A *child* is a job that a workflow has enqueued, and ``cancel(children=True)`` cancels it.
+    """
+    # Check only after locking. Otherwise this could miss another enqueue that has just been
+    # debounced into the job, and now relies on it.
     workflows = check_children(connection, lock_duplicates(connection, ids))
     return {
         child: Cause(EndReason.WORKFLOW_CANCELLED, workflow_id)

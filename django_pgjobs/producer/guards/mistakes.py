@@ -28,7 +28,8 @@ logger = logging.getLogger("django_pgjobs")
 #: Acquired, and never released, once this process has looked for a worker or runs one itself.
 worker_check = Lock()
 
-#: The name and handler of each job that ``warn_absorbed`` has reported.
+#: The name and handler of each job that ``warn_absorbed`` has reported. An enqueue is *absorbed*
+#: if a running job enqueues its own unique key, and so gets itself back instead of a new job.
 _absorbed: set[tuple[str, object]] = set()
 
 

@@ -20,10 +20,11 @@ from ...store.roles import (
 
 T = TypeVar("T")
 
-#: For each connection, the cached results of ``may_unblock_jobs``, ``may_read_details`` and
-#: ``tables_with_readable_meta``.
+#: The cached result of ``may_unblock_jobs`` for each connection.
 _known: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
+#: The cached result of ``may_read_details`` for each connection.
 _readers: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
+#: The cached result of ``tables_with_readable_meta`` for each connection.
 _meta_tables: WeakKeyDictionary[psycopg.Connection[Any], list[str]] = WeakKeyDictionary()
 
 
@@ -46,7 +47,10 @@ def may_read_details(wrapper: BaseDatabaseWrapper) -> bool:
 
 
 def tables_with_readable_meta(wrapper: BaseDatabaseWrapper) -> list[str]:
-    """Return the job tables whose meta this role may read. Older grants leave out the history."""
+    """Return the job tables whose meta this role may read.
+
+    A role that got its privileges from an older release can't read meta in the history.
+    """
     wrapper.ensure_connection()
     connection = wrapper.connection
     if connection not in _meta_tables:
@@ -66,6 +70,7 @@ def _run_check(wrapper: BaseDatabaseWrapper, check: Callable[[psycopg.Connection
     wrapper.close_if_health_check_failed()
     wrapper.ensure_connection()
     wrapper.validate_no_broken_transaction()
-    # Not through Django, or a test's count of queries would depend on the tests before it.
+    # Query the psycopg connection directly, so that Django doesn't count the query. The result is
+    # cached, so a test's count of queries would depend on the tests before it.
     with noting_failure(wrapper), wrapper.wrap_database_errors:
         return check(wrapper.connection)

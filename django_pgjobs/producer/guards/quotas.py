@@ -30,6 +30,7 @@ def check_quotas(jobs: Sequence[NewJob]) -> None:
 
 
 def _message(quota: UsedQuota, job_count: int) -> str:
+    """Describe an exceeded quota. ``most`` is its maximum, and ``exceeded`` is its kind."""
     whose = "" if quota.tenant_id is None else f" of tenant {quota.tenant_id}"
     where = f" in the queue {quota.queue_name!r}" if quota.queue_name else ""
     sentence = (

@@ -15,7 +15,8 @@ from ...store.roles import read_tenant_setting, set_tenant_setting
 
 def find_tenant_setting(alias: str) -> str | None:
     """Return the caller's ``app.tenant_id``, or None if it can't be read. Doesn't connect."""
-    # Not Django's wrapper, which refuses queries as soon as an exception has left a block.
+    # Use the psycopg connection. Django's refuses queries once an exception has left an atomic
+    # block.
     if (connection := connections[alias].connection) is None:
         return ""
     if connection.info.transaction_status in {TransactionStatus.IDLE, TransactionStatus.INTRANS}:
@@ -38,5 +39,5 @@ def reading_as(tenant: str | None, alias: str) -> Iterator[None]:
     with transaction.atomic(using=alias):
         set_tenant_setting(connections[alias], tenant)
         yield
-        # Releasing a savepoint would leave the setting in an enclosing transaction.
+        # Roll back, because releasing a savepoint would leave the setting in an outer transaction.
         transaction.set_rollback(True, using=alias)

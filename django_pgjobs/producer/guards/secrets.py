@@ -32,7 +32,8 @@ _ENCRYPT: Final = "encrypt the argument: @job(encrypt=…)"
 def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str:
     """Encrypt the declared arguments of a JSON payload, and check the others for secrets.
 
-    If older workers would misread the result, it gets the guard from ``old_workers``.
+    If workers of version 0.3 would misread the result, it gets a marker that makes them requeue
+    the job: see ``old_workers``.
 
     Raises:
         InvalidPayload: an argument looks like a secret, and ``PGJOBS["SECRETS"]`` is ``refuse``.
@@ -52,6 +53,7 @@ def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str
         _report_secret(
             f"The argument {name!r} of {definition.name} {_ADVICE}, or {_ENCRYPT}.", name
         )
+    # Other suspects, such as a link with a secret in it, only ever get a warning.
     elif not definition.is_foreign and (
         isinstance(definition, DjangoTaskDefinition) or has_secret_link(payload)
     ):

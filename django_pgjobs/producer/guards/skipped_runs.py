@@ -35,13 +35,15 @@ _SAMPLED_TIMES: Final = 5
 def warn_if_run_skipped(jobs: Sequence[NewJob], holders: Sequence[KeyHolder]) -> None:
     """Warn if a scheduled job's enqueues found completed jobs from before its scheduled time."""
     running = running_job()
+    # A job has a slot if a schedule has enqueued it. slot.at is its scheduled time.
     if running is None or (slot := running.slot) is None or slot.at is None:
         return
     # The schedule is on the shard of its own job.
     alias = running.database
     for holder in holders:
         job = jobs[holder.position - 1]
-        # Not compared directly, because taken_at is naive without USE_TZ.
+        # The holder is the existing job with the key. If it has finished, taken_at is when it was
+        # enqueued. Compare timestamps, because taken_at is naive without USE_TZ.
         is_earlier = holder.taken_at and holder.taken_at.timestamp() < slot.at.timestamp()
         if is_earlier and job.key_policy:
             period = job.key_policy.period

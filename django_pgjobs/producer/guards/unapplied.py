@@ -1,4 +1,9 @@
-"""Warnings about options that an enqueue accepts, but doesn't apply."""
+"""Warnings about options that an enqueue accepts, but doesn't apply.
+
+That happens when a job with the same unique key exists. The enqueue then either returns that job
+and *drops* its own options, or replaces the job's arguments while the job *keeps* its old options.
+``job.given`` has the options that the caller passed.
+"""
 
 from __future__ import annotations
 
@@ -86,6 +91,7 @@ def warn_if_dropped(connection: Executor, requests: Iterable[EnqueueRequest]) ->
 
 
 def _options_dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
+    """Return the passed options for time, queue and priority that the existing job differs in."""
     due = aware(row.scheduled_at)
     now = datetime.now(UTC)
     # A retry overwrites the time that the job was enqueued for.
@@ -101,6 +107,7 @@ def _options_dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
 
 
 def _options_kept(job: NewJob, row: StoredOptions) -> Sequence[str]:
+    """Return the passed options that the replaced job, ``row``, didn't get."""
     passed_options = job.given or {}
     old_meta = read_meta(row.meta)
     new_meta = read_meta(job.meta)

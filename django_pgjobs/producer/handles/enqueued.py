@@ -279,7 +279,8 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
 
     def _read_details(self) -> JobState:
         if not self._read().has_details:
-            # The database refuses this, unless the privileges were granted meanwhile.
+            # The role lacked the privileges to read the progress, result and error. Try anyway, so
+            # that the caller gets the database's error, unless they were granted meanwhile.
             self._remember(read_state(self.id, needs_details=True))
         return self._state
 

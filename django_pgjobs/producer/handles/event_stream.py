@@ -46,6 +46,7 @@ def _format_ending(error: Exception) -> str:
     if isinstance(error, JobNotFound):
         return f"event: gone\nid: {END}\ndata: null\n\n"
     if is_outage(error):
-        # After an error status, the browser would never try again.
+        # End the stream normally, so that the browser reconnects. After an HTTP error it never
+        # would.
         return "retry: 1000\n\n"
     raise error

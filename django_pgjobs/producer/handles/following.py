@@ -1,4 +1,12 @@
-"""The methods of ``EnqueuedJob`` that read and follow a job's output."""
+"""The methods of ``EnqueuedJob`` that read and follow a job's output.
+
+To *follow* a job is to poll for the text that its handler writes, until the job finishes. A
+``_Follower`` does that for one client. A *reader* is a job's id with a position in its output.
+
+``follow_output`` polls on the caller's own connection. Async followers and those in web requests
+use it only for their first read, which finds the job's shard. After that, one *poller* thread for
+each database reads for all of them, so that they don't each hold a connection.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +38,8 @@ from ..guards.row_security import find_tenant_settings, reading_as
 from .output import JobOutput, Reader, find_output, parse_position
 from .polling import check_may_wait, deadline_after, read_job
 
-#: Seconds. A web server only notices that its client has gone when it has something to send.
+#: Seconds after which a follower yields even without news. A web server only notices that its
+#: client has gone when it has something to send.
 _YIELD_AT_LEAST_EVERY: Final = 15.0
 
 #: Seconds between the reads of a sync follower during an outage.
@@ -40,9 +49,10 @@ _RECONNECT_EVERY: Final = 1.0
 #: Seconds between the reads of a follower.
 POLL_EVERY: Final = 0.1
 
+#: The readers that wait for a poll, by the future that gets each one's result.
 _Requests = dict[Future[JobOutput | None], Reader]
 
-#: Under row-level security, a query sees the jobs of only one tenant.
+#: Requests by their ``app.tenant_id``. Under row-level security, a query sees only one tenant.
 _ByTenant = dict[str | None, _Requests]
 
 #: The readers that wait for the next poll, by process id and database alias. An entry exists while
@@ -177,6 +187,7 @@ class _Follower:
         return [output]
 
     def read(self) -> JobOutput:
+        """Read on the caller's own connection. During an outage, return an empty read."""
         try:
             self._alias, output = _read((self._id, self._position), self._tenants)
         except (Error, ShardUnavailable) as error:
@@ -190,6 +201,7 @@ class _Follower:
         return output
 
     def read_shared(self) -> JobOutput:
+        """Read through the poller, or directly if the shard is unknown or it lacks the job."""
         polled = None
         if self._alias is not None:
             try:
@@ -199,13 +211,15 @@ class _Follower:
         return polled or self._read_and_disconnect()
 
     async def aread(self) -> JobOutput:
+        """Like ``read_shared``, for async code."""
         polled = None
         if self._alias is not None:
             try:
                 polled = await wrap_future(self._join_poll(self._alias))
             except Error as error:
                 return self._ignore_outage(error)
-        # The caller's connection finds the job's shard, and can see a test's transaction.
+        # Fall back to the caller's connection, which finds the job's shard, and can see a test's
+        # transaction.
         return polled or await sync_to_async(self._read_and_disconnect)()
 
     def _join_poll(self, alias: str) -> Future[JobOutput | None]:
@@ -260,6 +274,7 @@ def join_next_poll(alias: str, reader: Reader, tenant: str | None) -> Future[Job
 
 
 def _run_poller(key: tuple[int, str]) -> None:
+    """Answer the waiting readers at each interval, and exit when an interval has had none."""
     while by_tenant := _take_next(key):
         for tenant, requests in by_tenant.items():
             uncancelled = {
@@ -272,6 +287,7 @@ def _run_poller(key: tuple[int, str]) -> None:
 
 
 def _take_next(key: tuple[int, str]) -> _ByTenant:
+    """Wait for one interval, and take its requests. If there are none, unregister the poller."""
     sleep(POLL_EVERY)
     with _lock:
         if requests := _requests.pop(key):
@@ -280,6 +296,7 @@ def _take_next(key: tuple[int, str]) -> _ByTenant:
 
 
 def _answer(alias: str, requests: _Requests, tenant: str | None) -> None:
+    """Read the output for all requests of one tenant at once, and resolve their futures."""
     try:
         with on_shard(alias), reading_as(tenant, alias):
             outputs = find_output(list(requests.values()))

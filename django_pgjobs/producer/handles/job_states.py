@@ -55,7 +55,8 @@ class JobState:
     progress: JobProgress | None = None
     result: Any = None
     error: str | None = None
-    #: The stored result, in place of ``result``, if reading it raises or has to rebuild objects.
+    #: The result in its stored form, if it hasn't been decoded into ``result`` yet. That is put
+    #: off if decoding would raise an error, or has to rebuild objects. See ``with_result``.
     unreadable: Any = None
     tenant_key: str | None = None
 
@@ -100,9 +101,10 @@ def _find_states(ids: list[int]) -> dict[int, JobState]:
 
 
 def _tables(*, has_details: bool) -> dict[Any, QuerySet[Any]]:
+    """Return a queryset of the unfinished jobs and one of the finished jobs, by model."""
     from ...models.jobs import ActiveJob, CompletedJob  # noqa: PLC0415
 
-    # No other columns, so that a web process needs no access to the arguments.
+    # Select no other columns, so that a web process needs no access to the arguments.
     details: dict[Any, tuple[str, ...]] = {
         ActiveJob: ("progress", "claims", "generation", "created_at"),
         CompletedJob: ("result", "error_message", "error_class"),

@@ -38,6 +38,7 @@ def send_message(job_id: int, name: str, value: Any, key: MessageKey = None) -> 
             unread messages.
     """
     message = encode_message(name, value, key)
+    # ask_for() calls this on each shard, until one has the job.
     return bool(ask_for(job_id, lambda: write_message(job_id, message)))
 
 
@@ -50,7 +51,7 @@ def encode_message(name: str, value: Any, key: MessageKey) -> EncodedMessage:
         raise InvalidPayload(
             f"The key of a message must be text, an integer or a UUID, not {short_repr(key)}."
         )
-    # A key may be long, or personal data.
+    # Store only a hash, because a key may be long, or personal data.
     digest = None if key is None else sha256(ascii(str(key)).encode()).hexdigest()[:32]
     return EncodedMessage(name, encode_limited(value, "message"), digest)
 
@@ -71,13 +72,14 @@ def write_message(job_id: int, message: EncodedMessage) -> bool | None:
         payload = owner.encrypt(stored_name, text, encrypts=is_secret)
         return insert_message(connections[alias], job_id, stored_name, payload, key, topic=name)
 
-    # The first message is stored under the plain name. A wait's timeout is stored under that name
-    # too, so only one of the two succeeds.
+    # The first message is stored under the plain name. When receive() times out, it stores a row
+    # under that name too, so either the message or the timeout wins. Later messages that have a
+    # key are stored as name#key.
     is_accepted = insert(name)
     if is_accepted is False and key is not None:
         is_accepted = insert(f"{name}#{key}")
     if is_accepted:
-        # Not before the commit, or the job could run without seeing the message.
+        # Resume the job only after the commit, or it could run without seeing the message.
         transaction.on_commit(lambda: _resume(alias, job_id, name), using=alias, robust=True)
     return is_accepted
 

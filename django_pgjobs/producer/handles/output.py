@@ -1,4 +1,11 @@
-"""Read a job's output from a position, for one reader or for many at once."""
+"""Read a job's output from a position, for one reader or for many at once.
+
+The text that a handler writes is stored in rows called *pieces*. A piece is identified by its
+*claim*, which is the number of the job's run that wrote it, and its *number* within that run.
+
+Pieces can be deleted when the job runs again or *discards* what it wrote. A discard leaves a
+marker piece. A reader that has text that is no longer stored must *restart* from the beginning.
+"""
 
 from __future__ import annotations
 
@@ -90,6 +97,8 @@ def find_output(readers: Sequence[Reader]) -> list[JobOutput | None]:
 
 def read_new_output(readers: Sequence[tuple[Any, Position]]) -> list[JobOutput]:
     """Like ``find_output``, for rows of jobs that have already been read."""
+    # Read only the pieces after the reader's last one. If the job has been claimed again since,
+    # read all of them (None), because earlier pieces may be gone.
     ranges = [
         (job.pk, job.claims, position.number if position.claim == job.claims else None)
         for job, position in readers
@@ -99,6 +108,7 @@ def read_new_output(readers: Sequence[tuple[Any, Position]]) -> list[JobOutput]:
         readers, read_output(get_connection(), ranges), strict=True
     ):
         if position.claim == job.claims and any(piece.is_discard for piece in pieces):
+            # The handler has discarded text, which the reader may have, so read everything.
             (all_pieces,) = read_output(get_connection(), [(job.pk, job.claims, None)])
             outputs.append(_advance(job, position, all_pieces, is_whole=True))
         else:
@@ -129,7 +139,8 @@ def _advance(
     numbers = (piece.number for piece in pieces if piece.claim == job.claims)
     number = max(numbers, default=0 if is_whole else position.number)
     is_restart = False
-    # Ignore the markers of discards. A replay replaces them, which is no reason to start over.
+    # Don't count the markers of discards. A replay of a workflow replaces them, which is no reason
+    # for the reader to restart.
     pieces = [piece for piece in pieces if not piece.is_discard]
     if is_whole:
         # The reader continues only if all the pieces that it has are still stored.

@@ -53,7 +53,8 @@ def read_step_states(job_id: int, **lookups: Any) -> list[StepState]:
     from ...models.steps import steps_with_status  # noqa: PLC0415
 
     with on_shard_of(job_id), noting_failure(get_connection()):
-        # A postponed step is stored only so that replays can be checked, and may never have begun.
+        # Leave out a step that is only known to have been postponed. It is stored so that replays
+        # can be checked, and may never have begun.
         steps = steps_with_status(job_id).exclude(
             kind="step", finished_at=None, started_generation=None, is_unstorable=None
         )

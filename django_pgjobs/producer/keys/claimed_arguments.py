@@ -1,6 +1,8 @@
 """Compare a new job's arguments with those that the running job was claimed with.
 
-``context.arguments`` won't do, because the handler and middleware can change those objects.
+When a running job, the *caller*, enqueues its own unique key, this tells whether it asks for other
+work or would only repeat itself (next_runs.py). The caller's arguments are decoded again from its
+payload, because the handler and middleware can change the objects in ``context.arguments``.
 """
 
 from __future__ import annotations
@@ -83,7 +85,10 @@ def _claimed_arguments(caller: JobContext, definition: JobDefinition) -> dict[st
 
 
 def _comparable(arguments: dict[str, Any], definition: JobDefinition) -> dict[str, Any]:
-    """Return arguments and defaults as JSON data, because not every type has a useful ``==``."""
+    """Return arguments and defaults as JSON data, because not every type has a useful ``==``.
+
+    Each value is paired with any state of its object that the JSON data leaves out.
+    """
     defaults = {
         name: parameter.default
         for name, parameter in definition.call_signature.parameters.items()
@@ -106,8 +111,8 @@ def _is_same_value(first: Any, second: Any) -> bool:
     """Return whether two decoded arguments are equal once a database has stored them.
 
     A form gives ``Decimal("19.9")`` and local time, and the row then gives ``Decimal("19.90")``
-    and UTC. Unlike a unique key, this sees both values, so it can keep the texts "1.1" and "1.10"
-    apart.
+    and UTC. Text is parsed only if the other value isn't text, so the strings "1.1" and "1.10"
+    stay different. A unique key can't do that, because it is built from one value alone.
     """
     # A JSONField returns tuples as lists, and keys as text.
     if isinstance(first, list | tuple) and isinstance(second, list | tuple):

@@ -25,6 +25,7 @@ def enqueue_debounced(connection: BaseDatabaseWrapper, requests: Sequence[Enqueu
     """
     if not requests:
         return
+    # Lock the waiting job of each key, under the job's current and former names, and update it.
     lookups = under_all_names(requests)
     locked = lock_debounced(connection, [lookup.job for lookup in lookups])
     changes = {}

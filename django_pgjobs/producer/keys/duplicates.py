@@ -1,4 +1,19 @@
-"""What ``replace`` does about the duplicates of one key. These functions run no queries."""
+"""Decide what ``replace`` does about the duplicates of one key, without running queries.
+
+``job`` is the new job that an enqueue asks for, also called the *request*. Its *duplicates* are
+the existing jobs with the same unique key. Each is in one of these states:
+
+- ``waiting``: it hasn't started, so it can take the new arguments and stand in for the new job.
+- ``following``: it hasn't started either, but depends on a duplicate that has. It takes the new
+  arguments, but can't stand in.
+- ``running``: an attempt is in progress.
+- ``started``: it has had an attempt, and waits for the next one.
+- ``finished``: it has run, and finished during this enqueue.
+- ``expired``: it will never start.
+
+``if_started`` is the option that says what to do if a duplicate has started: enqueue another job,
+skip the new one, or raise. ``may_create`` is False with ``if_missing="skip"``.
+"""
 
 from __future__ import annotations
 
@@ -50,10 +65,16 @@ def to_change(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
 
 
 def state_of_successor(job: NewJob, outgoing: Outgoing | None) -> str:
-    """Return the state in which a request sees the successor of a job that is being cancelled."""
+    """Return the state in which a request sees the successor of a job that is being cancelled.
+
+    A *successor* was enqueued during that cancellation, and runs only if the cancelled job, its
+    *predecessor*, doesn't complete (restarts.py). ``UNNEEDED`` means that the predecessor has
+    completed, and ``STANDBY`` that it is still running.
+    """
     if outgoing is Outgoing.UNNEEDED:
         return "expired"
-    # It is superseded together with its predecessor, whose outcome then no longer counts.
+    # Treat it as started, so that it is superseded together with its predecessor, whose outcome
+    # then no longer counts.
     if outgoing is Outgoing.STANDBY and if_started(job) == "enqueue":
         return "started"
     return "waiting"

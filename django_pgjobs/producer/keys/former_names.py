@@ -1,4 +1,8 @@
-"""Keys across a rename. They are stored by job name, so they are looked up under each name."""
+"""Find the unique keys of a job that has been renamed.
+
+Keys are stored by job name, so each is looked up under the current name and under every former
+one. A *request* is one job of an enqueue, and a key's *holder* is the existing job that has it.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +45,7 @@ def under_all_names(requests: Iterable[EnqueueRequest]) -> list[KeyLookup]:
 
 
 def former_gates(job: NewJob) -> dict[str, str]:
-    """Return the gates of a debounced job's key, by its former names."""
+    """Map each former name of a debounced job to the hashed name (*gate*) of its key there."""
     return {
         alias.job_name: key_gate(alias)
         for alias in copies_under_former_names(job)

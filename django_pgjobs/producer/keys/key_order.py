@@ -1,11 +1,16 @@
 """Lock ordering: take the keys of many jobs in one order, so that concurrent calls can't deadlock.
 
+A *key* is a job's unique key, and its *holder* is the unfinished job that has it. Inserting a key
+waits for any open transaction that has written the same one, so a key acts like a lock. A *call*
+is one enqueue, with a *request* for each of its jobs. A request is *resolved* once it has the new
+or existing job to return.
+
 A call may wait for a key only while it holds no higher one. A single INSERT in key order follows
 that rule. If the call then has to revisit a lower key, because its holder has just finished or is
 locked, it releases everything and handles each half of its keys separately. A call with a single
 key may wait and retry freely.
 
-A write that can't follow the order gives way: it fails instead of waiting. Its caller releases its
+A write that can't keep the order *gives way*: it fails instead of waiting. Its caller releases its
 locks, waits for that key alone, and tries again. Giving way works only until the savepoint is
 released. After that, a session that waits for its rows waits for the whole transaction, even if an
 outer savepoint rolls them back.
@@ -59,7 +64,8 @@ def in_key_order(
         return
     if _try_write(connection, requests, write):
         return
-    # Ids and due times keep the caller's order, because they decide what is claimed first.
+    # The jobs will now be written in key order. Assign their ids and due times first, in the
+    # caller's order, because those decide what is claimed first.
     reserved = reserve_ids(connection, count=len(requests))
     for request, job_id in zip(requests, reserved.ids, strict=True):
         request.job = _with_id_and_due_time(request.job, job_id, reserved.now)
@@ -83,7 +89,10 @@ def giving_way(connection: BaseDatabaseWrapper) -> Iterator[None]:
 def await_keys(
     connection: BaseDatabaseWrapper, write: Callable[..., object], jobs: Sequence[NewJob]
 ) -> None:
-    """Wait for open transactions that are changing these keys, without keeping a lock."""
+    """Wait for open transactions that are changing these keys, without keeping a lock.
+
+    ``write`` is a statement that conflicts with theirs. It is run, and then rolled back.
+    """
     if jobs:
         with transaction.atomic(using=connection.alias):
             write(connection, jobs)
@@ -93,6 +102,7 @@ def await_keys(
 def _write_in_halves(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], write: Writer
 ) -> None:
+    """Write each half of the sorted requests, and halve again any half that can't be written."""
     middle = len(requests) // 2
     for half in (requests[:middle], requests[middle:]):
         if not _try_write(connection, half, write):
@@ -130,7 +140,10 @@ def _try_write(
 
 
 def _sort_key(request: EnqueueRequest) -> tuple[int, str, bool, str]:
-    """Return the statements' sort key. Code points sort the same way as UTF-8 bytes."""
+    """Return a sort key for the order in which the SQL statements take keys.
+
+    Python compares code points, which gives the same order as comparing UTF-8 bytes.
+    """
     job = request.job
     key = job.idempotency_key
     return (job.tenant_id, job.job_name, key is None, key or "")

@@ -1,9 +1,18 @@
-"""A job that enqueues its own key: as its next run, or as a side effect that may loop.
+"""Handle a running job that enqueues a job with its own unique key.
+
+Ordinarily that enqueue would be a duplicate, and return the running job, which is the *caller*.
+There are two special cases, which origins.py tells apart:
+
+- The handler asks for a *next run*: it enqueues itself for later, or with other arguments.
+- The handler saves a row, and a signal receiver enqueues the job again as a side effect. That is a
+  *rerun*, and could loop forever. Consecutive reruns are counted in a *streak*, which has a limit
+  (definitions/attempts/reruns.py).
 
 The new job is linked to the run that enqueued it, so cancelling that run also cancels it.
 
-With ``UNIQUE_NEXT_RUN``, a job without a key policy shares its key with its next run. That
-supersedes nothing, so the job keeps its retries and steps.
+A *key policy* is ``unique_for``, ``debounce`` or ``replace``. With ``UNIQUE_NEXT_RUN``, a job
+without one may have the same key as its next run. That supersedes nothing, so the job keeps its
+retries and steps.
 """
 
 from __future__ import annotations
@@ -60,7 +69,8 @@ def note_origin(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
 def _is_other_work(
     job: NewJob, caller: JobContext, definition: JobDefinition, options: EnqueueOptions
 ) -> bool:
-    # Not job.delay, which every debounced job has.
+    """Return whether a new job is due later, or has other arguments than the running one."""
+    # Test the delay that the caller passed, because every debounced job has a job.delay.
     if options.delay or (job.scheduled_at and job.scheduled_at > datetime.now(UTC)):
         return True
     return has_other_arguments(job, running_with(caller), definition)
@@ -69,7 +79,8 @@ def _is_other_work(
 def _may_loop(job: NewJob, definition: JobDefinition) -> bool:
     """Return whether a job's key alone wouldn't keep it from repeating the running job.
 
-    Debounce and replace add a job, and an atomic job has freed its key when its commit hooks run.
+    Debounce and replace add a new job beside a running one. And an atomic job has already
+    finished, and so freed its key, when its commit hooks run.
     """
     if job.batch_id:
         return False
@@ -128,6 +139,7 @@ def _find_own_jobs(
 
 
 def _may_add_run(job: NewJob) -> bool:
+    """Return whether a job could be inserted although the running job has the same key."""
     if job.may_be_next_run or job.may_repeat_caller:
         return True
     policy = job.key_policy
@@ -139,6 +151,7 @@ def _as_next_run(
 ) -> NewJob | None:
     """Return a job with its link to the running one, or None if it must not be written."""
     meta = parse_meta(job.meta)
+    # A cancelled job gets no next run, or the chain of runs would outlive the cancellation.
     if own_job.is_cancelled and not _is_rescheduling(job, own_job):
         return None
     if not own_job.is_cancelled:
@@ -161,10 +174,13 @@ def _is_rescheduling(job: NewJob, own_job: OwnJob) -> bool:
 def _next_streak(
     job: NewJob, own_job: OwnJob, caller: JobContext, definition: JobDefinition
 ) -> Streak | None:
+    """Return the streak for a rerun, or None if the rerun would only repeat the running job."""
     streak = streak_in(caller._meta)
     at = job.scheduled_at.timestamp() if job.scheduled_at else None
-    # The first job of a streak may have been enqueued without the time from the saved row. So only
-    # the time that it was enqueued for counts as a repeat, and any other may be the next run's.
+    # A rerun for a new time counts as other work, and streak.at is the time of the previous one.
+    # The first job of a streak has no such time, and may not have been enqueued for the time in
+    # the saved row. So treat ``at`` as a repeat only if that job was enqueued for exactly that
+    # time.
     if streak.at is None and at in {streak.enqueued_for, own_job.enqueued_for}:
         streak = replace(streak, at=at)
     # After one save has enqueued a rerun, a later save counts as a change even if it restores the

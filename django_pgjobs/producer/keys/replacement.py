@@ -1,13 +1,21 @@
-"""Replace: a job that has not started gets the arguments of a new one with the same key.
+"""Replace: a job that has not started gets the arguments of a new one with the same unique key.
 
-The existing jobs with that key are its duplicates. They are read, locked and read again. If they
-changed in between, the write starts over, so a job is never inserted beside a waiting duplicate.
+Start reading at ``_insert_or_replace``. The terms are:
 
-The jobs that have the new arguments supersede the other duplicates. A running one is never locked,
-because it could not finish until the caller commits. It keeps the key in the unique index.
+- A *request* is one job of an enqueue. It is *resolved* once it has the job to return.
+- Its *duplicates* are the existing jobs with its key. duplicates.py lists their states.
+- The *holder* is the duplicate that has the key in the unique index. Others only *share* it.
+- A key's *record* names its latest job, which supersedes the rest (latest_records.py).
+- To *give way* is to raise ``ContendedKeyError`` instead of waiting for a lock. After that error,
+  key_order.py rolls back and tries again, with fewer keys if there are several. To avoid
+  deadlocks, most waits are allowed only in a call with a single key (``may_wait``).
+
+The duplicates are read, locked and read again. If they changed in between, the write starts over,
+so a job is never inserted beside a waiting duplicate. A running duplicate is never locked, because
+it could not finish until the caller commits. It keeps the key in the unique index.
 
 The locks of one key have an order: first its entry in the unique index and the rows of its
-duplicates, and last the record of its latest job.
+duplicates, and last its record.
 """
 
 from __future__ import annotations
@@ -16,7 +24,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from operator import attrgetter
@@ -31,7 +39,7 @@ from ...schema.gate_names import SUPERSEDED
 from ...shards import on_shard
 from ...store.enqueue import NewJob, enqueue_jobs, key_gate
 from ...store.execute import JobId
-from ...store.keys import Duplicate, find_duplicates, keep_latest, list_marker_slots, probe_sharers
+from ...store.keys import Duplicate, find_duplicates, list_marker_slots, probe_sharers
 from ...store.replacement import (
     find_followers,
     find_started,
@@ -63,8 +71,9 @@ from .duplicates import (
     waiting,
     yields_to,
 )
-from .former_names import copies_under_former_names, under_all_names
+from .former_names import under_all_names
 from .key_order import ContendedKeyError, Writer, await_keys, giving_way
+from .latest_records import latest_record, lock_keys, record_new, write_records
 from .succession import take_over
 
 #: A worker starts or requeues a job within this time of claiming it. Until then a limit or its
@@ -80,15 +89,6 @@ _TRIES: Final = 10
 Duplicates = Mapping[EnqueueRequest, Sequence[Duplicate]]
 
 
-@dataclass(slots=True)
-class _Latest:
-    """The record of a key: its latest job, and the other jobs that got the same arguments."""
-
-    job: NewJob
-    id: JobId
-    peer_ids: list[JobId]
-
-
 def replacing_writer(connection: BaseDatabaseWrapper) -> Writer:
     """Return the writer for one enqueue. It remembers what its earlier tries have seen."""
     return partial(_insert_or_replace, search=_DuplicateSearch(connection), contended=set())
@@ -97,14 +97,17 @@ def replacing_writer(connection: BaseDatabaseWrapper) -> Writer:
 def check_snapshot(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:
     """Raise a serialization failure if the snapshot hides a duplicate that has parents.
 
-    The markers of such jobs aren't written in key order, so call this before taking any key.
+    Above READ COMMITTED, this transaction can't see a job that was committed after it began. A job
+    with parents isn't in the unique index under its plain key either, so its enqueue leaves a
+    *marker* row, in one of several *slots*. Trying to insert the same row reveals it. Markers
+    aren't written in key order, so call this before taking any key.
     """
     if jobs and (slots := list_marker_slots(connection)):
         _probe(connection, jobs, slots)
 
 
 def _probe(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], slots: list[int]) -> None:
-    """Check many markers at once, but wait for only one at a time."""
+    """Check all markers at once. If one is locked, halve the jobs, and wait for one at a time."""
     with suppress(ContendedKeyError), transaction.atomic(using=connection.alias):
         with giving_way(connection):
             await_keys(connection, partial(probe_sharers, slots=slots), jobs)
@@ -138,6 +141,7 @@ class _DuplicateSearch:
         return {request: self._mark_followers(others) for request, others in duplicates.items()}
 
     def _unfinished(self, requests: Sequence[EnqueueRequest]) -> list[Duplicate]:
+        """Read the requests' unfinished duplicates, under current and former job names."""
         running = running_job()
         lookups = under_all_names(requests)
         positions = {request: position for position, request in enumerate(requests, 1)}
@@ -162,6 +166,7 @@ class _DuplicateSearch:
         return duplicates
 
     def _mark_followers(self, duplicates: list[Duplicate]) -> list[Duplicate]:
+        """Give the state "following" to the duplicates that depend on one that has started."""
         waiting_ids = [other.id for other in waiting(duplicates)]
         started_ids = [other.id for other in under_way(duplicates)]
         if not (waiting_ids and started_ids):
@@ -175,6 +180,7 @@ class _DuplicateSearch:
     def _finished(
         self, jobs: Sequence[NewJob], unfinished: Sequence[Duplicate]
     ) -> list[Duplicate]:
+        """Return the duplicates that an earlier search saw, and that have since run and ended."""
         seen = [self._seen[key_gate(job)] for job in jobs]
         for other in unfinished:
             at_position(seen, other.position).add(other.id)
@@ -200,8 +206,9 @@ def _insert_or_replace(
     """
     is_single = len(requests) == 1
     replacing = [request for request in requests if request.job.key_policy]
+    # 1. Read the duplicates. Sort the requests into those whose keys are free, and those that have
+    # to deal with duplicates. A request can be both.
     duplicates = _find_settled(search, replacing, may_wait=is_single)
-    # The requests whose keys are free, and those that have to deal with their duplicates.
     free = [
         request for request in requests if takes_free_key(request.job, duplicates.get(request, ()))
     ]
@@ -210,25 +217,28 @@ def _insert_or_replace(
         if not request.job.may_create:
             taken.setdefault(request, ())
 
+    # 2. Insert the jobs whose keys are free.
     _await_open_writes(connection, replacing, set(free), taken, contended)
     insert_or_find(connection, free)
     _confirm_inserted(free, duplicates)
     if not replacing:
         return
 
+    # 3. Lock the duplicates that will change, and start over if any has changed since step 1.
     _lock(connection, taken, may_wait=is_single)
     new_records = [
-        _latest_record(request, taken.get(request, ()))
+        latest_record(request, taken.get(request, ()))
         for request in free
         if request.job.key_policy
     ]
-    _record_new(connection, new_records, contended)
+    record_new(connection, new_records, contended)
     inserted_ids = {request.handle.id for request in free if request.handle.created}
     if _state_snapshot(search.find(replacing), inserted_ids) != _state_snapshot(
         duplicates, inserted_ids
     ):
         raise ContendedKeyError
 
+    # 4. Update or supersede the duplicates, and record the latest job of each key.
     _resolve(connection, taken)
     _become_latest(connection, taken, set(free), may_wait=is_single)
 
@@ -241,16 +251,19 @@ def _await_open_writes(
     contended: set[str],
 ) -> None:
     """Wait for the transactions that may be adding a duplicate that this one can't see yet."""
-    # While a key's holder is still waiting, no open replace can have added a job beside it. For a
-    # free key that is so rare that it is only detected when the key's record is written: the key
-    # is then in `contended` at the next try.
+    # First, wait for other replaces, by briefly locking the keys' records. Skip a key whose holder
+    # is still waiting, because no replace adds a job beside that. Also skip a free key, where a
+    # conflict is rare: writing its record detects one, and puts it in `contended` for the next
+    # try.
     unsure = [
         request.job
         for request in replacing
         if not holders(waiting(taken.get(request, ())))
         and (request not in free or key_gate(request.job) in contended)
     ]
-    await_keys(connection, _lock_keys, unsure)
+    await_keys(connection, lock_keys, unsure)
+    # Then wait for other inserts of the keys whose holder this call won't lock, by inserting the
+    # same keys and rolling that back.
     unlocked = [
         request.job
         for request, others in taken.items()
@@ -269,32 +282,15 @@ def _become_latest(
     """Record the jobs that supersede their duplicates, and let them take over from those."""
     superseding = [request for request in taken if supersedes(request.job, taken[request])]
     records = [
-        _latest_record(request, taken[request])
+        latest_record(request, taken[request])
         for request in superseding
         if request not in recorded
     ]
     if records:
         with nullcontext() if may_wait else giving_way(connection):
-            _write_records(connection, records)
+            write_records(connection, records)
     for request in superseding:
         take_over(connection, request.handle, taken[request])
-
-
-def _record_new(
-    connection: BaseDatabaseWrapper, records: Sequence[_Latest], contended: set[str]
-) -> None:
-    """Record jobs that took free keys as the latest jobs of those keys.
-
-    If a record is locked, add the keys to ``contended``, so that the next try waits for them.
-    """
-    if not records:
-        return
-    try:
-        with giving_way(connection):
-            _write_records(connection, records)
-    except ContendedKeyError:
-        contended.update(key_gate(record.job) for record in records)
-        raise
 
 
 def change_jobs(connection: BaseDatabaseWrapper, changes: Mapping[JobId, NewJob]) -> None:
@@ -322,29 +318,11 @@ def _find_settled(
         time.sleep(_PAUSE)
 
 
-def _latest_record(request: EnqueueRequest, duplicates: Sequence[Duplicate]) -> _Latest:
-    job_id = request.handle.id
-    peer_ids = [other.id for other in unstarted(duplicates) if other.id != job_id]
-    return _Latest(request.job, job_id, peer_ids)
-
-
-def _write_records(connection: BaseDatabaseWrapper, records: Sequence[_Latest]) -> None:
-    jobs = []
-    ids = []
-    for record in records:
-        for job in (record.job, *copies_under_former_names(record.job)):
-            jobs.append(job)
-            ids.append(record.id)
-    keep_latest(connection, jobs, ids, {record.id: record.peer_ids for record in records})
-
-
-def _lock_keys(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:
-    """Keep other calls of replace out, by writing the record that each of them writes."""
-    _write_records(connection, [_Latest(job, JobId(0), peer_ids=[]) for job in jobs])
-
-
 def _confirm_inserted(requests: Sequence[EnqueueRequest], duplicates: Duplicates) -> None:
-    """Start over if a replace has lost its key. Mark the jobs that follow a started one."""
+    """Start over if a replace couldn't insert its job, because another job has taken the key.
+
+    A job that was inserted beside a started duplicate gets the outcome "added".
+    """
     for request in requests:
         if request.job.key_policy and not request.handle.created:
             raise ContendedKeyError
@@ -362,13 +340,14 @@ def _lock(connection: BaseDatabaseWrapper, duplicates: Duplicates, *, may_wait: 
     lock = wait_for_duplicates if may_wait else lock_duplicates
     if ids and len(lock(connection, ids)) < len(ids):
         raise ContendedKeyError
-    # Without a lock on the holder, adding a job may have to wait, which only a single key may do.
+    # To add a job beside a holder that isn't locked, lock the key's record instead. That may mean
+    # waiting, which only a call with a single key may do.
     for request, others in duplicates.items():
         job = request.job
         if holders(others) and adds(job, others) and not holders(to_change(job, others)):
             if not may_wait:
                 raise ContendedKeyError
-            _lock_keys(connection, [job])
+            lock_keys(connection, [job])
 
 
 def _resolve(connection: BaseDatabaseWrapper, duplicates: Duplicates) -> None:
@@ -397,6 +376,7 @@ def _resolve(connection: BaseDatabaseWrapper, duplicates: Duplicates) -> None:
         change_jobs(connection, changes)
     _supersede(connection, outdated)
     _add_beside_holders(connection, to_add, duplicates)
+    # Running duplicates must not be locked, so they are marked only after the commit.
     if running:
         transaction.on_commit(
             lambda: mark_superseded(connection, running), using=connection.alias, robust=True
@@ -429,6 +409,7 @@ def _add_beside_holders(
 
 
 def _supersede(connection: BaseDatabaseWrapper, locked: Sequence[Duplicate]) -> None:
+    """Take the keys from locked duplicates, and have them cancelled after the commit."""
     if locked:
         supersede_jobs(connection, [other.id for other in locked])
         unblock_after_commit([SUPERSEDED])
@@ -458,10 +439,11 @@ def _take_key_after_commit(connection: BaseDatabaseWrapper, job: NewJob) -> None
                     ]
                     for latest in keyless:
                         _supersede(connection, holders(locked))
-                        # The row is locked, but the index comes first in the order of locks.
+                        # Don't wait for the index: it comes before the row in the order of locks.
                         with giving_way(connection):
                             index_key(connection, latest.id)
                     return
+            # A job or the key was locked. Wait for the other transaction, and try again.
             await_keys(connection, enqueue_jobs, [indexed])
             time.sleep(_PAUSE)
 
@@ -469,6 +451,7 @@ def _take_key_after_commit(connection: BaseDatabaseWrapper, job: NewJob) -> None
 
 
 def _leave_alone(job: NewJob, blockers: Sequence[Duplicate]) -> EnqueuedJob:
+    """Return the handle for a request that changes nothing, or raise JobAlreadyStarted."""
     if not blockers:
         return build_handle(JobId(0), job, "missing")
     job_id = blockers[0].id
@@ -483,6 +466,7 @@ def _leave_alone(job: NewJob, blockers: Sequence[Duplicate]) -> EnqueuedJob:
 def _state_snapshot(
     duplicates: Duplicates, ignored_ids: set[JobId]
 ) -> set[tuple[JobId, str, bool]]:
+    """Return the facts about duplicates that must not change between the two reads."""
     return {
         (other.id, other.state, other.holds_key)
         for others in duplicates.values()

@@ -1,12 +1,18 @@
-"""Cancel and start again: an enqueue that meets a job whose cancellation was requested.
+"""Cancel and start again: an enqueue whose unique key belongs to a job that is being cancelled.
 
-That job, the predecessor, may still complete. So the enqueue writes a successor that waits for it
-to fail, as ``after_failed`` does. The successor takes the key in the unique index, which makes it
-the only one, and the job that all duplicates find. If the predecessor completes, the successor is
-completed with a copy of its result: see ``producer/gates/dependents.py``.
+That running job, the *predecessor*, may still complete. So the enqueue writes a *successor*, which
+waits for the predecessor to fail, as with ``after_failed``. The successor takes over the key in
+the unique index. That makes it the only successor, and the job that later duplicates find. If the
+predecessor completes, the successor is completed with a copy of its result: see
+``producer/gates/dependents.py``.
+
+A key's *holder* is the job that has it. A holder is *outgoing* if it may end without doing the
+work of a new enqueue, as a predecessor or a successor may. A *request* is one job of the enqueue.
+To *reopen* it is to forget the holder that it has found, so that it is tried again.
 
 The predecessor's row stays locked until the commit. Otherwise it could end while the successor is
-invisible. Only a call with one key may wait for that lock, so a larger one is split.
+invisible. Only a call with one key may wait for that lock (``may_wait``), so a larger one raises
+``ContendedKeyError``, and key_order.py splits it.
 """
 
 from __future__ import annotations
@@ -63,6 +69,7 @@ def prepare_successor(
         if is_stopping and _may_await(connection, job, holder_id):
             _lock(connection, holder_id, may_wait=may_wait)
             yield_key(connection, job.tenant_id, job.job_name, job.idempotency_key)
+            # A superseded holder's outcome doesn't count, so the new job needn't wait for it.
             return _as_successor(job, holder_id) if state is Outgoing.STOPPING else job
     return None
 
@@ -80,6 +87,7 @@ def meta_with_predecessor(meta: str | None, predecessor_id: JobId) -> str:
 def _read_states(
     connection: Executor, requests: Sequence[EnqueueRequest]
 ) -> dict[EnqueueRequest, Outgoing]:
+    """Map each request whose holder is outgoing to the reason for that."""
     holders = {request: request.handle.id for request in requests if request.may_be_outgoing}
     states = read_outgoing(connection, set(holders.values()))
     return {request: states[job_id] for request, job_id in holders.items() if job_id in states}
@@ -87,7 +95,7 @@ def _read_states(
 
 def _may_await(connection: Executor, job: NewJob, holder_id: JobId) -> bool:
     """Return whether a job may be written as the successor of the one that has its key."""
-    # A job that could follow itself would outlive every cancellation.
+    # A job must not enqueue its own successor, or it would outlive every cancellation.
     if (caller := running_job()) and any(
         context.id == holder_id for context in running_with(caller)
     ):
@@ -96,13 +104,15 @@ def _may_await(connection: Executor, job: NewJob, holder_id: JobId) -> bool:
     # for a failure can't also require the holder's.
     if any(dependency.wants == "failure" for dependency in job.dependencies):
         return False
-    # Nor can it have two conditions on one parent.
+    # A job can have only one condition on each parent, so the holder must not be a parent already,
+    # either directly or by counting toward a parent batch.
     parent_ids = {dependency.parent_id for dependency in job.dependencies}
     batches = read_outsiders(connection, parent_ids) if parent_ids else []
     return holder_id not in parent_ids.union(*(batch.job_ids for batch in batches))
 
 
 def _lock(connection: Executor, holder_id: JobId, *, may_wait: bool) -> None:
+    """Lock a holder. Raise ContendedKeyError if this call may not wait, or the job has ended."""
     if not (may_wait and wait_for_duplicates(connection, [holder_id])):
         raise ContendedKeyError
 

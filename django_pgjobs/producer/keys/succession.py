@@ -1,4 +1,14 @@
-"""``FULL_REPLACE``: what becomes of the parents, children and dependents of a superseded job."""
+"""``FULL_REPLACE``: what becomes of the parents, children and dependents of a superseded job.
+
+With ``PGJOBS["FULL_REPLACE"]``, a job that supersedes another with the same unique key is its
+*successor*, and takes its place:
+
+- It inherits the old job's *parents*, which are the jobs that the old job waited for.
+- The old job's *children*, which it has enqueued as a workflow, are cancelled.
+- A new job that is told to wait for the old job waits for the successor instead.
+
+A job's *duplicates* are the other jobs with its key, and a key's *holder* is the job that has it.
+"""
 
 from __future__ import annotations
 
@@ -67,9 +77,8 @@ def release_cancelled_keys(
 ) -> list[JobId]:
     """Release the keys of holders that are about to be cancelled with their workflows.
 
-    Returns their ids.
-
-    An enqueue that returned such a child would keep it alive, with its old arguments.
+    Returns their ids. If the enqueue returned such a child as its duplicate, it would keep the
+    child alive, with its old arguments.
 
     Raises:
         ContendedKeyError: one of them has finished, or is locked.
@@ -103,6 +112,7 @@ def follow_successors(
     }
     if parent_ids:
         parent_ids -= find_unfinished_parents(connection, parent_ids)
+    # Each round moves the dependencies on superseded parents to their successors.
     for _ in range(_SUCCESSORS_AT_MOST):
         if not parent_ids:
             break
@@ -153,5 +163,6 @@ def _cancel_children(
     request_cancellation(connection, ids, token=token, tenants=None)
     schedule_sweeps(connection)
     if get_settings().shards:
-        # The caller's rollback wouldn't undo a request on another shard.
+        # Store the request here, to be forwarded to the other shards later. If it were written
+        # there now, the caller's rollback wouldn't undo it.
         add_forwards(connection, ids, token=token, successor_id=successor_id)

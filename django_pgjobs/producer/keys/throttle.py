@@ -1,4 +1,12 @@
-"""Throttle: one job in a period for each key, also when that job has finished."""
+"""Throttle (``unique_for``): one job in a period for each key, even if that job has finished.
+
+Each unique key is *taken* for its period by a row in ``job_keys``. That row names the key's
+*holder*: the job that later enqueues get instead of a new one. A *request* is one job of an
+enqueue, and is *resolved* once it has the job to return.
+
+A *reservation* is a request that only takes its key. It stands for a new batch's callback, which
+is inserted after the batch's members, but must take its key in order with theirs.
+"""
 
 from __future__ import annotations
 
@@ -39,16 +47,24 @@ def enqueue_throttled(connection: BaseDatabaseWrapper, requests: Sequence[Enqueu
 def _write(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], released: list[JobId]
 ) -> None:
+    """Resolve the requests, or raise ContendedKeyError so that ``in_key_order`` tries again.
+
+    ``released`` has the ids of holders whose keys count as free. It is kept between the tries.
+    """
     is_single = len(requests) == 1
     may_be_children = _find_holders(connection, requests, released)
+    # A holder may be a *successor*, which was enqueued while its predecessor was being cancelled
+    # (restarts.py). If that predecessor has completed, free the successor's key and look again.
     while reopen_if_unneeded(connection, requests, may_wait=is_single):
         may_be_children = _find_holders(connection, requests, released)
-    # Reopen a reservation whose holder may be about to end. The enqueue that inserts the callback
-    # later checks that holder again.
+    # Forget the holder that a reservation has found, if it may be about to end. The enqueue that
+    # inserts the callback later checks that holder again.
     reopen(_reservations(request for request in requests if request.may_be_outgoing))
-    # A successor gets its period when it starts, because its predecessor may still complete.
+    # If the holder is being cancelled, insert the job as its successor. The period of a successor
+    # begins only when it starts, because its predecessor may still complete.
     if insert_successor(connection, requests, may_wait=is_single):
         return
+    # This enqueue now depends on the holders, so they must not be cancelled with their workflows.
     rely_on_existing(connection, [request for request in may_be_children if request.result])
     for request in _reservations(unresolved(requests)):
         request.result = EnqueuedJob(RESERVED, request.job.job_name, created=False)
@@ -93,6 +109,7 @@ def _take_keys(
     """
     holders = take_keys(connection, jobs, released=released)
     child_ids = [holder.job_id for holder in holders if holder.job_id and holder.is_child]
+    # Free the keys of holders that are about to be cancelled with their workflows.
     if disowned := release_cancelled_keys(connection, child_ids, may_wait=len(jobs) == 1):
         if len(jobs) > 1:
             raise ContendedKeyError

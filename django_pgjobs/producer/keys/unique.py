@@ -1,4 +1,12 @@
-"""Enqueue unique jobs that have a key policy: throttle, debounce or replace."""
+"""Enqueue unique jobs that have a key policy: throttle, debounce or replace.
+
+A job's *key* is its ``idempotency_key``, which may be derived from its ``unique_by`` arguments. By
+default, an enqueue whose key is taken returns the unfinished job that has it. A *key policy*
+changes that. Throttle is ``unique_for``. A *request* is one job of an enqueue.
+
+A job with parents is a duplicate only of one with the same parents. Its ``idempotency_key``
+therefore includes them, and its plain key is kept as ``shared_key``, outside the unique index.
+"""
 
 from __future__ import annotations
 
@@ -53,6 +61,7 @@ def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
 
 
 def _replace_policy(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> KeyPolicy:
+    """Return the key policy for ``using(replace=True)``, or raise InvalidOption."""
     policy = definition.key_policy
     if job.idempotency_key is None:
         raise InvalidOption(
@@ -204,7 +213,8 @@ def _merge(first: NewJob, later: NewJob) -> NewJob:
         first = replace(first, scheduled_at=later.scheduled_at, delay=later.delay)
     if later.sets_expiry:
         first = replace(first, expires_at=later.expires_at, expires_in=later.expires_in)
-    # The first request that doesn't skip a started job decides about it.
+    # Keep the first request's policy, and so its if_started, unless that is "skip" or the later
+    # request is debounced.
     policy = first.key_policy
     if policy is None or policy.if_started == "skip" or later.key_policy.postpones:
         policy = later.key_policy
