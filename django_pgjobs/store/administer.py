@@ -1,4 +1,9 @@
-"""Statements behind operator actions: cancel, change and find jobs, and expire leases."""
+"""Statements behind operator actions: cancel, change and find jobs, and expire leases.
+
+A search reads a table in order of id, a few rows per call. Each call examines up to ``limit`` rows
+with ids above ``after_id`` and up to ``until_id``, and the next call continues after ``last_id``.
+In this module, "batch" means the rows of one such call, except in ``batch_id`` and ``Cause``.
+"""
 
 from __future__ import annotations
 

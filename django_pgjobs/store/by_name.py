@@ -1,4 +1,9 @@
-"""The statements with which a saturated worker finds and claims jobs by name."""
+"""The statements with which a saturated worker finds and claims jobs by name.
+
+A worker is *saturated* when its pools have no room for an ordinary claim. It may still have room
+for jobs with certain names. So it lists the next pending job of each name, and then claims only
+the names that it can run. ``walked`` is the most tenants that the listing visits in each queue.
+"""
 
 from __future__ import annotations
 

@@ -20,7 +20,11 @@ class BusMessage(NamedTuple):
 
 
 def write_bus(connection: Executor, messages: Sequence[BusMessage], *, after: int = 0) -> None:
-    """Publish messages."""
+    """Publish messages.
+
+    The messages of a transaction are numbered in order. ``after`` must be at least the number of
+    any message that this transaction has already written.
+    """
     params = {
         "exchanges": [message.exchange for message in messages],
         "routing_keys": [message.routing_key for message in messages],
@@ -34,7 +38,10 @@ def write_bus(connection: Executor, messages: Sequence[BusMessage], *, after: in
 def read_bus(
     connection: Executor, exchange: str, pattern: str, since: str | None
 ) -> tuple[str, list[str]]:
-    """Return the current snapshot, and the payloads committed after the snapshot ``since``."""
+    """Return the current PostgreSQL snapshot, and the payloads committed after ``since``.
+
+    Pass that snapshot as ``since`` next time. With None, reading starts now.
+    """
     params = {"exchange": exchange, "pattern": pattern, "since": since}
     ((snapshot, payloads),) = run(connection, "celery_bus/read_bus", params)
     return snapshot, payloads

@@ -1,4 +1,9 @@
-"""Celery tasks: acknowledge them, revoke them, and find their jobs."""
+"""Celery tasks: acknowledge them, revoke them, and find their jobs.
+
+A Celery task is stored as a job. Its *stamps* are Celery's labels, by which several tasks can be
+revoked at once. A revocation is stored under a task id or the hash of a stamp, and may be recorded
+before the task's job exists.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,13 @@
-"""Statements for cancelling the children of workflows."""
+"""Statements for cancelling the children of workflows.
+
+A *workflow* is a job with steps, and its *children* are the jobs that it has enqueued. Cancelling
+them stores a *request*, so that children that are enqueued later are cancelled too. A ``token``
+identifies the request on every shard.
+
+Children may be on other shards. A *forward* is a note that a request has yet to be copied to them.
+A *sweep* is a search by the maintenance process for children that were enqueued too late for the
+cancellation to see them.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,12 @@
-"""The claimer's statements: claim jobs, stage due jobs, and mark a worker idle."""
+"""The claimer's statements: claim jobs, stage due jobs, and mark a worker idle.
+
+A claim shares its jobs among the tenants of a queue. It *walks* over the tenants that have pending
+jobs, in order of id, and gives each a *share* of the claim in proportion to its weight. The next
+claim continues the walk where this one ended. See docs/internals/claiming.md.
+
+To *stage* a job is to make it pending once it is due. An idle worker *marks* itself in its row of
+``job_workers``, which asks producers to wake it with a NOTIFY.
+"""
 
 from __future__ import annotations
 
@@ -276,7 +284,11 @@ def stage_jobs(connection: Executor, *, limit: int, now: datetime | None = None)
 
 
 def _split_claim_rows(rows: Iterable[tuple[Any, ...]]) -> tuple[list[ClaimedJob], tuple[Any, ...]]:
-    """Split a claim's rows into its jobs and the summary of its walk."""
+    """Split a claim's rows into its jobs and the summary of its walk.
+
+    The statement returns a row for each job, plus one with a null id. The summary is in that row,
+    in the columns that follow those of a job.
+    """
     jobs = []
     summary: tuple[Any, ...] = ()
     width = len(ClaimedJob.__match_args__)

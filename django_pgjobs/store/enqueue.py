@@ -1,4 +1,13 @@
-"""Statements of producers: insert jobs in the caller's transaction, and wake workers."""
+"""Statements of producers: insert jobs in the caller's transaction, and wake workers.
+
+A *key* here is a job's unique key. Most keys are enforced by a unique index. A *shared* key is one
+that several unfinished jobs may have, so it is recorded under a name of its own, the key's *gate*.
+The holder of a key is *outgoing* if it may never do a new enqueue's work, as when it is being
+cancelled.
+
+With *priority aging*, a waiting job gains priority over time. The *worth* of a priority step is
+the waiting time that it equals.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +30,8 @@ from .job_rows import WRITTEN
 from .job_rows import KeyPolicy as KeyPolicy  # noqa: PLC0414
 from .job_rows import NewJob as NewJob  # noqa: PLC0414
 
-# Private columns come last, because an error quotes the first hundred characters of a line.
+# The columns that COPY takes unchanged from a ``NewJob``. Those that may hold personal data come
+# last, because an error quotes the first hundred characters of a line.
 _COPIED: Final = sorted(
     (
         column
@@ -230,6 +240,8 @@ def _format_timing(  # noqa: PLR0917 - the values of _timing_fields
     due = scheduled_at or (now + delay if delay else now)
     expires_at = expires_at or (due + expires_in if expires_in else None)
     status = JobStatus.SCHEDULED if due > now else JobStatus.PENDING
+    # In the order of ``_COPY``: epoch, created_at, scheduled_at, expires_at, status,
+    # priority_worth.
     columns = (reserved.epoch, now, due, expires_at, status.value, reserved.worth_in_queue(queue))
     return "\t".join(map(_format_value, columns))
 

@@ -27,6 +27,7 @@ class UsedFiles:
 
 def purge_jobs(connection: Executor, ids: Sequence[JobId]) -> list[AffectedJob]:
     """Delete jobs that are not running."""
+    # The jobs' lifetimes are time bounds, which spare the statement from reading every partition.
     params = {"ids": list(ids), **read_lifetimes(connection, ids)}
     return fetch_rows(connection, "administer/purge_jobs", params, AffectedJob)
 
@@ -48,5 +49,9 @@ def erase_attempts(connection: Executor, ids: Sequence[JobId]) -> int:
 
 
 def erase_text(connection: Executor, text: str) -> int:
-    """Remove a string from records outside of jobs."""
+    """Remove a string from the records that don't belong to a single job.
+
+    They include the audit log, batch names, the reasons of pauses, and keys. ``text`` is a regular
+    expression. Return the number of audit log entries that were changed.
+    """
     return int(fetch_value(connection, "administer/erase_text", {"text": text}))

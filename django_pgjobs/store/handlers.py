@@ -1,4 +1,13 @@
-"""The transactions and sessions of handlers: fencing at any isolation level, receipts, orphans."""
+"""Statements that run in a handler's own transaction, or that deal with its database session.
+
+An atomic job records its success in the handler's transaction, so that both commit together.
+``Recorder`` does that. At REPEATABLE READ or above, the transaction can't write the job's row if a
+heartbeat has changed it since the snapshot. It then saves a *receipt* instead: a record of the
+success in another table, from which the job is completed after the commit.
+
+A session is *orphaned* if the handler's connection to it was lost, but the server still runs its
+query or holds its locks.
+"""
 
 from __future__ import annotations
 
@@ -50,11 +59,15 @@ def begin_record(connection: BaseDatabaseWrapper) -> None:
 
 
 def _is_in_worker(connection: BaseDatabaseWrapper) -> bool:
+    """Return whether a worker manages this connection, as opposed to a test that runs a job."""
     return getattr(connection, "pgjobs_is_watched", False)
 
 
 def _keeps_plans(connection: BaseDatabaseWrapper) -> bool:
-    """Return whether a function's plan would serve later jobs. If not, it only adds work."""
+    """Return whether to record a success through a PL/pgSQL function, whose plan is cached.
+
+    That only helps if the server session lives on to run later jobs. Otherwise it adds work.
+    """
     alias = connection.alias
     is_persistent = connection.settings_dict["CONN_MAX_AGE"] != 0
     session_lasts = (
@@ -64,6 +77,7 @@ def _keeps_plans(connection: BaseDatabaseWrapper) -> bool:
 
 
 class _FirstCursor(PrefacedCursor):
+    # The cursor sends these commands in the same round trip as its statement.
     preface = _BEGIN_RECORD
 
 
@@ -84,9 +98,11 @@ class Recorder:
             cause = error.__cause__
             if not (self._calls_functions and isinstance(cause, UNUSABLE_FUNCTION)):
                 raise
+        # The function is missing or forbidden, so try again with the plain statement.
         self.undo()
         self._calls_functions = False
-        # If the statement fails too, the function was not the cause.
+        # Stop using the function only after this has worked, because otherwise it wasn't the
+        # cause.
         ended = complete_jobs(self, [success], worker_id=worker_id)
         _without_functions.add(self.connection.alias)
         warn_of_unusable_function(self.connection.settings_dict["NAME"], cause.sqlstate)
@@ -116,6 +132,7 @@ class Recorder:
         self.connection.savepoint_rollback(_SAVEPOINT)
 
     def _can_pipeline(self) -> bool:
+        """Return whether ``_BEGIN_RECORD`` can be sent together with the first statement."""
         wrapper = self.connection
         raw = wrapper.connection
         # Django's query log can't show a pipeline.
@@ -146,8 +163,10 @@ def recheck_job(connection: BaseDatabaseWrapper, job_id: int, fence_token: int) 
     """Like ``hold_job``, but keep no lock, and answer even if the snapshot is out of date."""
     with unless_changed(connection):
         rows = hold_job(connection, job_id, fence_token)
+        # Rolling back the savepoint releases the row lock.
         transaction.set_rollback(True, using=connection.alias)
         return rows
+    # The row has changed since the snapshot, so read it on a separate connection.
     with connection.wrap_database_errors, connect_beside(connection.alias) as other:
         return hold_job(other, job_id, fence_token)
 

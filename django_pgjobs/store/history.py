@@ -1,4 +1,9 @@
-"""Lookups in the history by id: the hints that guide them, and the bounds for a write."""
+"""Lookups in the history by id: the hints that guide them, and the bounds for a write.
+
+The history is partitioned by day, so a query by id alone would read every partition. A job's
+*lifetime* is the period that should contain all its history rows, and serves as a time bound. The
+maintenance process also records the ranges of ids in each partition, as *hints* of where to look.
+"""
 
 from __future__ import annotations
 

@@ -53,7 +53,13 @@ def read_installation(alias: str, *, fresh: bool = False) -> Installation:
 
 @lru_cache
 def _read(alias: str, hosts: str, ports: str, *cache_key: object) -> Installation:
+    """Connect to a shard and compute its ids.
+
+    ``cache_key`` only serves the cache: the ids are read again when the database name or the date
+    changes.
+    """
     with connect_beside(alias) as connection:
+        # The last part says when the server started.
         tables, _, started = identify_tables(connection).rpartition("/")
         host = connection.info.host
         port = str(connection.info.port)
@@ -61,6 +67,7 @@ def _read(alias: str, hosts: str, ports: str, *cache_key: object) -> Installatio
         libpq_params = connection.info.get_parameters()
     hosts = hosts or libpq_params.get("host", "")
     ports = ports or libpq_params.get("port", "")
+    # libpq accepts a list of hosts, with either one port for all or one for each.
     listed = zip(hosts.split(","), cycle(ports.split(",")))
     addresses = [
         f"{listed_host or host}:{listed_port or port}" for listed_host, listed_port in listed

@@ -1,4 +1,13 @@
-"""The forms in which a job is written to its row and read from it; see schema/job_columns.py."""
+"""The forms in which a job is written to its row and read from it; see schema/job_columns.py.
+
+A producer writes a ``NewJob``, the scheduler writes a ``Firing``, and a worker reads a
+``ClaimedJob``. ``carried_fields(ENQUEUED)`` are the fields that every insert copies into the row,
+and ``carried_fields(LINKED)`` are those that further statements write.
+
+A *key* is a job's unique key, except in a *keyed* circuit breaker, which has a separate state for
+each value of some arguments. A job's *next run* is a job with the same key that its own handler
+enqueues.
+"""
 
 from __future__ import annotations
 
@@ -134,6 +143,8 @@ class NewJob:
         return bool(_get_options(self) == _NO_OPTIONS)
 
 
+# ``is_plain`` and ``is_linked`` read all the relevant fields in one call, and compare them with
+# those of a job that sets none.
 _get_options: Final = attrgetter(*(name for name in WRITTEN if name not in _PLAIN))
 _get_links: Final = attrgetter(*carried_fields(LINKED), "dependencies")
 _BARE: Final = NewJob("", "", 0, 0, "", 1, 1)

@@ -1,4 +1,22 @@
-"""Statements for unique jobs that have a key policy. ``replacement`` has those that replace."""
+"""Statements for unique jobs that have a key policy. ``replacement`` has those that replace.
+
+A *key* identifies the jobs that are duplicates of each other, within one tenant and job name. A
+job can have its key in three ways:
+
+- It *holds* the key in the unique index of ``jobs_active``, until it finishes.
+- It holds the key for a *period* (``unique_for``), even after it has finished. That is a row of
+  ``job_keys``.
+- It *shares* the key with other unfinished jobs, as debounced jobs do. That is recorded under the
+  key's *gate*, a name that is derived from the key by ``key_gate``.
+
+At REPEATABLE READ, a transaction can't see that a key was shared after its snapshot. So sharing
+may write a *marker* row, on which that transaction's own insert fails. Concurrent writers use
+different numbered *slots* for their markers, so that they don't wait for each other.
+
+A job's *next run* is a job with the same key that its own handler has enqueued. A *successor* is a
+job that takes the place of one that was replaced or is being cancelled. Many statements take a
+list of jobs, and identify each in their result by its *position* in that list, from 1.
+"""
 
 from __future__ import annotations
 
@@ -236,6 +254,7 @@ def keep_latest(
     read only "GATE", and would cancel the peers.
     """
     policy = KeyPolicy(period=redrivable_for())
+    # The rows of ``job_keys`` to write: each has a name, a new job, and the id that it records.
     records: dict[str, tuple[NewJob, JobId]] = {}
     for job, job_id in zip(jobs, ids, strict=True):
         kept_job = replace(job, key_policy=policy)

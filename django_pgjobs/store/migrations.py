@@ -56,7 +56,8 @@ def _find_unapplied(alias: str, _second: int) -> str | None:
     except Exception:
         # Django may not manage this database, and a migration or a router can raise anything.
         return None
-    # A replica gets its schema from elsewhere, and a new app has no record yet.
+    # Fall back to the default database. This one may be a replica, which gets its schema from
+    # elsewhere, or may have no migration record yet for a new app.
     return None if alias == DEFAULT_DB_ALIAS else _find_unapplied(DEFAULT_DB_ALIAS, _second)
 
 
@@ -85,7 +86,10 @@ def _load_migrations() -> dict[tuple[str, str], Migration]:
 
 
 class ThreadSafeLoader(MigrationLoader):
-    """Django's loader reloads each package of migrations, which breaks another thread's import."""
+    """A MigrationLoader that imports under a lock.
+
+    Django's loader reloads each package of migrations, which breaks another thread's import.
+    """
 
     def load_disk(self) -> None:
         # The lock doesn't cover the query for applied migrations, which hangs if a shard is down.

@@ -1,4 +1,10 @@
-"""The statements for the text that handlers write."""
+"""The statements for the text that handlers write.
+
+Handlers write it with ``context.write()``. It is stored in *pieces*, which are rows that are
+numbered within each attempt and never updated. A *section* is the text that was written in one
+step, or between that step and the next. It is *closed* once the workflow has moved past it. The
+text is *cut* where it exceeds the size limit. See docs/internals/output.md.
+"""
 
 from __future__ import annotations
 

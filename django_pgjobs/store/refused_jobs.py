@@ -1,4 +1,9 @@
-"""The statements with which an idle worker stages the jobs that other workers have refused."""
+"""The statements with which an idle worker stages the jobs that other workers have refused.
+
+A worker *refuses* a job that it can't run, such as one whose name it doesn't know during a deploy.
+The job is requeued with a delay. A worker that can run it *stages* it, which makes it pending
+without waiting for that delay to end.
+"""
 
 from __future__ import annotations
 

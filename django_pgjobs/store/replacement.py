@@ -1,4 +1,9 @@
-"""Replace jobs that have the same key, and hand their dependencies over to the successor."""
+"""Replace jobs that have the same key, and hand their dependencies over to the successor.
+
+A duplicate that hasn't started usually gets the new arguments. One that can't be changed is
+*superseded* instead: it starts no further attempt, and a new job, its *successor*, takes its
+place. A *shared* key is one that a job has without holding it in the unique index.
+"""
 
 from __future__ import annotations
 

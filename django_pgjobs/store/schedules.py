@@ -1,4 +1,9 @@
-"""Statements of the cron scheduler. Their names call a scheduled time a "slot"."""
+"""Statements of the cron scheduler. Their names call a scheduled time a "slot".
+
+To *fire* a scheduled time is to enqueue its job, which a ``Firing`` describes. A time is *held* if
+an unfinished job already has the unique key that its job would get. A time is *queued* if it waits
+for the schedule's previous job to finish.
+"""
 
 from __future__ import annotations
 
@@ -170,6 +175,8 @@ def fire_slots(
         "now": now,
     }
     has_keys = any(params["idempotency_key_array"])
+    # Free the keys of expired jobs first, so that they don't keep the new jobs from being
+    # inserted.
     if has_keys and (expired := find_expired_slots(connection, firings)):
         release_keys(connection, expired)
     fired = fetch_rows(connection, "schedules/fire_slots", params, FiredSlot)

@@ -1,4 +1,10 @@
-"""Marks: what is known about a step besides its outcome. An ordinary step writes none."""
+"""Marks: what is known about a step besides its outcome. An ordinary step writes none.
+
+A step is *unreached* if it is unfinished and the handler has returned without calling it again.
+Its failure is *fatal* if it has ended the attempt. It has *stopped early* if its function saw a
+cancellation and returned, and it is *unstorable* if its function returned a value that can't be
+stored.
+"""
 
 from __future__ import annotations
 

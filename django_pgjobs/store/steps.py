@@ -1,4 +1,10 @@
-"""Steps: the recorded progress of a job, its waits, and the messages sent to it."""
+"""Steps: the recorded progress of a job, its waits, and the messages sent to it.
+
+A *wait* is a step at which the job is suspended until something happens. Its ``kind`` says what
+that is: ``sleep`` for a time, ``receive`` for a message, and ``job`` or ``batch`` for the end of
+the *awaited* job or batch. An ordinary step has the kind ``step``. A message's *topic* is the name
+that it was sent with. schema/tables/steps.sql explains each column.
+"""
 
 from __future__ import annotations
 
@@ -136,6 +142,8 @@ def save_step(
     if not rows:
         return None
     ((cancel_requested, has_failures, keeps_snapshot),) = rows
+    # At REPEATABLE READ or above, the statement saw the job as it was when the transaction began.
+    # So check again whether the lease is lost or a cancellation was requested.
     if keeps_snapshot and has_transaction(connection):
         rechecked = recheck_job(connection, job_id, fence_token)
         return SavedStep(rechecked[0], has_failures) if rechecked else None
@@ -164,7 +172,8 @@ def begin_wait(
 
 
 def _seconds(delay: object) -> str | None:
-    # The server adds days in its time zone, where one may have 23 hours.
+    """Return a timedelta as an interval in seconds, and anything else as None."""
+    # Avoid days: the server adds them in its time zone, where one may have 23 hours.
     return f"{delay.total_seconds():f} seconds" if isinstance(delay, timedelta) else None
 
 

@@ -58,6 +58,10 @@ def open_through_backend(alias: str, *, name: str, defaults: Mapping[str, Any]) 
 
 
 def _open(settings: dict[str, Any], alias: str, name: str, defaults: Mapping[str, Any]) -> PGconn:
+    """Connect with a new wrapper of the alias's backend, and return the libpq connection.
+
+    If the backend takes its connections from a pool, connect directly with its parameters instead.
+    """
     engine = settings["ENGINE"]
     options = {key: value for key, value in settings["OPTIONS"].items() if key != "pool"}
     wrapper = load_backend(engine).DatabaseWrapper(settings | {"OPTIONS": options}, alias)
@@ -68,6 +72,7 @@ def _open(settings: dict[str, Any], alias: str, name: str, defaults: Mapping[str
         opened = wrapper.get_new_connection(dict(params))
         if isinstance(opened, psycopg.Connection) and not is_pooled(opened):
             return _take_over(opened)
+        # The backend has a pool of its own, so return the connection to it.
         _pooling_engines.add(engine)
         wrapper.connection = opened
         wrapper.close()
@@ -75,6 +80,7 @@ def _open(settings: dict[str, Any], alias: str, name: str, defaults: Mapping[str
 
 
 def _take_over(connection: psycopg.Connection[Any]) -> PGconn:
+    """Return the libpq connection inside a psycopg connection, which is not used afterward."""
     # The backend may have run statements, and left their transaction open.
     connection.commit()
     return take_libpq(connection)

@@ -3,6 +3,11 @@
 They expect Django's default cursor, which binds on the client, and so accepts several statements
 in one text. Our statements bind on the server, which doesn't. Every wrapper still sees them and
 may edit them, but an edit that the server would reject is left out.
+
+Django calls the wrappers as a *chain*: each receives an ``execute`` function, which calls the next
+wrapper or, at the end, the database. We put our own wrapper first. It rebuilds the rest of the
+chain, with a check after each wrapper that compares the query that came out with the one that went
+in.
 """
 
 from __future__ import annotations
@@ -58,7 +63,10 @@ def _split(execute: partial[Any]) -> tuple[Execute, Execute]:
 
 
 def _with_checked_edits(execute: Execute) -> Execute:
-    """Check each wrapper separately, so that the edits of the others are kept."""
+    """Return the chain with a check after each wrapper.
+
+    Each wrapper is checked separately, so that dropping its edit keeps the edits of the others.
+    """
     if not isinstance(execute, partial):
         return execute
     wrapper, rest = _split(execute)
@@ -66,6 +74,7 @@ def _with_checked_edits(execute: Execute) -> Execute:
 
 
 def _call_checked(wrapper: Execute, execute: Execute, sql: Any, params: Any, *rest: Any) -> Any:
+    """Call one wrapper, with an ``execute`` that first checks what it has done to the query."""
     return wrapper(partial(_check_edit, (sql, params), execute), sql, params, *rest)
 
 
@@ -78,7 +87,8 @@ def _check_edit(  # noqa: PLR0917 - Django sets the last five
     before, has_original, after = text.partition(original_sql.strip("; \n"))
     adds_statement = ";" in before or ";" in after.rstrip("; \n")
     loses_names = isinstance(original_params, Mapping) and not isinstance(params, Mapping)
-    # A text without the original query is a separate statement of the wrapper's own.
+    # Undo an edit that adds a statement, or that turns named parameters into positional ones. A
+    # text without the original query is no edit, but a separate statement of the wrapper's own.
     if has_original and (adds_statement or loses_names):
         text, params = original
     return execute(text, params, many, context)

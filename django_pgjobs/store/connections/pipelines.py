@@ -76,6 +76,11 @@ def _execute(
     *,
     prepares: bool,
 ) -> list[list[tuple[Any, ...]]]:
+    """Send the statements as one pipeline, and return the rows of each.
+
+    ``prepared`` has the names of the statements that this session has prepared, by SQL and
+    parameter types. With ``prepares``, the other statements are prepared too, and added to it.
+    """
     bound = [_BoundStatement(connection, query, params) for query, params in statements]
     new_names = {
         statement.key: b"pgjobs_%d" % next(_numbers)
@@ -85,6 +90,8 @@ def _execute(
     results = run_pipeline(
         connection, lambda libpq: _send(libpq, bound, new_names, prepared | new_names)
     )
+    # The results of the PREPAREs come first, followed by those of the statements. Remember each
+    # PREPARE that succeeded, even if a later statement failed.
     prepared |= {
         key: name
         for (key, name), result in zip(new_names.items(), results, strict=False)

@@ -1,11 +1,16 @@
-"""Decide what a connection may leave in its server session, without leaving anything there.
+"""Find out whether a connection may keep state, such as prepared statements, in its session.
 
-A pooler makes up the process id that it tells its clients, so one query shows that there is one.
-It doesn't tell its mode. Two connections that share a server process prove transaction mode, but
-two that don't prove nothing, because one address may lead to several poolers.
+A pooler such as PgBouncer in transaction mode shares a server session (a *backend*) among its
+clients, so any state that one client leaves there reaches the others. The checks here leave none.
 
-So parameters and prepared statements need ``SESSION_POOLING``. ``LISTEN`` is also allowed in a
-server session that the pooler was seen to reset when its client disconnected, and not before.
+One query detects a pooler, because it gives its clients a made-up process id. But a pooler doesn't
+tell its mode. We *probe* for the mode by reading the backend's process id on two connections in
+turn. If they share a backend, the pooler is in transaction mode. If they don't, that proves
+nothing, because one address may lead to several poolers.
+
+So behind a pooler, we set parameters and prepare statements only if ``SESSION_POOLING`` says that
+it is safe. ``LISTEN`` is also allowed in a *reset session*: a backend that we have seen the pooler
+clean with ``DISCARD ALL`` when its client disconnected, and not before.
 """
 
 from __future__ import annotations
@@ -134,13 +139,21 @@ def find_reset_session(
 
 
 def _search(observer: BoundedConnection, open_another: _Opener) -> BoundedConnection | None:
-    # A reset says nothing about other poolers at the address, so the same session must come back.
+    """Open and close connections until one gets a backend that we have seen being reset.
+
+    After closing each connection, ``observer`` watches whether its backend runs ``DISCARD ALL``.
+    Return None if the pooler shares sessions, if it runs nothing after a disconnect, or if the
+    tries or the time run out.
+    """
+    # Only a backend that was itself reset is accepted. Seeing one reset says nothing about the
+    # backends of other poolers at the same address.
     reset_pids: set[int] = set()
     deadline = monotonic() + PROBE_TIMEOUT
     for earlier_tries in range(_MOST_TRIES):
         with ExitStack() as stack:
             candidate = stack.enter_context(closing(open_another()))
             if (pid := read_backend(candidate)) in reset_pids:
+                # Keep this connection open.
                 stack.pop_all()
                 return candidate
             if _share_sessions(observer, candidate):
@@ -149,13 +162,15 @@ def _search(observer: BoundedConnection, open_another: _Opener) -> BoundedConnec
         query_after = _await_next_query(observer, pid, query_before)
         if _is_reset(query_after) and not _is_reset(query_before):
             reset_pids.add(pid)
-        # Success takes two connections, however slow the network is.
+        # Ignore the deadline after the first try, because success takes at least two connections,
+        # however slow the network is.
         if query_after == query_before or (earlier_tries > 0 and monotonic() > deadline):
             break
     return None
 
 
 def _await_next_query(observer: Executor, pid: int, last: str) -> str:
+    """Wait briefly for a backend to run a query other than ``last``, and return its latest one."""
     for pause in _RESET_PAUSES:
         sleep(pause)
         if (query := read_last_query(observer, pid)) != last:

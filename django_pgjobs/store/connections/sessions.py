@@ -70,7 +70,7 @@ _SETTINGS: Final = {
     "plan_cache_mode": "force_generic_plan",
 }
 
-_HAS_TRANSACTION_TIMEOUT: Final = 17_00_00
+_TRANSACTION_TIMEOUT_MIN_VERSION: Final = 17_00_00
 
 #: The response timeout, as a multiple of the statement timeout.
 RESPONSE_FACTOR: Final = 1.5
@@ -86,7 +86,8 @@ class SessionOptions:
     """Options of the connections of workers and maintenance.
 
     Attributes:
-        keeps_state: whether to keep session state, if the connection has its own session.
+        keeps_state: whether to keep session state, such as prepared statements, unless a pooler
+            may share the server session between clients.
         listens: whether to look for a session that allows LISTEN, if it is behind a pooler.
         statement_timeout: the server's timeout for each statement.
         response_timeout: how long to wait for a response before the connection is closed.
@@ -179,9 +180,11 @@ class Session:
 
 
 class EnvironmentSession(Session):
-    """A session that starts work, and so treats another environment's database as unreachable.
+    """A session for claiming or scheduling jobs, which refuses another environment's database.
 
-    The check at startup misses a database that was down then, or is later replaced by a copy.
+    An example is a copy of production on staging. Such a database is treated as unreachable. Each
+    new connection is checked, because the check at startup misses a database that was down then,
+    or is later replaced by a copy.
     """
 
     def __init__(self, settings: PgJobsSettings, purpose: str) -> None:
@@ -212,7 +215,7 @@ def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> Bound
     milliseconds = int(options.statement_timeout / timedelta(milliseconds=1))
     settings = _SETTINGS | {"statement_timeout": str(milliseconds)}
     connection = _open(alias, purpose, options)
-    if connection.info.server_version >= _HAS_TRANSACTION_TIMEOUT:
+    if connection.info.server_version >= _TRANSACTION_TIMEOUT_MIN_VERSION:
         # The other two timeouts bound our transactions, and a reindex needs longer.
         settings["transaction_timeout"] = "0"
     if isinstance(connection, StatelessConnection):
@@ -232,6 +235,14 @@ def connect_beside(alias: str) -> BoundedConnection:
 
 
 def _open(alias: str, purpose: str, options: SessionOptions) -> BoundedConnection:
+    """Open a connection of the class that suits the way in which the server is reached.
+
+    It is a plain ``BoundedConnection`` if it has its own server session and may keep state there.
+    Otherwise it is a ``StatelessConnection``, which sends its settings with each statement. If the
+    options ask for LISTEN, look for a *reset session*: one that the pooler cleans when its client
+    disconnects. If there is one, return a ``ListeningConnection`` to it.
+    """
+
     def open_bare(timeout: float = PROBE_TIMEOUT) -> BoundedConnection:
         libpq = open_through_backend(alias, name=purpose[:63], defaults=_LIVENESS)
         return _wrap(BoundedConnection, libpq, timeout)

@@ -63,6 +63,8 @@ class StatelessCursor(HideErrorDetails, psycopg.ClientCursor[Any]):
     def execute_together(self, statements: Sequence[tuple[Any, Params]]) -> Self:
         """Execute statements in one transaction; their results start at ``_FIRST_RESULT``."""
         connection = cast("StatelessConnection", self.connection)
+        # A stateless connection can't prepare statements. So the frequent ones are replaced by
+        # calls of PL/pgSQL functions with the same SQL, whose plans the server caches.
         calls = [(_call_for(query), params) for query, params in statements]
         if not connection.calls_functions or calls == list(statements):
             return self._send(connection, statements)
@@ -70,7 +72,8 @@ class StatelessCursor(HideErrorDetails, psycopg.ClientCursor[Any]):
             return self._send(connection, calls)
         except UNUSABLE_FUNCTION as error:
             sqlstate = error.sqlstate
-        # Nothing was committed. If the statements fail too, the functions were not the cause.
+        # A function is missing or forbidden. Nothing was committed, so send the plain statements.
+        # Stop using the functions only if that works, because otherwise they were not the cause.
         self._send(connection, statements)
         connection.calls_functions = False
         warn_of_unusable_function(connection.info.dbname, sqlstate)

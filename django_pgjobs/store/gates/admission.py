@@ -3,6 +3,12 @@
 Admission is strict: it runs under a lock, in a snapshot taken after the lock was acquired.
 Unblocking is only a hint: any process may do it at any time. The jobs that are
 blocked at one gate form its *line*. See docs/internals/gates.md.
+
+A *use* is what a job spends of a rate limit, and a *payment* records that, so that it can be
+refunded if the job doesn't start. The tenants in a line take *turns*. A job with several limits
+*starves* if other jobs keep using up one limit while it waits for another, so it may *reserve*
+permits. A limit is *exhausted* when a handler has reported that the service accepts no more calls
+for a time.
 """
 
 from __future__ import annotations
@@ -109,6 +115,7 @@ def admit_by_limits(
     rows = run_after_lock(connection, lock, "gates/take_permits", _permit_params(entries, now))
     entries_by_job_and_gate = {(entry.id, entry.gate): entry for entry in entries}
     refusals = []
+    # Each row is either a refusal or, if it has ``paid_at``, an admitted job's payment to a rate.
     for job_id, gate, cost, has_row, paid_at in rows:
         if paid_at is None:
             refusals.append(Refusal(job_id, gate, cost, has_row))

@@ -1,4 +1,12 @@
-"""Batches: their members, their progress, and the jobs outside that they wait for."""
+"""Batches: their members, their progress, and the jobs outside that they wait for.
+
+If a new member's unique key is held by an existing job, no job is added. The existing job counts
+toward the batch instead, and is called an *outsider*.
+
+A job can't join a batch that is ``unknown``, or has ``ended`` because all its members have
+finished. Nor can it join if it depends on something that might itself depend on the batch, which
+would be a ``circle``.
+"""
 
 from __future__ import annotations
 
@@ -52,6 +60,8 @@ def join_batch(
     """Add new jobs to a batch. ``is_new`` means that this transaction has created the batch."""
     params = {"batch_id": batch_id, "ids": bigints(ids)}
     rows = run(connection, "dependencies/join_batch", params)
+    # ``was_idle`` means that the batch had no unfinished member. It has then ended, unless it had
+    # no members at all, which takes a second query to tell.
     may_have_ended = any(was_idle and problem != "unknown" for _, problem, was_idle in rows)
     if may_have_ended and not is_new and has_batch_ended(connection, batch_id, joined=len(rows)):
         return [Membership(job_id, "ended") for job_id, _, _ in rows]
@@ -95,7 +105,8 @@ def count_batch(connection: Executor, batch_id: int) -> BatchProgress:
     params = {"batch_id": batch_id, "since": read_members_since(connection, batch_id)}
     if counts := fetch_rows(connection, "dependencies/count_batch", params, BatchProgress):
         return counts[0]
-    # Between the two statements, a member has finished under a clock that was set back.
+    # No row means that a member has finished between the two statements, under a clock that was
+    # set back. Count again without the time bound.
     params["since"] = None
     return fetch_row(connection, "dependencies/count_batch", params, BatchProgress)
 

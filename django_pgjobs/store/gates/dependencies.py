@@ -1,4 +1,13 @@
-"""Dependencies between jobs. See docs/internals/gates.md."""
+"""Dependencies between jobs. See docs/internals/gates.md.
+
+A dependent is blocked on one parent at a time, at the gate ``job ID`` or ``batch ID``. When that
+parent finishes, the dependent is *resolved*: it moves on to another unfinished parent, is
+unblocked, or has to be cancelled because a parent didn't end as it required.
+
+A redrive can undo a parent's failure, so it must not overlap with cancelling that parent's
+dependents. A redrive calls ``hold_cancellations``, and a transaction that wants to cancel calls
+``begin_cancellations``. They take conflicting advisory locks.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,13 @@
-"""Unblocking: make jobs pending when their limit or group lets them start."""
+"""Unblocking: make jobs pending when their limit or group lets them start.
+
+Unblocking is only a hint. An unblocked job is claimed like any other, and admission checks its
+gates again. So any process may run these statements at any time.
+
+The tenants in a limit's line take *turns*. A *use* is a start that counts against a rate limit,
+and an *exhaustion* is a handler's report that the service accepts no more calls for a time.
+``site_share`` is the fraction of the permits that jobs without a tenant get out of turn when a
+crowd is waiting.
+"""
 
 from __future__ import annotations
 
@@ -95,7 +104,8 @@ def unblock_limits(
 
 def _unblock_lines(connection: Executor, params: Mapping[str, Any]) -> list[tuple[Any, ...]]:
     """Unblock under the lines' locks if possible. Without them, only the order is less exact."""
-    # Django's connection would hold the locks between round trips, and could stall the workers.
+    # Lock only on our own connections, which send both statements at once. Django's connection
+    # would hold the locks between round trips, and could stall the workers.
     if isinstance(connection, psycopg.Connection):
         lock = ("gates/lock_lines", {"gates": params["gates"]})
         with suppress(psycopg.errors.LockNotAvailable):

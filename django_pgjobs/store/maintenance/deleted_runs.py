@@ -1,4 +1,9 @@
-"""Jobs that a retention deletes early: their names, and what stays known of their runs."""
+"""Statements for finished jobs that are deleted before the rest of the history.
+
+A queue or a job name can have a shorter retention period than the history as a whole. Before its
+jobs are deleted, ``keep_runs`` saves the few facts about them that schedules, redrives and the
+health check still need.
+"""
 
 from __future__ import annotations
 

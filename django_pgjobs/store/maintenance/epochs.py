@@ -1,4 +1,17 @@
-"""Epochs, which counter index bloat in jobs_active. See docs/internals/vacuum.md."""
+"""Epochs, which counter index bloat in jobs_active. See docs/internals/vacuum.md.
+
+Every pending row has an epoch number, which is the first column of the claim index. While vacuum
+is held back, the entries of claimed jobs pile up there. Maintenance then starts a new epoch and
+*restamps* the remaining rows, which moves them into it, so that claims can skip the old epoch.
+Running rows have separate epochs that work in the same way.
+
+A backlog that is too long to move stays where it is, and its epoch is *kept*. A *floor* records
+where the pending rows of one queue and tenant start in a kept epoch. Floors are never updated: all
+of them are written again as a new *generation*.
+
+The *waiting floor* does the same for jobs that aren't due yet. It is where the *stager*, which
+makes due jobs pending, starts its scan.
+"""
 
 from __future__ import annotations
 

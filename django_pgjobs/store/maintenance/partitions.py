@@ -2,6 +2,9 @@
 
 This SQL is composed in Python because a partition's name and bounds cannot be parameters. Names
 are derived from a date and quoted by psycopg.
+
+A row whose day has no partition goes to the table's DEFAULT partition. It is moved out when that
+day's partition is created. The commands are the constants at the end of this module.
 """
 
 from __future__ import annotations
@@ -115,6 +118,7 @@ def has_large_default(connection: psycopg.Connection[Any], *, table: str) -> boo
 
 
 def _default_rows(connection: psycopg.Connection[Any], table: str) -> sql.Composed:
+    """Return the FROM and WHERE parts of a query for the rows in the DEFAULT partition."""
     # Query the parent, because a partition may be closed to other roles. Selecting only the
     # gaps between the daily partitions lets the planner prune all of them.
     column = sql.Identifier(PARTITIONED[table])
@@ -194,6 +198,8 @@ def create_partition(
     with _ddl_cursor(connection, lock_timeout) as cursor:
         lock_parent = (_LOCK_PARENT,) if has_begun else ()
         has_default = find_default(connection, table=table) is not None
+        # PostgreSQL refuses to attach a partition while DEFAULT has rows of its day. So move those
+        # rows to a staging table first, and into the new partition afterward.
         attach = (*_TAKE_OUT, *_ATTACH, *_PUT_BACK) if has_default else _ATTACH
         for command in (_CREATE, _BOUND, *lock_parent, *attach):
             cursor.execute(sql.SQL(command).format(**names))
@@ -220,6 +226,7 @@ def remove_default_day(
             cursor.execute(sql.SQL(_CREATE).format(**names))
             _match_parent(connection, table, names["partition"])
             delete = f"WITH old AS ({delete} RETURNING *) INSERT INTO {{partition}} TABLE old"
+        # Delete by ranges of pages (ctid), so that no statement reads the whole partition.
         ((pages,),) = cursor.execute(_COUNT_PAGES, [find_default(connection, table=table)])
         for page in range(0, pages, _PAGES_AT_ONCE):
             first = f"({page},0)"
@@ -366,6 +373,7 @@ def _match_parent(
 
 @contextmanager
 def _ddl_cursor(connection: psycopg.Connection[Any], lock_timeout: timedelta) -> Iterator[Any]:
+    """Yield a cursor in a transaction that waits at most ``lock_timeout`` for each lock."""
     milliseconds = int(lock_timeout / timedelta(milliseconds=1))
     with connection.transaction(), connection.cursor() as cursor:
         # FOR UPDATE keeps a read/write-splitting proxy from sending this to a standby.

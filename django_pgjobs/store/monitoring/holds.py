@@ -1,4 +1,10 @@
-"""The pauses and caps that operators have put on limits, keys and tenants."""
+"""The pauses and caps that operators have put on limits, keys and tenants.
+
+A *hold* is either of the two. A pause sets a limit or a tenant's concurrency to 0, and a cap
+lowers it. A *key* is the part of a limit that applies to one tenant, or to one value of the
+limit's ``by`` arguments. Jobs are *late* if they have waited longer than their queue's target wait
+time.
+"""
 
 from __future__ import annotations
 

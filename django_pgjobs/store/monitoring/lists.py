@@ -1,4 +1,9 @@
-"""Queries behind the admin's lists: workers, tenants, schedule runs, limits and batches."""
+"""Queries behind the admin's lists: workers, tenants, schedule runs, limits and batches.
+
+Each query reads a bounded number of rows. ``walked`` is the most keys or ids that it visits,
+``counted`` is the number at which a count stops, and ``skipped`` is the number of rows on earlier
+pages. A *step* here is the jobs of a batch that have the same name, not a step of a handler.
+"""
 
 from __future__ import annotations
 

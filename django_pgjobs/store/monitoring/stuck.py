@@ -1,4 +1,9 @@
-"""Work that may be stuck: blocked, long-running and failing jobs, batches and schedules."""
+"""Work that may be stuck: blocked, long-running and failing jobs, batches and schedules.
+
+These queries supply the health check. Each reads a bounded number of rows, which parameters such
+as ``most``, ``walked`` and ``examined`` set, and ``has_more`` says that the bound was reached.
+``target`` is the target wait time of the jobs' queue.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,11 @@
-"""Work that is never late, yet doesn't get done: expiries, cancellations and endless waits."""
+"""Work that is never late, yet doesn't get done: expiries, cancellations and endless waits.
+
+These queries supply the health check. Each reads a bounded number of rows, which ``most`` or
+``walked`` sets, and ``has_more`` says that the bound was reached. ``target`` is the target wait
+time of the jobs' queue.
+
+A job is *denied* when it is requeued because it got no database connection or no child process.
+"""
 
 from __future__ import annotations
 

@@ -58,6 +58,7 @@ def number_shard(connection: Executor, number: int) -> None:
 
 def advance_fence(connection: Executor, *, past_token: int) -> None:
     """Issue only fencing tokens above ``past_token``, unless it comes from another shard."""
+    # A fencing token is a value of the sequence jobs_fence, followed by 16 more bits.
     claim = past_token >> 16
     if claim // _CLAIMS_PER_SHARD == (read_shard_number(connection) or 0):
         advance_sequence(connection, "jobs_fence", past=claim)

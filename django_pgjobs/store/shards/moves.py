@@ -1,4 +1,9 @@
-"""Statements that move a tenant's rows between two shards, using two-phase commit."""
+"""Statements that move a tenant's rows between two shards, using two-phase commit.
+
+During a move, the tenant is *held*: its cap is 0, so none of its jobs start. The ``take_*``
+statements delete rows from the old shard and return them as JSON, and the ``put_*`` statements
+insert them on the new one. ``pinned`` names the queues that stay on one shard whatever the tenant.
+"""
 
 from __future__ import annotations
 

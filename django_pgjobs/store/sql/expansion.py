@@ -37,11 +37,16 @@ from ...states import SETTLE, SUSPECT_AFTER, EndReason
 
 FOLDER: Final = "fragments"
 
+#: The first line of a fragment: ``-- name(parameters): ``.
 _SIGNATURE: Final = re.compile(r"-- (\w+)\((.*?)\): ")
+#: The start of a fragment's use: ``@name(``.
 _USE: Final = re.compile(r"@(\w+)\(")
+#: A parameter or a constant: ``@name`` without a parenthesis.
 _PARAMETER: Final = re.compile(r"@(\w+)\b(?!\()")
+#: The brackets and commas that delimit arguments. Strings match too, so that they are skipped.
 _PUNCTUATION: Final = re.compile(r"'[^']*'|[][(),]")
 _PART_LINE: Final = re.compile(r"^.*@PART\b.*\)", re.M)
+#: A column list such as ``job.@KEPT EXCLUDE (id)``. The groups are ``job.``, the path and ``id``.
 _COLUMN_LIST: Final = re.compile(
     rf"(@?\b\w+\.|\(\w+\)\.)?@({'|'.join(Path.__members__)})\b(?: EXCLUDE \((.*?)\))?"
 )
@@ -102,9 +107,11 @@ def expand(source: str, **arguments: str) -> str:
     """Return SQL without its comments, and with its fragments written out."""
     values = _CONSTANTS | arguments
     lines = [line for line in source.splitlines() if not line.lstrip().startswith("--")]
+    # First replace what needs no arguments: column lists, @PART lines, parameters and constants.
     text = _COLUMN_LIST.sub(_list_columns, "\n".join(lines).strip())
     text = _PART_LINE.sub(_repeat_for_parts, text)
     text = _PARAMETER.sub(lambda name: values[name[1]], text)
+    # Then replace each @fragment(…) by its expanded body, indented like the line that uses it.
     while use := _USE.search(text):
         parameters, body = fragments()[use[1]]
         use_arguments, end = _read_arguments(text, use.end())
@@ -120,6 +127,7 @@ def _repeat_for_parts(line: re.Match[str]) -> str:
 
 
 def _list_columns(use: re.Match[str]) -> str:
+    """Return the column names that a match of ``_COLUMN_LIST`` stands for."""
     row, path, excluded = use.groups(default="")
     names = [column.name for column in carried_columns(Path[path])]
     for name in re.findall(r"\w+", excluded):
