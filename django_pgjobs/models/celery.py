@@ -20,6 +20,7 @@ class CeleryResult(InternalModel):
 class CeleryChord(InternalModel):
     group_id = models.TextField(primary_key=True)
     size = models.IntegerField(null=True)
+    # How many members have finished.
     returned = models.IntegerField()
     expires_at = models.DateTimeField(null=True)
 
@@ -31,6 +32,7 @@ class CeleryChordPart(InternalModel):
     pk = models.CompositePrimaryKey("group_id", "is_addition", "task_id")
     group_id = models.TextField()
     task_id = models.TextField()
+    # True for a row that only records that add_to_chord() has made the chord larger.
     is_addition = models.BooleanField()
     position = models.IntegerField(null=True)
     is_success = models.BooleanField()

@@ -25,6 +25,7 @@ class InternalModel(models.Model):
         return f"{self._meta.db_table} {self.pk}"
 
 
+# An old epoch whose backlog was too long to move to a newer one.
 class KeptEpoch(InternalModel):
     epoch = models.BigIntegerField(primary_key=True)
 
@@ -32,6 +33,7 @@ class KeptEpoch(InternalModel):
         db_table = "kept_epochs"
 
 
+# Where claims start to scan in such an epoch, for one queue and tenant.
 class ClaimFloor(InternalModel):
     pk = models.CompositePrimaryKey("generation", "epoch", "queue_name", "tenant_id")
     generation = models.BigIntegerField()
@@ -56,6 +58,7 @@ class MutedError(InternalModel):
         db_table = "muted_errors"
 
 
+# A tenant that is moving to another shard, with the cap that it had before.
 class TenantHold(InternalModel):
     tenant_id = tenant_id_field(primary_key=True)
     held_at = models.DateTimeField()
@@ -91,6 +94,7 @@ class CronRun(InternalModel):
         db_table = "cron_runs"
 
 
+# The run time of a successful job that a shorter retention has deleted early.
 class RunTime(InternalModel):
     pk = models.CompositePrimaryKey("job_name", "job_id")
     job_name = models.TextField()
@@ -103,6 +107,7 @@ class RunTime(InternalModel):
         db_table = "pgjobs_run_times"
 
 
+# A fallback or a successfully redriven job that a shorter retention has deleted early.
 class Recovery(InternalModel):
     pk = models.CompositePrimaryKey("failed_id", "job_id")
     failed_id = models.BigIntegerField()
@@ -152,6 +157,7 @@ class JobStatistic(InternalModel):
         db_table = "job_statistics"
 
 
+# The concurrency permits that a running attempt has taken from a limit.
 class JobSeat(InternalModel):
     pk = models.CompositePrimaryKey("gate", "fence_token")
     gate = models.TextField(db_collation="C")
@@ -185,6 +191,7 @@ class LimitUse(InternalModel):
         db_table = "limit_uses"
 
 
+# A job's position in its group, or the record that it shares a unique key.
 class JobPlace(InternalModel):
     pk = models.CompositePrimaryKey("gate", "place")
     gate = models.TextField(db_collation="C")
@@ -270,6 +277,7 @@ class JobKey(InternalModel):
         db_table = "job_keys"
 
 
+# A range of the ids in a history partition, which tells a lookup by id where to search.
 class IdRange(InternalModel):
     pk = models.CompositePrimaryKey("part", "starts_at")
     part = models.IntegerField()

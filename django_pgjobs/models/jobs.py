@@ -340,6 +340,7 @@ def find_errors(*jobs: ActiveJob | CompletedJob) -> dict[int, str | None]:
     sources: dict[int, CompletedJob | JobAttempt] = {
         job.id: job for job in jobs if isinstance(job, CompletedJob)
     }
+    # An unfinished job has no error in its own row, so take it from its latest failed attempt.
     if tried := {job.id: job for job in jobs if job.id not in sources and _count_recorded(job)}:
         failures = _recorded_attempts(*tried.values()).filter(error_class__isnull=False)
         latest = failures.order_by("job_id", "-claim").distinct("job_id")
@@ -352,6 +353,7 @@ def find_errors(*jobs: ActiveJob | CompletedJob) -> dict[int, str | None]:
 
 
 def _last_attempt(job: Any) -> JobAttempt:
+    """Build an unsaved JobAttempt for a job's running or successful attempt, which has no row."""
     # Any: these columns are nullable on a job, but are set once it has been claimed.
     finished_at: Any = job.completed_at if job.status == JobStatus.COMPLETED else None
     return JobAttempt(

@@ -22,6 +22,7 @@ class MaintainedModel(models.Model):
 
     def save(self, *args: Any, **kwargs: Any) -> None:
         using = kwargs.get("using") or router.db_for_write(type(self), instance=self)
+        # The non-editable fields that the caller hasn't changed since the row was read.
         untouched = [name for name, value in self._as_read if vars(self).get(name) == value]
         with transaction.atomic(using=using):
             if self.pk is None:
@@ -29,6 +30,7 @@ class MaintainedModel(models.Model):
                 blank = type(self)()
                 vars(self).update({name: vars(blank)[name] for name in untouched})
             elif untouched:
+                # Reload them under a row lock, so that saving writes back their current values.
                 row = self._meta.base_manager.using(using).filter(pk=self.pk)
                 vars(self).update(row.select_for_update().values(*untouched).first() or {})
             super().save(*args, **kwargs)
