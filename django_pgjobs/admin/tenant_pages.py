@@ -38,7 +38,7 @@ class TenantLine:
 
 
 def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
-    """Return the tenants that have jobs, and the settings of others."""
+    """Return the tenants that have jobs, and the settings of the tenants not on this page."""
     tenants = tenant_scope(request.user)
     pager = Pager(request, TENANTS_AT_MOST)
     rows = cached(request, lambda: _read_tenants(tenants, pager), "tenants", tenants, pager.number)
@@ -48,6 +48,7 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     )
     lines = [_tenant_line(request, row) for row in rows or ()]
     tenant_ids = [*busy, *(row.pk for row in others)]
+    # Each row's ``tenants`` is the total number of tenants that have jobs.
     has_next = bool(rows and rows[0].tenants > pager.skipped + len(rows))
     return {
         "heading": _("Tenants with jobs"),
@@ -68,6 +69,7 @@ def _read_tenants(tenants: frozenset[int] | None, pager: Pager) -> list[TenantRo
         tenants,
         skipped=pager.skipped,
         with_blocked=True,
+        # Look for retries among at most this many waiting jobs.
         waiting=1_000,
     )
 
@@ -86,6 +88,7 @@ def _explain_wait(row: TenantRow) -> str:
     """Return why a tenant's jobs are waiting, if known."""
     if row.waiting_since is None:
         return ""
+    # If the job that has waited longest isn't the oldest pending one, it is blocked.
     reasons = [] if row.waiting_since == row.oldest_at else [_("blocked")]
     if row.is_paused:
         reasons.append(_("queue %(queue)s is paused") % {"queue": row.queue_name})

@@ -40,6 +40,7 @@ def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     lacks_names = bool(text) and get_settings().tenant_names is None
     matches: list[int] = []
     end = None
+    # Search by name. The first page also has the tenant whose id or string key is the text.
     if not (lacks_names or text.isdecimal()):
         matches, end = _search(request, text, BIGINT.start if after is None else after)
     if after is None and (by_id := tenant_in(text)) is not None and is_own(request.user, by_id):

@@ -141,8 +141,10 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
         matching = entries.filter(form.condition(shows_origins=shows_origins))
     if "csv" in request.GET:
         return export_log(matching, shows_origins=shows_origins)
-    # Unlike <>, two ranges can use the index on the actor when nearly all entries are by code.
+    # Match every actor except the one that stands for application code. Unlike <>, two ranges can
+    # use the index on the actor when nearly all entries are by code.
     by_people = Q(actor__lt=actor_name(None)) | Q(actor__gt=actor_name(None))
+    # Without any filter, leave out what application code did. "before" only selects the page.
     is_of_people = request.GET.keys() <= {"before"}
     page_entries = list(
         (matching.filter(by_people) if is_of_people else matching)[: _PAGE_SIZE + 1]

@@ -214,6 +214,7 @@ class GuardedAdmin(Admin):
         return super().response_action(request, queryset, *args, **kwargs)
 
     def _own_parameters(self, request: HttpRequest | None) -> set[str]:
+        """Return the names of the query parameters that the list's filters use."""
         filters = self.get_list_filter(request) if request else self.list_filter
         return {getattr(list_filter, "parameter_name", "") for list_filter in filters or ()} - {
             "",
@@ -260,6 +261,12 @@ class LinkedAdmin(GuardedAdmin):
         return f"{self.opts.app_label}_{self.opts.model_name}"
 
     def _guarded(self, find_view: Callable[[], View]) -> Callable[..., Any]:
+        """Return a view for an extra page, behind the admin's login check.
+
+        ``find_view`` is only called during a request, so that the page's module isn't imported at
+        startup.
+        """
+
         def view(request: HttpRequest, **url_args: Any) -> HttpResponse:
             return find_view()(self, request, **url_args)
 
@@ -435,6 +442,7 @@ def without_repeats(page: admin.ModelAdmin[Any], view: View) -> View:
 
 
 def _is_single(page: admin.ModelAdmin[Any], name: str) -> bool:
+    """Return whether the request parameter ``name`` takes only one value on this admin's pages."""
     if name == "id":
         # Bulk actions take the id of each selected job.
         return page.opts.model_name not in {"activejob", "completedjob"}

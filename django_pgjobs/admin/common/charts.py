@@ -57,6 +57,7 @@ def chart_of_times(since: datetime, period: timedelta, times: Sequence[timedelta
         for time in times
     ]
     peak = max(bar[1] for bar in bars)
+    # Round the axis in the largest unit that the peak exceeds: hours, minutes, seconds or ms.
     unit = next((unit for unit in (3_600, 60, 1) if peak > unit), 0.001)
     top = timedelta(seconds=unit * _rounded_up(peak / unit))
     return _chart(since, period, bars, top.total_seconds(), duration(top), duration(top / 2))
@@ -69,6 +70,12 @@ def _rounded_up(peak: float) -> int:
 
 
 def _chart(since: datetime, period: timedelta, bars: list[Any], top: float, *labels: str) -> Chart:
+    """Scale the bars to percentages of ``top``, and place the ticks of both axes.
+
+    Each of ``bars`` is a tooltip, a total, and the failures among that total. ``labels`` are those
+    of the top and the middle of the vertical axis.
+    """
+
     def height(value: float) -> float:
         if not value:
             return value
@@ -77,11 +84,13 @@ def _chart(since: datetime, period: timedelta, bars: list[Any], top: float, *lab
 
     style = "H:i" if period < timedelta(hours=1) else "D H:i"
     starts = [date_format(local_time(since + index * period), style) for index in range(len(bars))]
+    # Label about four of the bars with their time.
     tick_step = len(bars) // 4
     bars_per_day = timedelta(days=1) // period
     if tick_step > bars_per_day:
         # Whole days apart, so that all labels have the same time of day.
         tick_step = bars_per_day * round(tick_step / bars_per_day)
+    # Put the ticks on round times: multiples of their distance, counted from 1970.
     first_tick = -round(since.timestamp() / period.total_seconds()) % tick_step
     return Chart(
         [
@@ -118,6 +127,7 @@ def sparkline(up: Sequence[int], down: Sequence[int]) -> Sparkline:
     highest = max(up, default=0)
     deepest = max(down, default=0)
     room = HEIGHT - 2
+    # The pixels below the axis. If both sides have bars, each gets at least 4.
     below = room // 2 if deepest else 0
     if deepest and highest:
         below = min(max(round(room * deepest / (highest + deepest)), 4), room - 4)
@@ -132,6 +142,11 @@ def sparkline(up: Sequence[int], down: Sequence[int]) -> Sparkline:
 
 
 def _bars(values: Sequence[int], largest: int, room: int, start: str) -> str:
+    """Return SVG path data with a vertical line for each nonzero value.
+
+    The ``largest`` value is ``room`` pixels long. ``start`` is the path text between a line's x
+    and its length: its y, and its direction.
+    """
     return "".join(
         f"M{STEP * index}.5 {start}{max(1, round(room * value / largest))}"
         for index, value in enumerate(values)

@@ -1,11 +1,15 @@
 """Keyset pagination: every page costs the same, however far back it is.
 
-A page starts after the key of the previous page's last row, so no rows are counted or skipped and
-new rows don't shift the pages. If no index covers all filters, a scan stops after a fixed number
-of rows, whether or not they matched, and the next page continues from there.
+A row's *key* is its values in the sort columns. A page starts after the key of the previous page's
+last row, so no rows are counted or skipped, and new rows don't shift the pages.
 
-The query for that boundary row also finds the oldest partition key before it. The query that reads
-the full rows uses it as a lower bound, so that the planner can prune the older partitions.
+If no index covers all filters, a scan stops after a fixed number of rows, whether or not they
+matched, and the next page continues from there. So a scan takes two queries. The first finds the
+*boundary*, the last row that the scan may examine. The second reads the matching rows up to it.
+
+On a partitioned table, the first query also finds the *horizon*: the oldest partition key among
+the rows up to the boundary. The second uses it as a lower bound, so that the planner can prune the
+older partitions.
 """
 
 from __future__ import annotations
@@ -159,6 +163,7 @@ class Scan:
         if boundary is None:
             return ScanResult(matches, None)
         if self.is_common and not self.is_short:
+            # The short scan that was tried first didn't fill the page, so do a full one.
             return replace(self, is_common=False).read(limit)
         return ScanResult(matches, self.keyset.key_of(boundary), is_cut=True)
 
@@ -167,6 +172,7 @@ class Scan:
         if self.examined is None and self.keyset.partitioned_by is None:
             return None
         if self.examined is None:
+            # An index finds exactly the matches. The boundary is only needed for its horizon.
             rows = self.keyset.with_horizon(self.rows)
             max_rows = limit + 1
         elif self.is_common or self.is_short:
@@ -182,6 +188,7 @@ class Scan:
         )
 
     def _rest(self, rows: models.QuerySet[Any]) -> models.QuerySet[Any]:
+        """Return the rows in order, starting after the previous page."""
         rows = self.keyset.with_offset(self.keyset.order(rows))
         return rows if self.after is None else self.keyset.after(rows, self.after)
 

@@ -58,6 +58,8 @@ def shard_of_page(request: HttpRequest) -> str:
             )
     if alias is not None and alias not in get_shards():
         raise Http404(f"There is no shard {alias!r}.")
+    # If neither the URL nor the referrer names a shard, use that of the page's tenant, then that
+    # of the user's first tenant, and then the first shard.
     if (
         alias is None
         and (tenant := tenant_in(request.GET.get("tenant", "")))
@@ -109,11 +111,13 @@ def on_its_shard(page: admin.ModelAdmin[Any], view: View) -> View:
                 url = with_shard(_url_without_shard(request), alias)
                 return HttpResponseRedirect(url, preserve_request=request.method == "POST")
             request.GET = _query_without_shard(request)  # type: ignore[assignment]
+            # Run the view with ``alias`` as the current shard.
             return ask_each(lambda: _rendered(view(request, *args, **kwargs)), [alias])[alias]
         except ShardUnavailable as error:
             for alias in error.errors:
                 messages.error(request, shard_down_message(alias))
             if error.answers:
+                # The view acts on all shards, and has succeeded on some of them.
                 text = _("This was only done on %(shards)s. Repeat it when all shards are up.")
                 messages.warning(request, text % {"shards": ", ".join(error.answers)})
             return HttpResponseRedirect(url_of_overview(request))

@@ -90,6 +90,7 @@ def _find_unused() -> set[str]:
         ("limit", rows) for rows in (_notable_limits(), _notable_breakers(), Quota.objects)
     ]
     sources += [("cronschedule", CronSchedule.objects), ("jobbatch", JobBatch.objects)]
+    # One UNION query asks all tables at once. Each yields its tab's name if it has any row.
     first, *others = (
         rows.order_by().values_list(Value(tab), flat=True)[:1] for tab, rows in sources
     )
@@ -145,6 +146,10 @@ def _may_see(request: HttpRequest, model: str) -> bool:
 def _aria_current(
     request: HttpRequest, url: str, models: tuple[str, ...], *, is_of_names: bool = False
 ) -> str:
+    """Return a tab's ``aria-current``: "page" on its own page, "true" below it, or else "".
+
+    The "Jobs" and "Job names" tabs have the same model, so ``is_of_names`` tells them apart.
+    """
     if request.path == url:
         return "page"
     match = request.resolver_match

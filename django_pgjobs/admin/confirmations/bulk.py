@@ -7,6 +7,13 @@ Other pages link here with a filter, or with the ``id`` of each selected job::
 
 The parameters are the fields of ``UnfinishedFilter`` and ``UnsuccessfulFilter``. The maintenance
 process does the work: see ``administration.bulk``.
+
+The page counts the matching jobs on each shard, and its form posts those counts back as
+``counted``. If more jobs match by then, nothing is done, and the page asks again. It then offers
+the checkbox ``however_many``, which lets the action continue even if the number keeps growing.
+
+Some actions are also *direct*: a script may post the filter in the request body, and gets no
+confirmation page. A *batch* here is the jobs that a bulk action processes at a time.
 """
 
 from __future__ import annotations
@@ -125,6 +132,8 @@ class BulkConfirmation(Confirmation[Selection]):
         object.__setattr__(self, "permission", bulk.KINDS[self.name].permission)
 
     def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+        # The page's own form has its filter in the URL, and a reason in the body. Any other POST
+        # with a filter in the body comes from a script.
         is_confirmation = bool(request.GET) and "reason" in request.POST
         if self.is_direct and not is_confirmation and request.POST.keys() & FilterForm.base_fields:
             return self._run_directly(page, request)

@@ -1,4 +1,9 @@
-"""The list of batches, and each batch's progress, steps and callbacks."""
+"""The list of batches, and each batch's progress, jobs grouped by name, and callbacks.
+
+A *step* here is the jobs of a batch that have the same name, not a step of a handler. A *callback*
+is a job that depends on the batch. An *unneeded* job was cancelled without that counting as a
+failure, such as a fallback that had no reason to run.
+"""
 
 from __future__ import annotations
 
@@ -234,7 +239,10 @@ def _read_finished(before_id: int) -> tuple[list[BatchLine], int | None]:
 def _read_page(
     created_by_id: dict[int, datetime | None], size: int
 ) -> tuple[list[BatchLine], int | None]:
-    """Return the first batches, and the id below which the next page starts, if there is one."""
+    """Return the first batches, and the id below which the next page starts, if there is one.
+
+    An entry whose time is None is no batch. It marks the id at which the scan stopped early.
+    """
     page = {pk: created for pk, created in list(created_by_id.items())[:size] if created}
     later_ids = created_by_id.keys() - page.keys()
     return _read_lines(page), max(later_ids) + 1 if later_ids else None

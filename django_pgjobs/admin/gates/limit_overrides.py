@@ -1,4 +1,10 @@
-"""The form that overrides a limit for one tenant or key."""
+"""The form that overrides a limit for one tenant or key.
+
+A limit with ``per_tenant`` or ``by`` is counted separately for each tenant, or for each value of
+some arguments. The *stored key* is the text that identifies one of these parts: the tenant, if
+any, followed by the arguments as JSON. An override replaces the limit's numbers for one key, and
+an override of 0 pauses its jobs.
+"""
 
 from __future__ import annotations
 
@@ -214,6 +220,7 @@ def _describe(request: HttpRequest, limit: Limit, key: str) -> list[str]:
     if 0 in {limit.at_a_time_override, limit.per_period_override}:
         others = _("The limit is paused for all jobs. An override applies once that is lifted.")
     tenant, arguments = split_key(key)
+    # Without arguments, shared_key() returns the key that stands for the tenant as a whole.
     if arguments and read_override(limit, shared_key({}, (), tenant_id=tenant)):
         inherited = _(
             "The tenant has an override too, on its own row. It applies where a field is empty, "

@@ -1,4 +1,12 @@
-"""The page that lists circuit breakers and limits together, and the usage of one limit."""
+"""The page that lists circuit breakers and limits together, and the usage of one limit.
+
+A limit with ``per_tenant`` or ``by`` is counted separately for each *key*: a tenant, the values of
+some arguments, or both, joined by commas. Each key has its own gate, ``NAME/KEY``, and its own row
+in the table. Rows are selected by *ranges* of these names, each from its first text up to, but not
+including, its second.
+
+The classes named ``*Line`` are rows of the page's tables, not lines of blocked jobs.
+"""
 
 from __future__ import annotations
 
@@ -211,6 +219,8 @@ def _search_limits(request: HttpRequest, text: str) -> Paged[LimitRow]:
 
 
 def _tenant_ranges(tenant: int) -> list[tuple[str, str]]:
+    """Return the ranges that cover a tenant's keys in every limit."""
+    # Without arguments, this is the key that stands for the tenant as a whole.
     key = shared_key({}, (), tenant_id=tenant)
     names = Limit.objects.values_list("pk", flat=True)
     return [
@@ -287,6 +297,7 @@ def _limit_line(row: LimitRow, key_label: str) -> LimitLine:
         (row.inside, row.at_a_time, _("%(used)d of %(most)d running")),
         (row.used, row.per_period, _("%(used)d of %(most)d in %(period)s")),
     ]
+    # For each bound that the limit has: the fraction in use, and its text. A bound of 0 is full.
     parts = [
         (
             min(1.0, used / most) if most else 1.0,

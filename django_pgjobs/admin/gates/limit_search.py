@@ -1,4 +1,9 @@
-"""Find the keys of limits that a search means. Keys are stored as JSON, after their tenant."""
+"""Find the keys of limits that a search means. Keys are stored as JSON, after their tenant.
+
+A limit with ``per_tenant`` or ``by`` has a gate ``NAME/KEY`` for each key. A key's *parts* are its
+tenant and the value of each argument, joined by commas. Only a search for the first part can use
+an index.
+"""
 
 from __future__ import annotations
 
@@ -27,6 +32,7 @@ _FOUND_AT_MOST: Final = 100
 def find_prefixes(name: str, text: str) -> list[str]:
     """Return the prefixes of a limit's gates in which a part of the key starts with ``text``."""
     declarations = find_limit_declarations(name)
+    # The text as the beginning of a JSON string, without the closing quote.
     open_string = json.dumps(text, ensure_ascii=False).removesuffix('"')
     starts = {
         text,
@@ -41,6 +47,7 @@ def find_prefixes(name: str, text: str) -> list[str]:
 
 
 def _possible_keys(limit: Limit, text: str) -> set[str]:
+    """Return how ``text`` would be stored as the value of each of the limit's ``by`` arguments."""
     keys: set[str] = set()
     for argument in limit.by:
         with suppress(ParseError):

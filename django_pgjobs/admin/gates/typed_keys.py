@@ -1,4 +1,8 @@
-"""Parse a limit's key as a person types it, using the type annotations of the limit's jobs."""
+"""Parse a limit's key as a person types it, using the type annotations of the limit's jobs.
+
+A limit with ``by`` is counted separately for each value of those arguments, which is its *key*.
+The type matters, because the number 7 and the string "7" are different keys.
+"""
 
 from __future__ import annotations
 
@@ -58,6 +62,7 @@ def read_keys(limit: Limit, name: str, text: str) -> dict[str, Any]:
 
 
 def _read_for(job: JobDefinition, name: str, text: str) -> dict[str, Any]:
+    """Return each value that ``text`` could mean as one job's argument ``name``, by its key."""
     annotation = annotation_of(job.receiver_of(name), name)
     if _needs_building(annotation):
         values = [_build(text, annotation)]
@@ -82,6 +87,7 @@ def _needs_building(annotation: Any) -> bool:
 
 
 def _build(text: str, annotation: Any) -> Any:
+    """Parse ``text`` as JSON, and build a value of the annotated type from it."""
     data = read_json(text)
     try:
         # The Limits tab shows a key with its type tags.

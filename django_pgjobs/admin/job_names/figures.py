@@ -2,6 +2,9 @@
 
 Workers count attempts per job name and half hour, so the size of the history doesn't matter. Those
 counts cover all jobs. For a user who may see only some, the newest of their jobs are counted.
+
+*Figures* are the counts and the total run time that the pages show. A *span* is the time that a
+page covers, and a *period* is one bar of its chart.
 """
 
 from __future__ import annotations
@@ -162,9 +165,11 @@ def count_unfinished(
 ) -> tuple[dict[str, Counter[str]], bool]:
     """Count the newest jobs by name and status. Also return whether there are older ones."""
     ids = jobs.order_by("-pk").values_list("pk", flat=True)
+    # The highest id that is left out of the count, or 0 if all jobs fit.
     too_old = next(iter(ids[_UNFINISHED_AT_MOST : _UNFINISHED_AT_MOST + 1]), 0)
     newest = jobs.filter(pk__gt=too_old, **({} if name is None else {"job_name": name}))
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    # A suspended workflow is stored as snoozed, but is counted under the state of its own tab.
     suspended = (
         When(Q(status=JobStatus.RETRYABLE) & BY_STATUS[suspension].part, Value(suspension.value))
         for suspension in Suspension
@@ -189,7 +194,10 @@ def _newest(jobs: QuerySet[Any], name: str | None, span: Span, since: datetime) 
 
 
 def _count_history(jobs: QuerySet[Any], name: str | None, span: Span, since: datetime) -> Activity:
-    """Count the newest finished jobs, with each job's failed attempts in the period it ended."""
+    """Compute the figures from the newest finished jobs, for a user who may not see all jobs.
+
+    A job's failed attempts are counted in the period in which the job ended.
+    """
     columns = ("job_name", "status", "attempt", "locked_at", "completed_at")
     rows = list(_newest(jobs, name, span, since).values_list(*columns)[:COUNT_AT_MOST])
     figures: defaultdict[Any, Figures] = defaultdict(Figures)

@@ -1,4 +1,8 @@
-"""The list of job names, and the page of one: its recent figures, and what can be done with it."""
+"""The list of job names, and the page of one: its recent figures, and what can be done with it.
+
+*Figures* are a job name's counts of completed, failed and dead jobs, with their run time. A
+*change* compares the figures of its latest release with those of the previous one.
+"""
 
 from __future__ import annotations
 
@@ -97,6 +101,8 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     order = request.GET.get("order", "")
     if order not in {_SLOWER, _FAILING} or not sources.sees_releases:
         order = ""
+    # Sorting by change needs the changes of all names. Otherwise, only those of the names on the
+    # page are read, further down.
     changes = _changes(request, sources, None) if order else {}
     totals = sources.activity.figures if sources.activity else {}
     names = {
@@ -188,6 +194,7 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
 def _changes(
     request: HttpRequest, sources: Sources, names: list[str] | None
 ) -> dict[str, Change] | None:
+    """Return the change of each of ``names``, or of all names for None. None after a timeout."""
     if not sources.sees_releases:
         return {}
     return cached(request, lambda: read_changes(names), "job name changes", names)
@@ -205,6 +212,7 @@ def _rank(change: Change | None, order: str) -> tuple[bool, bool, float]:
 def _read_sources(
     page: LinkedAdmin, request: HttpRequest, name: str | None, span: Span
 ) -> Sources:
+    """Read what the user may see about one job name, or about all if ``name`` is None."""
     tables = visible_jobs(page.admin_site, request)
     active = tables[ActiveJob]
     history = tables.get(CompletedJob)
@@ -249,6 +257,7 @@ def _url(request: HttpRequest, page: str, name: str, **query: str) -> str:
 
 
 def _trends(name: str, sources: Sources, span: Span) -> dict[str, Any]:
+    """Return the context for a job name's charts, percentiles and releases."""
     activity = sources.activity
     history = sources.history
     if activity is None or history is None:
@@ -264,6 +273,7 @@ def _trends(name: str, sources: Sources, span: Span) -> dict[str, Any]:
 
 
 def _releases(name: str, activity: Activity, span: Span) -> dict[str, Any]:
+    """Return a job name's releases, and an SVG path that marks each deploy in its charts."""
     deploys = {span.index_of(time, activity.since) for time in read_deploys(name)}
     return {
         "releases": read_releases([name]).get(name, [])[:_RELEASES_AT_MOST],

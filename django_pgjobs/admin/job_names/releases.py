@@ -1,6 +1,9 @@
 """The releases that have run each job name, and what changed from one to the next.
 
 Each attempt counts for the release of its worker, so a rolling deploy doesn't blur the figures.
+
+A job name's statistics are stored per release and *period*, which is half an hour or, for older
+ones, several hours. *Figures* are the counts and the total run time.
 """
 
 from __future__ import annotations
@@ -123,11 +126,13 @@ def read_deploys(name: str) -> list[datetime]:
     rows = _periods([name]).order_by("first_seen").values_list("period", "release", "first_seen")
     for period, release, first_seen in rows:
         periods[period][release] = first_seen
+    # Go through the periods in order. A release starts when it ran in one but not in the last.
     starts: list[tuple[str, datetime]] = []
     previous: dict[str, datetime] = {}
     for running in periods.values():
         starts += [(release, time) for release, time in running.items() if release not in previous]
-        # Detect a rollback so quick that the old release ran in every period.
+        # If the release that started last no longer runs, it was rolled back to one that does. The
+        # line above misses a rollback so quick that the old release ran in every period.
         if starts[-1][0] not in running:
             starts.append(next(iter(running.items())))
         previous = running

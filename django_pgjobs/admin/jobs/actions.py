@@ -1,4 +1,12 @@
-"""Actions on a single job. Each has a URL below the job's page."""
+"""Actions on a single job. Each has a URL below the job's page.
+
+``JobAction`` is the confirmation page of all of them. The actions themselves are the constants at
+the end of this module, and the class compares itself with those where one needs special treatment.
+The pages call a redrive "Retry".
+
+A job's work was *restarted* if its unique key was enqueued again while the job was being
+cancelled. A retry is *futile* if it would only raise a step's recorded failure again.
+"""
 
 from __future__ import annotations
 
@@ -140,9 +148,11 @@ class JobAction(Confirmation[BaseJob]):
     def describe(self, page: LinkedAdmin, request: HttpRequest, job: BaseJob) -> dict[str, Any]:
         back = admin_url(request, job._meta.model_name, "change", job.pk)
         paragraphs = list(self.paragraphs)
+        # A link to another action, which may be what the user wants instead.
         alternative = None
         if self in (CANCEL, FORCE_STOP) and isinstance(job, ActiveJob):
             visible = visible_jobs(page.admin_site, request)[ActiveJob]
+            # Say what happens to its dependents, after the first paragraph.
             paragraphs[1:1] = describe_dependents("cancel", ChosenJobs((job.pk,)), visible)
             if task_id_of(job.meta):
                 paragraphs.append(_("In a chain or chord, the tasks after this one will not run."))
@@ -222,6 +232,7 @@ def actions_for_job(
             and action.is_allowed(request)
             and not action.refusal(job)
         ):
+            # A retry and "Run now" usually post at once. In these cases they ask for confirmation.
             url = admin_url(request, job._meta.model_name, f"act-{action.name}", job.pk)
             if action is REDRIVE and is_restarted:
                 yield replace(action, is_asking=True), url

@@ -63,6 +63,7 @@ class ArgumentsForm(forms.Form):
             raise forms.ValidationError(
                 _("This job is not registered in this process. Is its app in INSTALLED_APPS?")
             )
+        # Arguments that are stored in files have no field, and are copied unchanged.
         in_files = self._read_files()
         arguments: dict[str, Any] = {}
         for name in self.fields:
@@ -75,6 +76,8 @@ class ArgumentsForm(forms.Form):
                     self.add_error(name, error)
         if not self.errors:
             try:
+                # Refuse an edit of an object that the form has shown only in part. Then convert
+                # the entered values to the handler's types, and check them against its signature.
                 reject_blind_edits(arguments, self.original)
                 entered = self.definition.from_person(arguments, self.original)
                 arguments = in_files | entered

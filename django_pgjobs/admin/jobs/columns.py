@@ -1,6 +1,9 @@
 """The columns of the job list for each state.
 
 Values from the database are never treated as markup: ``format_html`` escapes its arguments.
+
+A cell is a function of a job and the page's ``Facts``: what was read once for all jobs on the
+page, such as their last attempts, the waits of workflows, and typical run times.
 """
 
 from __future__ import annotations
@@ -88,6 +91,7 @@ def preview(payload: Any, job_name: str = "") -> str:
         )
     except UndecodablePayload:
         return str(mask(payload))[:_PREVIEW_LENGTH]
+    # A Celery task's payload is its message. Show the call that it contains.
     if arguments.keys() == {"envelope", "body"} and (call := read_call(arguments)):
         text = summarize(without_secrets(call))
     else:
@@ -218,6 +222,7 @@ def _waiting_since(job: ActiveJob, facts: Facts) -> str:
 
 
 def _delay(job: ActiveJob, facts: Facts) -> str:
+    """Say why a job isn't due yet: its wait, its last attempt, or its scheduled time."""
     if wait := facts.waits.get(job.pk):
         return shorten(describe_wait(wait))
     attempt = facts.attempts.get(job.pk)

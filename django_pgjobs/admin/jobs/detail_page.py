@@ -135,6 +135,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         gone: HttpResponse = redirect(request, page.opts, object_id)
         return gone
     shows_payloads = may_see_payloads(request)
+    # Read the attempts, cursor, output and steps in one snapshot.
     connection = get_connection()
     with read_only(connection):
         history = _newest_attempts(job, shows_payloads=shows_payloads)
@@ -150,6 +151,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     tenants = tenant_scope(request.user)
     is_running = status == JobStatus.RUNNING
     is_waiting = status not in FINAL and not is_running
+    # Collect the reasons why the job isn't running or, if it is, why it may be stuck.
     diagnosis = (
         diagnose_row(job, shows_errors=shows_payloads, tenants=tenants) if is_waiting else None
     )
@@ -182,6 +184,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         repeats_failure=workflow.repeated is not None,
         is_restarted=bool(restart_warning),
     )
+    # Build the timeline. Only its newest page ends with the job's current state.
     events = list(
         _past_events(
             job,
@@ -295,6 +298,10 @@ def _past_events(
     is_newest: bool,
     shows_payloads: bool,
 ) -> Iterator[Event]:
+    """Yield the timeline's events for the enqueue, each of ``attempts``, and each redrive.
+
+    ``attempts`` are oldest first, and ``is_newest`` says that they include the latest one.
+    """
     yield Event(job.created_at, _("Enqueued"))
     generation = 0
     for attempt in attempts:
@@ -303,6 +310,7 @@ def _past_events(
             yield Event(attempt.started_at, _("Retried manually"))
         values = {"attempt": attempt.attempt, "outcome": attempt.get_outcome_display()}
         outcome = attempt.outcome
+        # A step's failure and a suspension are both stored as a snooze.
         if outcome == "snoozed" and attempt.fingerprint:
             outcome = "failed"
             values["outcome"] = _("failed in a step")
@@ -327,6 +335,7 @@ def _past_events(
 
 
 def _last_events(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> Iterator[Event]:
+    """Yield the event for the job's current state, if that has no row among the attempts."""
     values = {"attempt": job.attempt, "next": job.attempt + 1, "most": job.max_attempts}
     worker = job.locked_by or ""
     match job:
@@ -419,6 +428,11 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
 
 
 def _enqueue_code(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> str | None:
+    """Return Python code that enqueues the job again.
+
+    Return None if it would reveal a masked value, or if an argument is an object that is rebuilt
+    from its annotation.
+    """
     try:
         options = options_of_copy(job)
     except UndecodablePayload:

@@ -123,6 +123,7 @@ def _find_obstacles(
     workers: Sequence[JobWorker],
     queues: Sequence[QueueConfig],
 ) -> dict[int, str]:
+    """Return why each pending job can't be claimed, by id. ``workers`` are the responsive ones."""
     caps = list_caps(get_connection(), {job.tenant_id for job in pending})
     served = {queue for worker in workers for queue in worker.queues}
     claimed = {queue for worker in workers if not worker.is_draining for queue in worker.queues}

@@ -1,4 +1,14 @@
-"""The job list, across both tables: tabs with counts, filters, search, pagination and CSV."""
+"""The job list, across both tables: tabs with counts, filters, search, pagination and CSV.
+
+Each tab lists one *state*: a job status, or one of the two kinds of suspended workflow. Both of
+those are stored with the status of a snoozed job, so three tabs share that status. ``BY_STATUS``
+has the ``JobList`` of each state, which says how to query it. Its ``part`` is the extra condition
+that tells the three apart.
+
+Throughout, ``jobs`` maps each of the two job models to the rows that the user may see, and
+``wanted`` is the filter that the user has entered. A search is *exact* if it only compares columns
+with values.
+"""
 
 from __future__ import annotations
 
@@ -110,6 +120,7 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
     if wanted and "csv" in request.GET:
         pages = partial(_pages, jobs, status, wanted)
         return export_jobs(pages, shows_payloads=shows_payloads, shows_workers=not is_limited)
+    # Read the page. If it is empty, explain what was searched.
     result = None
     position = request.GET.get("after")
     notes = []
@@ -120,6 +131,7 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
         elif not result.jobs and any(request.GET.get(name) for name in _FILTERS):
             problem = wanted.search.hint
             notes = explain_empty(request, form, jobs, partial(_find_some, jobs))
+    # Count the jobs for the tabs. ``is_all`` means that this page holds every match in any state.
     is_all = status is None and result is not None and result.next is None and not position
     counts = _count_by_state(request, jobs, wanted, result, is_all=is_all) if wanted else {}
     tabs = list(_tabs(request, jobs, counts, status))
@@ -159,7 +171,10 @@ def _blocked_url(request: HttpRequest, counts: dict[str, Count]) -> str | None:
 
 
 def _can_act_on_all(state: State, counts: dict[str, Count]) -> bool:
-    """Return whether an action on all jobs, which selects by status, stays within this list."""
+    """Return whether an action on all jobs would stay within this tab.
+
+    A bulk action selects by status. If other tabs share this one's status, they must be empty.
+    """
     if not BY_STATUS[state].part:
         return True
     others = {JobStatus.RETRYABLE, *Suspension} - {state}
@@ -242,6 +257,7 @@ def _count_tab(job_list: JobList, jobs: models.QuerySet[Any], wanted: JobFilter)
         # Limiting the matches is enough here. Dead and cancelled jobs have an index, and nearly
         # all other rows are completed. A sample could land on a run of dead jobs instead.
         return count_jobs(matching.order_by(), roughly=True)
+    # If no index covers the whole filter, count the matches among the first rows that one finds.
     examined = job_list.examined(jobs, exact, is_all=True)
     if examined is None:
         return count_jobs(matching.order_by())

@@ -138,6 +138,8 @@ class JobList:
         if self.is_short or IDS in exact:
             return None
         conditions = {**exact, **self._status}
+        # Find the conditions that an index covers. Unfinished jobs of a batch have their own
+        # index.
         if self.model is CompletedJob:
             indexed = _best_history_condition(conditions)
         elif "batch_id" in exact:

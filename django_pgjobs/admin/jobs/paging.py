@@ -1,4 +1,9 @@
-"""Reading one page of the job list from both tables."""
+"""Reading one page of the job list from both tables.
+
+Each table is scanned separately, in the order of an index, and the results are merged. A
+*position* is the text in the URL that says where the next page starts in each table: after the row
+with a given *key*, which is its values in the sort columns.
+"""
 
 from __future__ import annotations
 
@@ -64,6 +69,7 @@ def read_page(
             model: rows.exclude(pk__in=[job.pk for job in jobs_by_id])
             for model, rows in jobs.items()
         }
+    # Choose the tables that the user may see and that can have matches, and scan each.
     lists = {_table_name(job_list): job_list for job_list in _lists_to_read(status)}
     lists = {
         name: job_list
@@ -81,6 +87,7 @@ def read_page(
         # A table that is missing from the position has been read to its end.
         if not starts or name in starts
     }
+    # Merge the results. If both tables were read, each is sorted by descending id.
     matches = [job for result in results.values() for job in result.rows]
     if len(lists) > 1:
         matches.sort(key=lambda job: -job.pk)
@@ -105,6 +112,7 @@ def _lists_to_read(status: State | JobList | None) -> tuple[JobList, ...]:
 def _build_scan(
     job_list: JobList, jobs: models.QuerySet[Any], wanted: JobFilter, after: Key | None
 ) -> Scan:
+    """Return the query for one table's part of the page."""
     exact = wanted.exact(job_list.model)
     return Scan(
         wanted.narrow(job_list.of(jobs)),

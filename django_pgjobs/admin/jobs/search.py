@@ -1,4 +1,16 @@
-"""The job list's search syntax. It reads what people type or paste: ids, URLs, logs, errors."""
+"""The job list's search syntax. It reads what people type or paste: ids, URLs, logs, errors.
+
+``parse`` first looks for something that was pasted whole: a list of ids, an admin URL, a log line,
+an error, or the text of an alert. Any other text is split into terms, of three kinds:
+
+- A *prefixed* term, such as ``queue:email``, names what to search. Most prefixes stand for a
+  column.
+- An argument, such as ``order_id=88412``, is looked for in the payload.
+- A plain word or a time is looked for in several places.
+
+Some texts can be read in two ways: in ``timeout 123``, the number may be part of an error or a
+job's id. The search then has a second *reading*, ``by_id``, and the list shows the jobs of both.
+"""
 
 from __future__ import annotations
 
@@ -45,6 +57,7 @@ _TERMS: Final[dict[str, Callable[[str], Term]]] = {
     "text": Text,
     "schedule": ScheduleName,
 }
+#: Other names for the prefixes, including the names of their columns.
 _ALIASES: Final = {column: word for word, column in WORDS.items()} | {
     "ids": "id",
     "job_id": "id",
@@ -63,25 +76,34 @@ _TERMS_AT_MOST: Final = 20
 _IDS_AT_MOST: Final = 1_000
 _LONGEST: Final = 10_000
 
+#: Straightens curly quotes, and removes invisible characters that come with pasted text.
 _TYPOGRAPHY: Final = str.maketrans("“”„\u2018\u2019", '"""\'\'', "\u200b\u200e\u200f\u2060\ufeff")
 _NUMBER: Final = r"#?[0-9]{1,19}"
+#: A number with thousands separators, such as ``1,317``.
 _GROUPED: Final = r"#?[1-9][0-9]{0,2}(?:[,.'_ \xa0\u202f][0-9]{3})+"
+#: Nothing but numbers, perhaps in brackets or after a word: ``job #17``, ``[17, 18]``.
 _ID_LIST: Final = re.compile(
     r"[\[(\"']?(?:(?:jobs?[ _]?(?:ids?)?|ids?|pk)\s?[:#]?\s?)?"
     r"(#?[0-9][#0-9,;.'_\s]*)[\])\"':]?",
     re.I,
 )
+#: A prefix and one value without the colon, such as ``queue email``.
 _WITHOUT_COLON: Final = re.compile(r"^(queue|tenant|batch|tag|status) (?=[^\s:=]\S*$)", re.I)
+#: The URL of a job, a batch or their lists in the admin.
 _PAGE: Final = re.compile(r"/django_pgjobs/(activejob|completedjob|jobbatch)/([0-9]{1,19})?")
+#: The job's id in a line of a worker's log.
 _LOG_LINE: Final = re.compile(
     r"\bid=([0-9]{1,19}) (?:name=\S+ (?:attempt|for_s|stuck)=|fence_token=)"
 )
+#: The task's id in a line of Celery's log, such as ``shop.tasks.mail[UUID]``.
 _CELERY_LOG_LINE: Final = re.compile(r"\b[\w.]+\[([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})\]")
+#: An id within other text, such as ``job_id=17`` or ``#17``.
 _MENTION: Final = re.compile(
     r"(?:\bjob[ _]?id|\bjob|\bid|\bpk)[\"']?\s?[=:]?\s?[\"'#]?([0-9]{1,19})\b"
     r"|(?:#|Job: \S+ )([0-9]{1,19})\b",
     re.I,
 )
+#: An exception's class and its colon. The group leaves out the module.
 _EXCEPTION: Final = re.compile(r"(?<!\S)(?:\w+\.)*([A-Z][A-Z0-9_]*[a-z]\w*): ")
 #: The English texts of problems and alerts.
 _DEAD_JOBS: Final = re.compile(r"\d\+? (\S+) jobs? (?:is|are) dead(?:: (\w+)(?:\.|$))?")
@@ -89,12 +111,15 @@ _JOBS_OF_NAME: Final = re.compile(r"\d\+? (\w+\.\S+) jobs? (?:is|are|has|have|ke
 _QUEUE: Final = re.compile(
     r"(?:Queue|(?:Jobs in|workers for) queue) '([^\s']+)' (?:is paused,|has no|have been|are )"
 )
+#: A date in one of the common formats, optionally with a time and a zone.
 _TIME: Final = (
     r"(?:\d{4}-\d\d-\d\d|\d\d?\.\d\d?\.\d{4}|\d\d?/\d\d?/\d{4}"
     r"|[a-z]{3,9}\.? \d\d?, \d{4}|\d\d? [a-z]{3,9} \d{4}|today|yesterday)"
     r"(?:(?:T|,? )\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[ap]\.?m\b\.?)?"
     r"(?:Z| UTC| ?[+-]\d\d(?::?\d\d)?)?(?:\[[\w/+-]+\])?)?"
 )
+#: One term: an optional name with ":" or "=", and then a value. The value is quoted, wrapped as in
+#: ``UUID('…')``, a list in brackets, a time, or a bare word.
 _TERM: Final = re.compile(
     rf"""[\s,;{{}}]*
     (?:(?P<quote>["']?)(?P<name>[^\W\d][\w.]*)(?P=quote)\s*(?P<sign>==?|:(?!//))(?P<space>\s*))?
@@ -295,6 +320,7 @@ class _Reading:
             self.terms.append(Text(value))
 
     def _add_prefixed(self, word: str, value: str) -> None:
+        """Add a term such as ``queue:email`` as a column's value, or ``tag:x`` as a condition."""
         self.is_private |= word in {"tag", "key"}
         if word in WORDS:
             parsed = _parse_value(WORDS[word], value, self.tenants)
@@ -304,12 +330,14 @@ class _Reading:
             self.prefixed.append(_TERMS[word](value))
 
     def _add_argument(self, term: re.Match[str], value: str) -> None:
+        """Add a term such as ``order_id=7``. A name like ``queue`` may also mean that column."""
         name = term["name"]
         word = _canonical_prefix(name)
         column = None
         if word in _LOGGED:
             with suppress(SearchError):
                 column = WORDS[word], _parse_value(WORDS[word], value)
+        # The name may be a mistyped prefix. Say so if the search finds nothing.
         if term["sign"] == ":":
             self.hint = _(
                 "“%(text)s” is not a valid search. Use one of these prefixes: %(words)s"
@@ -323,6 +351,10 @@ class _Reading:
 
 
 def _read_terms(text: str, mentioned: tuple[int, ...], tenants: Collection[int] | None) -> Search:
+    """Split a text into terms, and return their search.
+
+    ``mentioned`` has the job ids that ``_MENTION`` has found in the text.
+    """
     reading = _Reading(tenants)
     position = 0
     while term := _TERM.match(text, position):
@@ -335,10 +367,13 @@ def _read_terms(text: str, mentioned: tuple[int, ...], tenants: Collection[int] 
     whole = Text(" ".join(reading.loose))
     search = Search(columns, prefixed + terms, is_private=reading.is_private, hint=reading.hint)
     if len(words) > _WORDS_AT_MOST:
+        # A sentence: search for it as a whole, instead of for each word.
         search = Search(columns, (*prefixed, whole), is_private="idempotency_key" in columns)
     elif not prefixed and (reading.hint or (words and len(terms) > 1)):
+        # It may be separate terms or one pasted text, so accept either.
         search = replace(search, phrase=whole)
     elif text and not (columns or search.terms):
+        # No term was recognized, so search for the text as it is.
         search = Search(terms=(Text(text),))
     if len(search.terms) > _TERMS_AT_MOST:
         raise SearchError(_("The search is too long. Use fewer ids or terms."))
@@ -353,12 +388,14 @@ def _with_ids(search: Search, words: list[str], mentioned: tuple[int, ...]) -> S
         return replace(search, by_id=Search(search.columns | {IDS: mentioned}))
     if not (ids := mentioned or _parse_ids(numbers)):
         return search
+    # In the second reading, the numbers are ids, and the other terms must still match.
     as_text: list[Term] = [Text(number) for number in numbers]
     rest = tuple(term for term in search.terms if term not in as_text)
     return replace(search, by_id=Search(search.columns | {IDS: ids}, rest))
 
 
 def _parse_value(column: str, text: str, tenants: Collection[int] | None = ()) -> Any:
+    """Convert the text after a prefix to a value of its column, or raise SearchError."""
     if column == "tenant_id":
         try:
             return read_tenant(text, tenants)

@@ -1,4 +1,12 @@
-"""The search terms that no index covers, each with its condition on a job's row."""
+"""The search terms that no index covers, each with its condition on a job's row.
+
+Arguments are searched in two ways. A job's payload is jsonb, and is searched with an SQL/JSON
+path. A value that JSON lacks is stored there under a *tag*, as in ``{"$uuid": "…"}``, so the path
+tries the tagged forms too. This has nothing to do with a job's tags, which ``Tag`` searches.
+
+A Celery task's payload has its arguments as JSON inside a string, the *body*, which is searched
+with a regular expression. The body is ``[args, kwargs, embed]``.
+"""
 
 from __future__ import annotations
 
@@ -95,6 +103,7 @@ class Error:
         text = self.text.removesuffix("…").removesuffix("...") or self.text
         # A search field drops line breaks or turns them into spaces.
         pattern = r"\s*".join(map(re.escape, text[:_COMPARED].split()))
+        # Match whole numbers only, so that a search for "order 12" doesn't find "order 123".
         if text[:1].isdecimal():
             pattern = f"(?<![0-9]){pattern}"
         if self.text[-1:].isdecimal() and len(text) <= _COMPARED:
@@ -199,9 +208,12 @@ def _has_value(names: Sequence[str], text: str) -> Q:
     values = _possible_values(text)
     starts = list(_instant_prefixes(text))
     condition = has_task_argument(names, values, starts)
+    # Try each place where the argument may be stored. ``jobs`` selects the jobs that store it
+    # there.
     for path, jobs in [*((path, Q()) for path in _paths(names)), *_task_paths(names)]:
         tests = " || ".join(dict.fromkeys(_tests(values, starts, path)))
         if names:
+            # Also look among the items of a tuple or a set, which are stored under a tag.
             tests += "".join(f' || exists(@."{tag}" ? ({tests}))' for tag in ARRAY_TAGS)
         condition |= jobs & _matches(f"{path} ? ({tests})")
     return condition
@@ -212,7 +224,8 @@ def _task_paths(names: Sequence[str]) -> Iterator[tuple[str, Q]]:
     if not names:
         return
     below = "".join(f".{json.dumps(name)}" for name in names[1:])
-    # Any unknown job may be a task that this process hasn't imported.
+    # Leave out the jobs that have an ordinary parameter named "kwargs". Any other job, even an
+    # unknown one, may be a task that this process hasn't imported.
     others = [
         job_name
         for job in registry
@@ -239,7 +252,11 @@ def _find_positions(name: str, *, is_celery: bool) -> dict[int, Q]:
 
 
 def _paths(names: Sequence[str]) -> list[str]:
-    """Return the SQL/JSON paths that ``names`` may mean. A number may be an integer key."""
+    """Return the SQL/JSON paths at which the argument ``names`` may be stored.
+
+    A number among the names may be a key of a dict with integer keys, and the argument may be an
+    object. Both are stored under tags, which the path has to pass through.
+    """
     if not names:
         return ["strict $.**"]
     tagged = [key for name in names for key in ([INT_KEYS, name] if name.isdecimal() else [name])]
@@ -248,6 +265,7 @@ def _paths(names: Sequence[str]) -> list[str]:
 
 
 def _matches(query: str) -> Q:
+    """Return the condition that the SQL/JSON path ``query`` finds something in the payload."""
     return Q(
         Func(
             F("payload"),
@@ -271,7 +289,11 @@ def _possible_values(text: str) -> list[Any]:
 
 
 def _tests(values: list[Any], starts: list[str], path: str) -> Iterator[str]:
-    """Yield the tests of an SQL/JSON filter. JSON's literals are valid there."""
+    """Yield the tests of an SQL/JSON filter.
+
+    Each compares with one of ``values``, or checks for one of the prefixes in ``starts``. They are
+    written as JSON literals, which are valid there.
+    """
     numbers = [value for value in values if type(value) in {int, float}]
     # The recursive path reaches the text inside {"$uuid": …} by itself.
     operands = ["@"] if path.endswith("**") else ["@", *(f'@."${tag}"' for tag in _TAGS)]
@@ -325,12 +347,17 @@ def has_task_argument(names: Sequence[str], values: Iterable[Any], starts: Itera
     forms = [re.escape(json.dumps(value)) for value in values]
     forms += [re.escape(json.dumps(start)[:-1]) + '[^"]*"' for start in starts]
     keys = [f"{re.escape(json.dumps(name))}: ?" for name in names]
+    # From the start of a dict to one of its own keys.
     into_dict = rf'\{{(?:[^"{{}}]|{_STRING})*'
+    # Optionally, from the start of a list to one of its items.
     in_list = rf'(?:\[(?:(?:[^]"[]|{_STRING})*, ?)?)?'
+    # One of the values, complete, and before the "embed" object.
     value = rf"(?:{'|'.join(forms)})[],}}].*{_EMBED}"
     if not names:
         return _has_body(rf"^(?=\[){_TOKENS}(?:[[,:] ?){value}")
+    # What follows the parameter: the keys below it, and then the value.
     below = "".join(into_dict + key for key in keys[1:]) + in_list + _WRAPPER + value
+    # The parameter was passed either by keyword, or at its position in the task's signature.
     condition = _has_body(rf"^(?=\[){_TOKENS}{keys[0]}{below}")
     for position, tasks in _find_positions(names[0], is_celery=True).items():
         condition |= tasks & _has_body(rf"^\[\[(?:{_argument_pattern()}, ?){{{position}}}{below}")
@@ -346,4 +373,5 @@ def _argument_pattern() -> str:
 
 
 def _has_body(pattern: str) -> Q:
+    """Return the condition that a job is a Celery task whose body matches ``pattern``."""
     return Q(Regex(KeyTextTransform("body", "payload"), pattern), meta__has_key=TASK_ID)

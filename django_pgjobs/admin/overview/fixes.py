@@ -1,4 +1,13 @@
-"""The button next to each problem on the overview."""
+"""The button next to each problem on the overview.
+
+A ``Problem`` comes from the health check. Its *subject* is the kind of thing that it is about,
+such as a queue, and its ``name`` says which one. For dead jobs, the name is the error's
+fingerprint. Its *remedies* are the things to do about it: the first is the one to try, and the
+others are alternatives. Its *consequences*, or symptoms, are the problems that it causes.
+
+A ``Fix`` is a problem's main button, and also carries its other buttons. *Lost* jobs here are dead
+or expired ones, and have nothing to do with the outcome ``lost``.
+"""
 
 from __future__ import annotations
 
@@ -164,19 +173,23 @@ def is_visible(problem: Problem, request: HttpRequest) -> bool:
 
 def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
     """Return the button that fixes a problem or, failing that, shows its subject."""
+    # A problem whose key starts with MORE stands for several, so it has no single page.
     link = None if problem.key.startswith(f"{MORE}:") else _subject_link(problem, request)
     if link is None:
         return None
     if problem.subject == Subject.AWAITED_MESSAGE and may(request.user, MESSAGE_JOB):
         url = admin_url(request, "activejob", "act-send", problem.job_id, step=problem.name)
         return Fix(_("Send message…"), url, about=link.url)
+    # A remedy that has no button, or one that the user may not press, leaves None in this list.
     buttons = [_remedy_button(remedy, request) for remedy in problem.remedies]
+    # The main button is the usual one for the subject, or else that of the first remedy.
     main = _redrive_button(problem, request) or _subject_button(
         problem.subject, problem.name, request
     )
     if main is None and buttons:
         main = buttons.pop(0)
     buttons.append(_delete_button(problem, request))
+    # Without a main button, lead with an alternative, or else with the link to the subject.
     first, *others = [button for button in (main, *buttons) if button] or [link]
     return replace(
         first,
@@ -189,6 +202,11 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
 
 
 def _url_to_retry(problem: Problem, request: HttpRequest) -> str:
+    """Return the URL that retries the jobs that have the problem's error but aren't dead yet.
+
+    Those jobs are reported as a consequence with the same key. Return "" if there are none, or the
+    user may not reschedule jobs.
+    """
     failing = next(
         (symptom for symptom in problem.consequences if symptom.key == problem.key), None
     )
@@ -244,19 +262,22 @@ def _delete_button(problem: Problem, request: HttpRequest) -> Fix | None:
 
 
 def _filter_of_lost_jobs(problem: Problem, request: HttpRequest) -> dict[str, str]:
+    """Return the bulk action's filter for the dead or expired jobs that a problem counts."""
     since = (timezone.now() - DEAD_WITHIN).isoformat(timespec="minutes")
     query = {"status": "dead", "fingerprint": problem.name, "since": since}
     if problem.subject == Subject.EXPIRED_JOBS:
         query |= {"status": "cancelled", "fingerprint": EXPIRED, "queue": problem.name}
     if problem.error_classes:
         query |= {"job": problem.job_name, "error_classes": problem.error_classes}
-    # For a user who is limited to some tenants, problems count the customers' faults too.
+    # Leave out the webhooks that failed because of a customer's endpoint, as the problem does. For
+    # a user who is limited to some tenants, problems count those too.
     if problem.job_name in EVENT_JOBS and tenant_scope(request.user) is None:
         query["fault"] = "site"
     return query
 
 
 def _subject_button(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
+    """Return the button that resumes a queue, recovers a worker's jobs or probes a breaker."""
     user = request.user
     match subject:
         case Subject.PAUSED_QUEUE if may(user, PAUSE_QUEUE):
@@ -283,6 +304,7 @@ def _remedy_button(remedy: Remedy, request: HttpRequest) -> Fix | None:
 
 
 def _subject_link(problem: Problem, request: HttpRequest) -> Fix | None:
+    """Return the link to the page that shows a problem's subject, or None if there is none."""
     if problem.subject not in _PAGES:
         return None
     label, model, page = _PAGES[problem.subject]

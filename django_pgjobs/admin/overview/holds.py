@@ -1,4 +1,10 @@
-"""The overview's list of holds: what is paused or capped, by whom, why, and how to resume it."""
+"""The overview's list of holds: what is paused or capped, by whom, why, and how to resume it.
+
+A *hold* is something that an operator has set to keep jobs from starting: a paused queue or job
+name, a tenant's cap, or a limit that is overridden with 0 or a lower number. A limit can be
+overridden as a whole, for a tenant, or for one *key*, which is one value of its ``by`` arguments.
+Pauses are always listed, and caps only while their jobs are late.
+"""
 
 from __future__ import annotations
 
@@ -88,6 +94,7 @@ def read_with_holds(
     health = read_health_data(connection, settings, mode)
     blocked = [jobs for jobs in health.backlog.blocked if jobs.gate.startswith(LIMIT)]
     waiting = [queue for queue in health.queues if queue.pending]
+    # The health check reads the occupancy of workers only for queues that are late.
     late = [queue for queue in waiting if queue.queue_name in health.occupancy]
     holds = list_holds(
         connection,
@@ -143,7 +150,8 @@ def describe_holds(
         gate = LIMIT + hold.subject
         if hold.tenant_id is not None:
             notices.append(_tenant_notice(request, hold, format_tenant(hold.tenant_id, names)))
-        # A key inherits its tenant's pause, which only the tenant's button ends.
+        # Leave out a key whose tenant is paused. The key inherits that pause, which only the
+        # tenant's button ends.
         elif paused.isdisjoint(_applicable_overrides(gate) - {gate}):
             notices.append(_limit_notice(request, hold, health.backlog.blocked, names))
     return sorted(notices, key=lambda notice: -notice.jobs)

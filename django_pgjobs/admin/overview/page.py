@@ -1,4 +1,8 @@
-"""The overview: problems and their fixes, queues, errors, workers and schedules."""
+"""The overview: problems and their fixes, queues, errors, workers and schedules.
+
+A problem's *symptoms* are the problems that it causes. A *fix* is its buttons, and a *hold* is a
+pause or a cap that an operator has set.
+"""
 
 from __future__ import annotations
 
@@ -172,7 +176,10 @@ def _label_with_shard(alias: str, problem: Problem, fix: Fix | None) -> ProblemW
 
 
 def _only_problems(request: HttpRequest) -> dict[str, Any]:
+    """Return the part of the context that has the current shard's problems, notices and title."""
     tenants = tenant_scope(request.user)
+    # ``refusal`` is set if the database accepts no writes. Below, a user who is limited to some
+    # tenants gets only those tenants' problems, and ``problems`` is None after a timeout.
     refusal = find_write_problem(get_connection())
     is_standby = refusal is not None and refusal.kind is Kind.STANDBY
     problems: list[Problem] | None
@@ -190,7 +197,8 @@ def _only_problems(request: HttpRequest) -> dict[str, Any]:
     redrives = (with_timeout(lambda: read_redrives(request)) if can_run else None) or []
     with_fixes = list(_with_fixes(list(_visible(problems or (), request)), redrives, request))
     if problems is None and tenants is None:
-        # No button: the health page shows a lock only after the maintenance process has seen it.
+        # The health check timed out, perhaps because of a lock, so report locks. They get no
+        # button: the health page shows a lock only after the maintenance process has seen it.
         with_fixes = [
             (problem, None) for problem in _visible(with_timeout(_read_locks) or (), request)
         ]
@@ -221,6 +229,8 @@ def _with_fixes(
         if fix and name and name not in paused:
             fix = replace(fix, pause=admin_url(request, "activejob", "pause-job", job=name))
         if fix and any(redrive.covers(problem) for redrive in redrives):
+            # These jobs are already being redriven. Say so, and link to them instead of to a
+            # retry.
             remedies = (remedy(_("A retry is under way.")), *problem.remedies[1:])
             fix = fix if fix.is_alternative else replace(fix, label=fix.about_label, url=fix.about)
             yield problem.with_detail(problem.facts, *remedies), fix
@@ -240,6 +250,7 @@ def _visible(problems: Iterable[Problem], request: HttpRequest) -> Iterator[Prob
 
 
 def _overview(request: HttpRequest) -> dict[str, Any]:
+    """Return the context of the current shard: its problems, and each permitted section."""
     user = request.user
     sees_all = tenant_scope(request.user) is None
     sees = {

@@ -1,4 +1,8 @@
-"""The schedule form, which validates the cron expression, the options and the job's arguments."""
+"""The schedule form, which validates the cron expression, the options and the job's arguments.
+
+The admin saves only the fields in ``changed_data``, because maintenance writes to the same row. So
+when cleaning changes a field that the user didn't touch, it adds that field to the list.
+"""
 
 from __future__ import annotations
 
@@ -146,6 +150,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
+        # The time zone that the cron expression itself names, as with a CRON_TZ= prefix.
         self._zone: str | None = None
         if "enabled" in self.fields:
             # Compare with the checkbox as it was shown, so that saving doesn't undo a later pause.
@@ -156,6 +161,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         self._offer_undeclared_overlap()
         stored = self.instance.payload
         self._encrypted = encrypted_names(stored) if isinstance(stored, dict) else set()
+        # The stored arguments in their current form, and the error if they can't all be read.
         self._payload, self._problem = _current_payload(self.instance)
         # The field is missing for users who may not view payloads.
         if "payload" in self.fields:
@@ -167,6 +173,10 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
                 self.fields[name].disabled = True
 
     def _offer_undeclared_overlap(self) -> None:
+        """Add the ``overlap`` choice "run, but one at a time", if it is in use.
+
+        It isn't a value of the column ``overlap``. It is stored as "allow" with ``one_at_a_time``.
+        """
         field: Any = self.fields.get("overlap")
         if field and (self.instance.one_at_a_time or one_at_a_time(declares_overlap=False)):
             field.choices = [(_UNDECLARED, ONE_AT_A_TIME), *field.choices]
@@ -252,6 +262,10 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         return read_typed_date(name, text, timezone)
 
     def _set_dates(self, dates: dict[str, datetime | None], values: dict[str, Any]) -> None:
+        """Put the start and end into ``values``, and mark those that differ as changed.
+
+        A new start of an interval is its first run, so it is saved in the expression instead.
+        """
         stored = dict(zip(_DATES, self.instance.dates, strict=True))
         interval = read_interval(values["cron_expression"])
         start = dates["start_at"]
@@ -268,6 +282,10 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         values |= {name: value and as_stored(value) for name, value in dates.items()}
 
     def _check_arguments(self, values: dict[str, Any]) -> None:
+        """Validate the arguments against the job's signature, and set the payload to store.
+
+        This also encrypts the payload, and may take the tenant from the arguments.
+        """
         # A user who may not view the payload has no field for it, but can still change the job.
         payload = values.get("payload", self._payload)
         if self._problem and payload == self._payload:
@@ -289,6 +307,8 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
                 arguments = read_arguments(definition.receiver, typed)
             is_same_job = self.instance.job_name == definition.name and not self._problem
             stored = decode_payload(json.dumps(self._payload)) if is_same_job else {}
+            # Check for generated values, which every run would share. Then convert the arguments
+            # to the handler's types, validate them, and turn them into the form that is stored.
             check_scheduled(definition.receiver, arguments)
             arguments = from_person(definition.receiver, arguments, stored)
             arguments = from_schedule(

@@ -130,6 +130,7 @@ def read_schedules(rows: models.QuerySet[CronSchedule], pager: Pager) -> Paged[S
 
 
 def _urgency() -> Case:
+    """Return the sort rank: unable to fire, late, normal, paused, and removed from code."""
     return Case(
         When(removed_at__isnull=False, then=Value(4)),
         When(enabled=False, then=Value(3)),

@@ -161,6 +161,10 @@ def _select_value(column: str, *, shows: bool, limit: Any = _BYTES_READ) -> Any:
 
 
 def _format_value(job: BaseJob, name: str, stored: str | None, kind: str = "message") -> str:
+    """Decrypt and shorten the value of a step or a message for the table.
+
+    ``stored`` comes from ``_select_value``. ``kind`` is the step's kind, "error" or "message".
+    """
     if stored is None:
         return ""
     if not stored:
@@ -168,6 +172,7 @@ def _format_value(job: BaseJob, name: str, stored: str | None, kind: str = "mess
     owner = Owner(job.pk, job.tenant_id)
     try:
         value = owner.decrypt(name, stored)
+        # Such a wait stores the outcome of each awaited job, whose result is encrypted separately.
         if kind in {"job", "batch"} and value:
             value = [
                 [pk, *facts, RESULT.decrypt(pk, result), reason]
