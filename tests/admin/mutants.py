@@ -94,7 +94,7 @@ MUTANTS = {
     ),
     "unreached steps of other tenants": Mutant(
         "admin/overview/unreached.py",
-        "within(unreached_steps(), tenants_of(request.user))",
+        "within(unreached_steps(), tenant_scope(request.user))",
         "unreached_steps()",
         NOTICES + "the_notice_leaves_out_other_tenants",
     ),
@@ -130,7 +130,7 @@ MUTANTS = {
     ),
     "figures of job names that cover other tenants": Mutant(
         "admin/job_names/pages.py",
-        "tenants_of(request.user) is None and not any(",
+        "tenant_scope(request.user) is None and not any(",
         "not any(",
         NAMES + "a_limited_user_sees_only_the_figures_of_their_tenants",
     ),

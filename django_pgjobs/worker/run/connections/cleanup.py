@@ -342,7 +342,7 @@ class QueryMonitor:
             elif not connection.autocommit:
                 label_transaction(connection, job.id)
         else:
-            # A psycopg.sql object can't be inspected, so assume that it changes the session.
+            # A composed query can't be inspected, so assume that it changes the session.
             forbid_reuse(connection)
         # Tell watch.py whether a pooler may send this query to a replica. Only the statements of
         # this package use a NumberedCursor.
