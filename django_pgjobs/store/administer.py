@@ -1,8 +1,7 @@
 """Statements behind operator actions: cancel, change and find jobs, and expire leases.
 
-A search reads a table in order of id, a few rows per call. Each call examines up to ``limit`` rows
+A search reads a table in order of id, one page per call. Each call examines up to ``limit`` rows
 with ids above ``after_id`` and up to ``until_id``, and the next call continues after ``last_id``.
-In this module, "batch" means the rows of one such call, except in ``batch_id`` and ``Cause``.
 """
 
 from __future__ import annotations
@@ -94,7 +93,7 @@ class RenamedJob:
 
 @dataclass(frozen=True, slots=True)
 class FoundJobs:
-    """One batch of a search: the jobs that match, and where to continue.
+    """One page of a search: the jobs that match, and where to continue.
 
     Attributes:
         ids: the matching jobs, in ascending order.
@@ -151,6 +150,7 @@ def cancel_jobs(
         "end_reasons": [cause.end_reason.value for cause in ordered_causes],
         "cause_ids": [cause.id for cause in ordered_causes],
         "error_class": error_class,
+        # Those of the jobs whose cancellation doesn't count as a failure.
         "unneeded": list(unneeded),
     }
     return fetch_rows(connection, "administer/cancel_jobs", params, CancelledJob)
@@ -160,6 +160,7 @@ def keep_cancelled(
     connection: Executor, ids: Sequence[JobId], *, reason: str
 ) -> list[CancelledJob]:
     """Turn cancellations for a failed parent into manual ones, which its redrive won't undo."""
+    # ``since`` lets the statement skip the history from before the first of these jobs finished.
     params = {"ids": list(ids), "reason": reason, "since": read_first_end(connection, ids)}
     return fetch_rows(connection, "administer/keep_cancelled", params, CancelledJob)
 
@@ -238,7 +239,7 @@ def find_unfinished_jobs(
     limit: int,
     **filters: Unpack[FilterParams],
 ) -> FoundJobs:
-    """Search one batch of unfinished jobs."""
+    """Search one page of unfinished jobs."""
     params = {"after_id": after_id, "until_id": until_id, "limit": limit, **filters}
     return fetch_row(connection, "administer/find_unfinished_jobs", params, FoundJobs)
 
@@ -266,13 +267,14 @@ def find_unsuccessful_jobs(
     own_only: bool = False,
     **filters: Unpack[FilterParams],
 ) -> FoundJobs:
-    """Search a batch of dead or cancelled jobs."""
-    batch = {"after_id": after_id, "until_id": until_id, "limit": limit}
+    """Search one page of dead or cancelled jobs."""
+    page = {"after_id": after_id, "until_id": until_id, "limit": limit}
     classes = error_classes and ["" if name == NO_ERROR else name for name in error_classes]
     params = {
-        **batch,
+        **page,
         "fingerprint": fingerprint,
         "classes": classes,
+        # Whether to leave out the webhooks that failed because of a customer's receiver.
         "own_only": own_only,
         **filters,
     }

@@ -132,12 +132,16 @@ def claim_jobs(
         "limit": limit,
         "walked": tenants_walked(limit),
         "lease": lease,
+        # The next three come from earlier claims. See ``Claim``.
         "after_tenant": after_tenant,
         "carry": carry,
         "mean_weight": mean_weight or default_weight,
+        # Where the rounding of shares starts, from 0 to 1. Varying it makes them even out.
         "offset": offset,
         "default_weight": default_weight,
+        # JSON with the pool and chunk size of each job name that doesn't take one thread.
         "slot_use": slot_use,
+        # Whether the first tenant may take the whole claim, whatever the weights.
         "first_takes_all": first_takes_all,
         "now": now,
     }
@@ -162,12 +166,14 @@ def claim_jobs_of_tenant(
     params = {
         "queue": queue,
         "tenant_id": tenant_id,
+        # Whether to claim nothing if another tenant has pending jobs too.
         "only_alone": only_alone,
         "worker_id": worker_id,
         "limit": limit,
         "lease": lease,
         "now": now,
     }
+    # If another tenant is now the only one with pending jobs, the statement serves that one.
     jobs, (served_tenant, is_alone, is_capped, is_drained, next_due) = _split_claim_rows(
         run(connection, "claim/claim_jobs_of_tenant", params, binary=True)
     )
@@ -203,10 +209,13 @@ def claim_chunk(
         "queue": queue,
         "tenant_id": tenant_id,
         "job_name": job_name,
+        # The jobs must match the claimed job's data and language (``meta``). If a failed chunk was
+        # split to find its bad job, they must also be in the same ``part`` of it.
         "meta": meta,
         "part": part,
         "worker_id": worker_id,
         "limit": limit,
+        # How many of the tenant's pending jobs to scan. This is unrelated to ``Claim.reach``.
         "reach": reach,
         "lease": lease,
     }
@@ -215,6 +224,8 @@ def claim_chunk(
 
 def check_samples(connection: Executor, ids: Collection[JobId]) -> list[str]:
     """Return the verdict on each sample job of a failed chunk: untried, failed or passed."""
+    # Samples are a few of its jobs that run alone first, to tell one bad job from a failure that
+    # affects them all.
     return fetch_values(connection, "claim/check_samples", {"ids": list(ids)})
 
 

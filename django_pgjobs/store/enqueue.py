@@ -1,12 +1,11 @@
 """Statements of producers: insert jobs in the caller's transaction, and wake workers.
 
-A *key* here is a job's unique key. Most keys are enforced by a unique index. A *shared* key is one
-that several unfinished jobs may have, so it is recorded under a name of its own, the key's *gate*.
-The holder of a key is *outgoing* if it may never do a new enqueue's work, as when it is being
-cancelled.
+A *key* here is a job's unique key. Most keys are enforced by a unique index. A key that several
+unfinished jobs may *share* is recorded in another table instead, as a hash that is called its
+gate.
 
-With *priority aging*, a waiting job gains priority over time. The *worth* of a priority step is
-the waiting time that it equals.
+In a queue with priority aging, a pending job gains one priority level each time it has waited for
+``priority_worth`` milliseconds.
 """
 
 from __future__ import annotations
@@ -30,8 +29,9 @@ from .job_rows import WRITTEN
 from .job_rows import KeyPolicy as KeyPolicy  # noqa: PLC0414
 from .job_rows import NewJob as NewJob  # noqa: PLC0414
 
-# The columns that COPY takes unchanged from a ``NewJob``. Those that may hold personal data come
-# last, because an error quotes the first hundred characters of a line.
+# The columns that COPY takes unchanged from a ``NewJob``: those of any insert (``ENQUEUED``), less
+# two. Those that may hold personal data come last, because an error quotes the first hundred
+# characters of a line.
 _COPIED: Final = sorted(
     (
         column
@@ -73,7 +73,11 @@ class WrittenJob:
 
 @dataclass(frozen=True, slots=True)
 class IndexedJob:
-    """The job that has the key at ``position`` (from 1) of a call. See ``read_outgoing``."""
+    """The job that has the key at ``position`` (from 1) of a call.
+
+    ``may_be_outgoing`` means that it is being cancelled, or is to run in place of a job that is.
+    It may then never do the work of a new enqueue.
+    """
 
     position: int
     id: JobId
@@ -130,6 +134,7 @@ def enqueue_job(connection: Executor, job: NewJob) -> InsertedJob | None:
 
 def enqueue_plain_job(connection: Executor, job: NewJob) -> InsertedJob:
     """Write a job that ``is_plain``."""
+    # A plain job has no priority, start time, expiry, key or group.
     (row,) = run(connection, "enqueue/enqueue_plain_job", job_params(job))
     return InsertedJob(*row)
 
@@ -173,6 +178,8 @@ def find_unfinished(
         "tenant_ids": [job.tenant_id for job in jobs],
         "job_names": [job.job_name for job in jobs],
         "idempotency_keys": [job.idempotency_key for job in jobs],
+        # Given a key's gate, find nothing if other jobs share that key, or if its holder is the
+        # child of a workflow.
         "unless_gate": unless_gate,
     }
     return fetch_rows(connection, "enqueue/find_unfinished", params, IndexedJob)
@@ -217,6 +224,7 @@ def _copy_lines(jobs: Sequence[NewJob], reserved: ReservedIds) -> Iterator[str]:
     """Return the rows in COPY's text format. A value that jobs share is formatted only once."""
     format_value = cache(_format_value)
     format_timing = cache(partial(_format_timing, reserved))
+    # One iterator over all jobs for each part of a line, in the order of ``_COPY``.
     columns = (
         map(str, reserved.ids),
         starmap(format_timing, map(_timing_fields, jobs)),

@@ -68,6 +68,8 @@ def run(
     ``binary`` uses the faster wire format on a direct session. It doesn't support enum columns.
     An executor with a ``statement`` method chooses the text itself.
     """
+    # Exactly this class is a worker's or maintenance's connection with its own server session. It
+    # keeps a cursor for each statement. Its subclasses are the connections through a pooler.
     if type(connection) is BoundedConnection:
         reused_cursor = connection.idle_cursors.pop(name, None) or NumberedCursor(connection)
         result = reused_cursor.execute(statement(name), params, binary=binary).fetchall()
@@ -106,11 +108,13 @@ def fetch_rows(
     Raises:
         TypeError: the columns are not the fields of ``row_type``.
     """
+    # Inside ``expecting_no_rows``, this has the statements that returned no rows last time.
     empty_statements = (
         connection.empty_statements if isinstance(connection, BoundedConnection) else None
     )
     with noting_failure(connection), open_cursor(connection) as cursor:
         if empty_statements is not None and name in empty_statements:
+            # Only ask whether there are rows now. If so, run the full statement below.
             _send(cursor, without_columns(statement(name)), params)
             if cursor.rowcount == 0:
                 return []
@@ -185,6 +189,8 @@ def execute_alone(connection: Executor, command: str) -> None:
 
 
 def _send(cursor: Any, text: str, params: Mapping[str, Any] | None) -> None:
+    """Execute ``text``, and keep the project's execute wrappers from adding statements to it."""
+    # Only Django's cursors have ``db``, which is their connection.
     wrapper = getattr(cursor, "db", None)
     if wrapper is None or not wrapper.execute_wrappers:
         cursor.execute(text, params)
@@ -195,6 +201,7 @@ def _send(cursor: Any, text: str, params: Mapping[str, Any] | None) -> None:
 
 def open_cursor(connection: Executor) -> Any:
     """Return a cursor that binds values on the server, except through a pooler."""
+    # A NumberedCursor sends $1, $2 and so on in the text, and the values separately.
     if type(connection) is BoundedConnection:
         return NumberedCursor(connection)
     if isinstance(connection, BaseDatabaseWrapper):

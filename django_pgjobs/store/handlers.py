@@ -111,6 +111,7 @@ class Recorder:
     def statement(self, name: str) -> str:
         """Return the text that ``run`` sends for a statement."""
         text = statement(name)
+        # ``function_calls()`` maps a statement to a call of the function that caches its plan.
         return function_calls().get(text, text) if self._calls_functions else text
 
     def cursor(self) -> Any:
@@ -203,6 +204,8 @@ def is_session_working(
     connection: Executor, pid: int | None, comment: str | None, *, age: timedelta
 ) -> bool:
     """Return whether the server may still answer a handler's statement."""
+    # The session is found by its ``pid``, or behind a pooler by the SQL ``comment`` that starts
+    # its queries. The statement must have been running for ``age``.
     params = {"pid": pid, "comment": comment, "age": age}
     return any(fetch_values(connection, "handlers/is_session_working", params))
 
@@ -211,6 +214,8 @@ def cancel_orphaned_query(
     connection: Executor, pid: int | None, comment: str | None, opened: timedelta, lost: timedelta
 ) -> bool:
     """Cancel the query of a handler's lost connection; return whether its session still exists."""
+    # ``opened`` and ``lost`` say how long ago the connection was opened and lost. They rule out a
+    # newer session that has the same pid, and a transaction of another attempt.
     params = {"pid": pid, "comment": comment, "opened": opened, "lost": lost}
     return bool(fetch_values(connection, "handlers/cancel_orphaned_query", params))
 

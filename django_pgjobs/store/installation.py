@@ -47,6 +47,7 @@ def read_installation(alias: str, *, fresh: bool = False) -> Installation:
         database[key] or database["OPTIONS"].get(key.lower()) or os.environ.get(f"PG{key}")
         for key in ("HOST", "PORT")
     )
+    # ``__wrapped__`` is the function without its cache.
     read = _read.__wrapped__ if fresh else _read
     return read(alias, hosts or "", str(ports or ""), database["NAME"], datetime.now(UTC).date())
 

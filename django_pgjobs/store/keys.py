@@ -1,21 +1,14 @@
-"""Statements for unique jobs that have a key policy. ``replacement`` has those that replace.
+"""Statements that enforce unique keys. Those that replace a job are in ``replacement``.
 
-A *key* identifies the jobs that are duplicates of each other, within one tenant and job name. A
-job can have its key in three ways:
+Jobs with the same tenant, job name and key are duplicates. A key is stored in up to three places:
 
-- It *holds* the key in the unique index of ``jobs_active``, until it finishes.
-- It holds the key for a *period* (``unique_for``), even after it has finished. That is a row of
-  ``job_keys``.
-- It *shares* the key with other unfinished jobs, as debounced jobs do. That is recorded under the
-  key's *gate*, a name that is derived from the key by ``key_gate``.
+- In the unique index of ``jobs_active``, until the job finishes. That job *holds* the key.
+- In ``job_keys``, if the job keeps it for a period (``unique_for``), even after it has finished.
+- In ``job_places``, if several unfinished jobs may *share* the key, as debounced jobs do. It is
+  stored there as a hash, which ``key_gate`` computes. In this module, "gate" means only that hash.
 
-At REPEATABLE READ, a transaction can't see that a key was shared after its snapshot. So sharing
-may write a *marker* row, on which that transaction's own insert fails. Concurrent writers use
-different numbered *slots* for their markers, so that they don't wait for each other.
-
-A job's *next run* is a job with the same key that its own handler has enqueued. A *successor* is a
-job that takes the place of one that was replaced or is being cancelled. Many statements take a
-list of jobs, and identify each in their result by its *position* in that list, from 1.
+Many statements take a list of jobs, and identify each in their result by its ``position`` in that
+list, from 1.
 """
 
 from __future__ import annotations
@@ -40,7 +33,8 @@ class KeyHolder:
         job_id: None if the key was free, and the caller now holds it.
         taken_at: when that job was enqueued, if it has finished.
         is_child: it is an unfinished child of a workflow, and may be cancelled with the workflow.
-        may_be_outgoing: see ``read_outgoing``.
+        may_be_outgoing: it is being cancelled, or is to run in place of a job that is. It may then
+            never do the work of a new enqueue.
     """
 
     position: int
@@ -124,6 +118,7 @@ def share_keys(
     former_gates: Sequence[Mapping[str, str]] = (),
 ) -> None:
     """Record keys that are not in the unique index."""
+    # ``former_gates`` has, for each debounced job, the hashes of its key under its former names.
     params = {
         "ids": bigints(jobs),
         "key_gates": [key_gate(job) for job in jobs.values()],
@@ -140,6 +135,10 @@ def list_marker_slots(connection: Executor) -> list[int]:
 
 def probe_sharers(connection: Executor, jobs: Sequence[NewJob], slots: Sequence[int]) -> None:
     """Raise a serialization failure if one of these keys was shared after this snapshot."""
+    # At REPEATABLE READ, a transaction can't see that a key was shared after its snapshot. So
+    # ``share_keys`` may write a marker row, on which this statement's insert fails. Concurrent
+    # writers use different numbered ``slots`` for their markers, so that they don't wait for each
+    # other.
     jobs_keyed_by_gate = [replace(job, idempotency_key=key_gate(job)) for job in jobs]
     execute(
         connection, "keys/probe_sharers", _key_params(jobs_keyed_by_gate) | {"slots": list(slots)}
@@ -148,6 +147,8 @@ def probe_sharers(connection: Executor, jobs: Sequence[NewJob], slots: Sequence[
 
 def find_sharers(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId | None]:
     """Map the position of each job to a duplicate that the unique index would not show."""
+    # A job with dependencies may have two keys: one that it shares, and another for the unique
+    # index. The result is None if the duplicate has other parents, or the index has to decide.
     parent_keys = [job.idempotency_key if job.shared_key else None for job in jobs]
     params = {**_key_and_gate_params(jobs), "parent_keys": parent_keys}
     return dict(run(connection, "keys/find_sharers", params))
@@ -155,6 +156,7 @@ def find_sharers(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobI
 
 def find_holders(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId | None]:
     """Map the position of each job to the existing job that its enqueue would return."""
+    # "Throttled" means that ``unique_for`` applies, so that a finished job counts too.
     params = _indexed_key_params(jobs) | {"are_throttled": [bool(job.key_policy) for job in jobs]}
     return dict(run(connection, "keys/find_holders", params))
 
@@ -182,6 +184,8 @@ def find_duplicates(
     own_id: int | None,
 ) -> list[Duplicate]:
     """Return the unfinished jobs with the keys of ``jobs``."""
+    # A worker starts or requeues a job within ``starts_within`` of claiming it. ``own_id`` is the
+    # job whose handler is enqueueing, if any, which is known to be running.
     params = {**_key_and_gate_params(jobs), "starts_within": starts_within, "own_id": own_id}
     return fetch_rows(connection, "keys/find_duplicates", params, Duplicate)
 
@@ -211,6 +215,7 @@ def lock_outdated(connection: Executor, ids: Iterable[JobId]) -> list[Outdated]:
 
 def find_next_runs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
     """Map next runs to the jobs that have enqueued them."""
+    # A job's next run is a job with the same key that its own handler has enqueued.
     return dict(run(connection, "keys/find_next_runs", {"ids": bigints(ids)}))
 
 
@@ -226,6 +231,7 @@ def take_keys(
     released: Sequence[JobId],
 ) -> list[KeyHolder]:
     """Take each free key for its ``unique_for`` period; return the holder of each key."""
+    # The jobs in ``released`` have lost their keys, even if their periods are not over.
     params = {**_key_params(jobs), "periods": _periods(jobs), "released": bigints(released)}
     return fetch_rows(connection, "keys/take_keys", params, KeyHolder)
 
@@ -238,6 +244,7 @@ def keep_keys(
     gates: list[str] | None = None,
 ) -> None:
     """Record which jobs hold these keys."""
+    # With ``gates``, the rows are stored under those names instead of under the keys.
     params = {**_key_params(jobs), "job_ids": bigints(ids), "periods": _periods(jobs)}
     execute(connection, "keys/keep_keys", params | {"key_gates": gates})
 
@@ -253,6 +260,7 @@ def keep_latest(
     With peers, the record goes under "GATE all", and "GATE ID" exempts each peer. Older releases
     read only "GATE", and would cancel the peers.
     """
+    # Keep the record for as long as a superseded job could be redriven.
     policy = KeyPolicy(period=redrivable_for())
     # The rows of ``job_keys`` to write: each has a name, a new job, and the id that it records.
     records: dict[str, tuple[NewJob, JobId]] = {}
@@ -310,10 +318,12 @@ def _key_and_gate_params(jobs: Sequence[NewJob]) -> dict[str, Any]:
 
 
 def _indexed_key_params(jobs: Sequence[NewJob]) -> dict[str, Any]:
+    """Like ``_key_params``, but with each job's key for the unique index, never its shared one."""
     return {**_key_params(jobs), "idempotency_keys": [job.idempotency_key for job in jobs]}
 
 
 def _key_params(jobs: Sequence[NewJob]) -> dict[str, Any]:
+    """Return each job's tenant, name and key. That is its shared key, if it has one."""
     return {
         "tenant_ids": bigints(job.tenant_id for job in jobs),
         "job_names": [job.job_name for job in jobs],

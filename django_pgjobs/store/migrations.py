@@ -27,6 +27,7 @@ _importing: Final = Lock()
 def awaited_migration(chain: Iterable[BaseException]) -> str | None:
     """Return an unapplied migration, as ``app.name``, if that may explain one of the errors."""
     for error in chain:
+        # If the query lacked part of the schema, such as a table, ask the database that it ran on.
         if isinstance(error.__cause__, MISSING_SCHEMA) and (
             failed := find_failed_connection(error)
         ):
@@ -50,6 +51,7 @@ def _find_unapplied(alias: str, _second: int) -> str | None:
         with connect(alias, "pgjobs inquiry", SessionOptions(keeps_state=False)) as connection:
             applied = list_applied_migrations(connection)
         for key, migration in _load_migrations().items():
+            # A squashed migration also counts as applied if all those that it replaces are.
             is_applied = key in applied or applied.issuperset(migration.replaces or [key])
             if not is_applied and _belongs_in(alias, migration.app_label, applied):
                 return str(migration)
@@ -65,7 +67,9 @@ def _belongs_in(alias: str, app: str, applied: set[tuple[str, str]]) -> bool:
     """Return whether the project migrates an app in a database."""
     if not _may_migrate(alias, app):
         return False
-    # Without a router, every app is allowed everywhere, even in another project's database.
+    # Without a router, every app is allowed everywhere, even in another project's database. So
+    # also require that this app or ours has been migrated there, that it is the default database,
+    # or that a router keeps the app out of the default one.
     is_in_use = any(label in {app, "django_pgjobs"} for label, _ in applied)
     return is_in_use or alias == DEFAULT_DB_ALIAS or not _may_migrate(DEFAULT_DB_ALIAS, app)
 

@@ -1,4 +1,8 @@
-"""Redrives: run jobs again that have ended without success."""
+"""Redrives: run jobs again that have ended without success.
+
+A *key* is a job's unique key. ``aliases`` is JSON text that maps a job name to all its names,
+because a job that was enqueued under a former name may hold the key too.
+"""
 
 from __future__ import annotations
 

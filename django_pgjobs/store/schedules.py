@@ -79,6 +79,7 @@ class Advance:
     next_run_at: datetime
     queued_slot_at: datetime | None = None
     job_id: JobId | None = None
+    #: The duplicate because of which a scheduled time was skipped, for the health check.
     holder_id: JobId | None = None
     missed_slots: str | None = None
     problem: str = ""
@@ -144,6 +145,7 @@ def find_held_slots(
     connection: Executor, firings: Sequence[Firing], aliases: str
 ) -> list[HeldSlot]:
     """Return the times whose unique key is taken."""
+    # ``aliases`` is JSON text with the former names of jobs, under which a key may be held too.
     params = _key_params(firings) | {"aliases": aliases}
     return fetch_rows(connection, "schedules/find_held_slots", params, HeldSlot)
 
@@ -170,6 +172,7 @@ def fire_slots(
         "jitters": [firing.jitter for firing in firings],
         **{
             f"{name}_array": [getattr(firing, name) for firing in firings]
+            # Each field of a ``Firing`` that is copied into the job's row unchanged.
             for name in carried_fields(FIRED)
         },
         "now": now,
@@ -181,6 +184,7 @@ def fire_slots(
         release_keys(connection, expired)
     fired = fetch_rows(connection, "schedules/fire_slots", params, FiredSlot)
     if any(params["group_key_array"]):
+        # Put the new jobs at the end of their groups.
         assign_positions(connection, sorted(slot.job_id for slot in fired))
     return fired
 

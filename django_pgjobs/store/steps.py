@@ -37,13 +37,18 @@ class Step:
     result: str | None = None
     error: str | None = None
     retries: int = 0
+    #: The names of the messages that it waits for; None for its own name.
     topics: list[str] | None = None
+    #: The name of the message that it has received. A wait for a job uses it as in ``follow``.
     message: str | None = None
+    #: The time until a wait's deadline, or until a failed step's retry.
     time_left: timedelta | None = None
     has_ended: bool = False
+    #: It was read from the database, so an earlier attempt has reached it.
     is_stored: bool = False
     is_started: bool = False
     stopped_early: bool = False
+    #: It is unfinished, and the handler has returned without reaching it.
     is_unreached: bool = False
     replayed_as: str | None = None
 
@@ -166,6 +171,7 @@ def begin_wait(
         "topics": step.topics and json.dumps(step.topics),
         "awaited_id": step.awaited_id,
         "message": step.message,
+        # The awaited job or batch is on this shard, so maintenance can see when it finishes.
         "is_watched": is_watched,
     }
     return next(iter(fetch_rows(connection, "steps/begin_wait", params, Wait)), None)
@@ -218,6 +224,8 @@ def close_message(
 def check_awaited(connection: Executor, job_id: int, step: Step) -> Awaited | None:
     """Return the state of the job or batch that a step waits for, or None if it has finished."""
     params = {"job_id": job_id, "awaited_id": step.awaited_id, "kind": step.kind}
+    # A wait is circular if it is for the waiting job itself or a job of its group, or for a batch
+    # that has one of them.
     (is_circular,) = fetch_values(connection, "steps/check_awaited", params)
     return None if is_circular is None else Awaited(is_circular=is_circular)
 

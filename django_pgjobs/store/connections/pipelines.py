@@ -30,6 +30,7 @@ _numbers: Final = count(1)
 
 def can_pipeline() -> bool:
     """Return whether this module works with the installed libpq and psycopg."""
+    # ``PIPELINES.holds`` says that the private APIs of psycopg that we use work as expected.
     return psycopg.capabilities.has_pipeline() and PIPELINES.holds
 
 
@@ -59,6 +60,7 @@ def execute_pipelined(
     Raises:
         psycopg.Error: one failed, and all are rolled back; or the connection broke, and is closed.
     """
+    # Prepare statements only on our own connections, which list them in ``pipelined``.
     if not isinstance(connection, BoundedConnection):
         return _execute(connection, statements, {}, prepares=False)
     try:

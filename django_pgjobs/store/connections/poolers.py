@@ -95,7 +95,7 @@ def has_own_session(connection: BoundedConnection, alias: str, open_another: _Op
         _polling.discard(alias)
         return True
     _pooled.add(alias)
-    if not _is_declared(alias):
+    if not _settings_promise_own_session(alias):
         return False
     try:
         with outages_as_operational(), closing(open_another()) as other:
@@ -107,7 +107,7 @@ def has_own_session(connection: BoundedConnection, alias: str, open_another: _Op
         return False
 
 
-def _is_declared(alias: str) -> bool:
+def _settings_promise_own_session(alias: str) -> bool:
     """Return whether the settings say that connections to ``alias`` have their own sessions."""
     shards = get_shards().values()
     return get_settings().session_pooling or any(
@@ -120,7 +120,8 @@ def _share_sessions(*pair: Executor) -> bool:
     backends: dict[str, int] = {}
     for side in _PROBE_ORDER:
         pid = read_backend(pair[int(side)])
-        if backends.setdefault(side, pid) != pid or backends.get("0") == backends.get("1"):
+        has_changed_backend = backends.setdefault(side, pid) != pid
+        if has_changed_backend or backends.get("0") == backends.get("1"):
             return True
     return False
 

@@ -190,6 +190,7 @@ def resolve_dependents(
     params = {
         "gates": unique_gates,
         "ids": bigints(map(parse_gate_id, unique_gates)),
+        # Whether ``begin_cancellations`` has succeeded, so that no redrive is undoing a failure.
         "is_locked": is_locked,
     }
     return fetch_rows(connection, "dependencies/resolve_dependents", params, ResolvedJob)
@@ -231,6 +232,7 @@ def find_unmet(
     connection: Executor, ids: Iterable[int], *, manual: bool = False
 ) -> dict[JobId, JobId | None]:
     """Map each job that would be cancelled right after a redrive to the parent that failed."""
+    # Without ``manual``, only the jobs that were cancelled because of their parents are checked.
     return dict(
         run(connection, "dependencies/find_unmet", {"ids": bigints(ids), "manual": manual})
     )
@@ -246,6 +248,7 @@ def lock_fallbacks(connection: Executor, ids: Iterable[int], *, caller: int | No
 
     Return the jobs that can't be redriven, because a fallback is under way or already locked.
     """
+    # ``caller`` is the job whose handler redrives, if any: a fallback may retry its own parent.
     params = {"ids": bigints(ids), "caller": caller}
     return set(fetch_values(connection, "dependencies/lock_fallbacks", params))
 

@@ -59,7 +59,10 @@ def reap_leases(
         "backoff_base": backoff_base,
         "backoff_cap": backoff_cap,
         "has_shards": has_shards,
+        # A killed worker was last seen at least this long before its leases expire.
         "silence": silence,
+        # How often a job without progress may be killed in a shutdown before its attempts count,
+        # and the prefix of the fingerprint that such attempts get.
         "shutdowns": FREE_SHUTDOWNS,
         "fingerprint": KILLED_WHILE_STOPPING,
         "now": now,
@@ -68,8 +71,10 @@ def reap_leases(
     for *columns, next_run_ids in run(connection, "maintain/reap_leases", params):
         attempt = ReapedAttempt(*columns)
         reaped.append(attempt)
+        # The job was being cancelled, so also cancel the next runs that its handler has enqueued.
         if next_run_ids:
             cancel_missed_runs(connection, attempt.id, next_run_ids)
+    # If a retry must start before its job expires, note that in the meta, for producers.
     mark_retries(connection, [attempt.id for attempt in reaped])
     return reaped
 

@@ -205,6 +205,8 @@ def read_error_groups(
 ) -> list[ErrorGroup]:
     """Return the recent errors by fingerprint."""
     now = read_now(connection)
+    # Attempts are counted over ``within``, and dead jobs over ``dead_for``. The search for an
+    # error's first occurrence goes back ``first_within``. For those two, None means all history.
     first_within = first_within and max(within, first_within)
     params = {
         "since": now - within,

@@ -60,6 +60,7 @@ def count_waiting(connection: Executor, *, limit: int) -> list[HeldJobs]:
 
 def read_limit_capacity(connection: Executor, gate: str, *, spare: int) -> LimitCapacity | None:
     """Return the free capacity of a limit."""
+    # ``spare`` is how much of the rate may be in use when the job in question starts.
     params = {"gate": gate, "spare": spare}
     rows = fetch_rows(connection, "observe/read_limit_capacity", params, LimitCapacity)
     return rows[0] if rows else None

@@ -177,6 +177,7 @@ def list_interrupted_jobs(
     connection: Executor, *, times: int, walked: int
 ) -> list[InterruptedJobs]:
     """Return the jobs that keep being requeued."""
+    # Each has been requeued at least ``times`` times since it last made progress or snoozed.
     params = {"times": times, "walked": walked}
     return fetch_rows(connection, "observe/list_interrupted_jobs", params, InterruptedJobs)
 
@@ -189,6 +190,7 @@ def list_denied_jobs(
         "errors": list(errors),
         "walked": walked,
         "since": since,
+        # Leave out a group that has had no denial for this long.
         "lull": lull,
         "target": TARGET,
     }
