@@ -326,6 +326,7 @@ def _recorded_attempts(*jobs: ActiveJob | CompletedJob) -> models.QuerySet[JobAt
     if len(ends) == len(jobs):
         nearby = nearby.filter(finished_at__lte=max(ends))
     counts = [_count_recorded(job) for job in jobs]
+    # Fewer rows than the jobs have had claims means that some are outside those bounds.
     has_gaps = any(counts) and nearby.filter(claim__lte=max(counts)).count() < sum(counts)
     return anywhere if has_gaps else nearby
 

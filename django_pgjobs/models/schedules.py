@@ -25,7 +25,8 @@ from .manager import AliasManager
 class _ScheduleQuerySet(models.QuerySet[Any]):
     """Leaves a ``LaterField`` that is None out of writes, because its column may not exist yet.
 
-    A project's data migration can write schedules before our newer migrations have run.
+    A ``LaterField`` is one that a later migration of ours adds. A project's data migration can
+    write schedules before that one has run.
     """
 
     def _insert(self, objs: Any, fields: Any, *args: Any, **kwargs: Any) -> Any:
@@ -152,6 +153,7 @@ class CronSchedule(MaintainedModel):
     @property
     def has_ended(self) -> bool:
         """Whether the scheduler has found no more times before ``end_at``."""
+        # The scheduler then stores ``NEVER``, a date in the far future.
         return self.next_run_at is not None and self.next_run_at.year >= NEVER.year
 
 

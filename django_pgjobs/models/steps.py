@@ -96,6 +96,8 @@ class JobCursor(models.Model):
 
 def current_waits(**lookups: Any) -> QuerySet[JobStep]:
     """Return the matching steps that their jobs are suspended at. See fragments/waits.sql."""
+    # A suspended job has the status RETRYABLE. It is suspended at the unfinished steps that its
+    # latest claim has reached.
     job = ActiveJob.objects.filter(pk=OuterRef("job_id"), status=JobStatus.RETRYABLE)
     steps = JobStep.objects.filter(finished_at=None, claim=Subquery(job.values("claims")[:1]))
     return steps.filter(**lookups)
