@@ -183,6 +183,7 @@ def _split_date(text: str, today: date | None, value: object) -> tuple[date | No
         if match is None:
             return None, text
         name = match["month"].lower()
+        # Look up a month's name or abbreviation. Digits match none, and are kept.
         month = next(
             (
                 number
@@ -192,6 +193,7 @@ def _split_date(text: str, today: date | None, value: object) -> tuple[date | No
             name,
         )
         day = date(int(match["year"]), int(month), int(match["day"]))
+        # A weekday, if there is one, must be that of the date.
         if (match["weekday"] or "").lower() in {"", _WEEKDAYS[day.weekday()]}:
             return day, text[match.end() :]
     raise ParseError(gettext_noop("%(value)s names a date that does not exist."), value)
@@ -231,8 +233,10 @@ def _localize(wall: datetime, zone: tzinfo, suffix: str, value: object) -> datet
     # Try both readings of the local time. Their offsets differ only when the clocks change, and
     # then an abbreviation such as CEST can choose between them.
     first, second = (wall.replace(tzinfo=zone, fold=fold) for fold in (0, 1))
-    named = [candidate for candidate in (first, second) if candidate.tzname() == suffix.upper()]
-    if suffix and not named:
+    matching_suffix = [
+        candidate for candidate in (first, second) if candidate.tzname() == suffix.upper()
+    ]
+    if suffix and not matching_suffix:
         if "/" not in suffix:
             template = gettext_noop(
                 "%(value)s does not end in a UTC offset such as +01:00 or a time zone such as "
@@ -240,17 +244,18 @@ def _localize(wall: datetime, zone: tzinfo, suffix: str, value: object) -> datet
             )
             raise ParseError(template, value)
         return _localize(wall, parse_time_zone(suffix.strip("[]()")), "", value)
+    # The UTC offsets before and after a clock change. At any other time they are equal.
     before, after = (candidate.utcoffset() or timedelta(0) for candidate in (first, second))
     if before < after:
         template = gettext_noop("%(value)s does not exist in %(zone)s: the clocks skip that time.")
         raise ParseError(template, value, zone=zone)
-    if before > after and len(named) != 1:
+    if before > after and len(matching_suffix) != 1:
         template = gettext_noop(
             "%(value)s occurs twice in %(zone)s, because the clocks go back. Add the UTC offset: "
             "%(first)s or %(second)s."
         )
         raise ParseError(template, value, zone=zone, first=f"{first:%z}", second=f"{second:%z}")
-    return named[0] if named else first
+    return matching_suffix[0] if matching_suffix else first
 
 
 def _read_relative_time(text: str, direction: str | None, value: object) -> timedelta:

@@ -37,7 +37,9 @@ _UNITS: Final = {
 #: would be 50 years or more.
 UNIX_TIMES: Final = (1_600_000_000, 3_000_000_000)
 
+#: One amount with its unit, such as "30 min" or "an hour". The groups are those two.
 _PART: Final = re.compile(rf"({NUMBER}|an?(?= )) ?([^\W\d_]+)(?:\.(?!\d))?,? ?(?:and |und )?")
+#: "2 days, 1:30:00". The groups are days, a sign, hours, minutes and seconds.
 _CLOCK: Final = re.compile(
     r"(?:(-?\d+) ?(?:days?,? |d | ))?([+-]?)(\d+):(\d\d?):(\d\d?(?:[.,]\d+)?)"
 )
@@ -46,6 +48,7 @@ _ISO: Final = re.compile(
         "N", r"\d+(?:[.,]\d+)?"
     )
 )
+#: Months and years, which have no fixed length.
 _CALENDAR: Final = re.compile(
     r"[\d ](?:mos?|mons?|months?|monate?n?|y|yrs?|years?|jahre?n?)(?![a-z])|^p[^t]*[ym]"
 )

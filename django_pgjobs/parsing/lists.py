@@ -13,6 +13,7 @@ from .plain_values import from_numpy
 #: Ids are bigints.
 _ID_LIMIT: Final = 2**63
 
+#: What people write before an id, such as "job ", "id=" or "#".
 _LABEL: Final = re.compile(r"\b(?:jobs?[ _-]?)?(?:ids?|pk|jobs?)\s*[:=]?\s*(?=#?\s*\d)|#\s*", re.I)
 
 #: One id with thousands separators, such as ``1,317``. ``101,102`` doesn't match: its numbers are

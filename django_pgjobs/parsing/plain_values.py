@@ -20,7 +20,8 @@ def from_numpy(value: Any) -> Any:
 def plain(value: Any) -> Any:
     """Return a string or a number as a built-in type. Other values are left to validation.
 
-    Lazy text is left too: a name or a key must not depend on the active language.
+    Lazy translations are returned unchanged too: a name or a key must not depend on the active
+    language.
     """
     value = from_numpy(value)
     if isinstance(value, bool) or not isinstance(value, (str, int, Decimal)):
@@ -33,6 +34,7 @@ def plain(value: Any) -> Any:
         return str.__str__(value)
     if isinstance(value, int):
         return int(value)
+    # float() raises for a signaling NaN.
     if value.is_snan():
         return value
     # int() would take very long for a huge exponent.

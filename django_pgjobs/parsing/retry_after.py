@@ -28,6 +28,7 @@ def parse_retry_after(value: object) -> timedelta | None:
 def _read_number(text: str) -> float:
     # HTTP clients join the values of a repeated header.
     seconds = max(map(float, text.split(", ")))
+    # Some servers send a Unix timestamp, in seconds or milliseconds, instead of a delay.
     for time in (seconds, seconds / 1000):
         if UNIX_TIMES[0] <= time < UNIX_TIMES[1]:
             return time - datetime.now(UTC).timestamp()

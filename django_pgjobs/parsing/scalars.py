@@ -13,6 +13,7 @@ NUMBER: Final = r"[.,]?[0-9]+(?:[.,_][0-9]+)*"
 
 _PLAIN: Final = re.compile(r"[+-]?(?:\d+(?:_\d+)*(?:[.,]\d+|\.)?|[.,]\d+)(?:[eE][+-]?\d{1,3})?")
 _GROUPED: Final = re.compile(r"[+-]?[1-9]\d{0,2}(?:,\d{3})+(?:\.\d+)?")
+#: A number such as 1,000 or 1.000. ``%s`` is replaced by the pattern of the separator.
 _ONE_GROUP: Final = r"[+-]?[1-9]\d{0,2}%s\d{3}"
 
 _SIZE: Final = re.compile(rf"({NUMBER}) ?(?:([kmgt])i?b?|b|bytes?|)")

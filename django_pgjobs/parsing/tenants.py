@@ -78,13 +78,13 @@ def keyed_tenant(value: Any) -> Any:
     if type(value) is HashedTenant:
         return value
     if isinstance(value, Model) and value.pk is not None:
-        # Until the instance is loaded again, its key is whatever was assigned, such as "7".
+        # Until the instance is loaded again, its ``pk`` is whatever was assigned, such as "7".
         key = value._meta.pk.to_python(value.pk)
         return HashedTenant.of(plain(key)) if isinstance(key, str) else keyed_tenant(key)
     if isinstance(value, UUID):
         return HashedTenant.of(value)
     value = plain(value)
-    return tenant_of_text(value) if isinstance(value, str) and _is_only_text(value) else value
+    return tenant_of_text(value) if isinstance(value, str) and _is_unambiguous(value) else value
 
 
 def tenant_of_text(text: str) -> HashedTenant:
@@ -92,11 +92,12 @@ def tenant_of_text(text: str) -> HashedTenant:
     return HashedTenant.of(UUID(text) if re.fullmatch(UUID_TEXT, text) else text)
 
 
-def _is_only_text(text: str) -> bool:
+def _is_unambiguous(text: str) -> bool:
     """Return whether a string can be hashed without doubt about which tenant it means.
 
-    Text such as "7" can't: under ``tenant_by``, its tenant depends on whether the parameter is a
-    number or a string. The same goes for a UUID that isn't in its standard form.
+    Text such as "7" can't: it may mean the integer key 7, or a string key, which is hashed. If a
+    job takes its tenant from an argument (``tenant_by``), that depends on the parameter's type.
+    The same goes for a UUID that isn't in its standard form.
     """
     if re.fullmatch(UUID_TEXT, text):
         return True
@@ -118,6 +119,7 @@ def stored_key(tenant: int | None) -> str | None:
     An integer is stored only if it could be taken for a hash, and has no prefix.
     """
     if not isinstance(tenant, HashedTenant):
+        # Not hashed, so the id is its own key.
         return str(tenant) if may_be_hash(tenant) else None
     if tenant.key is None:
         return None
@@ -128,6 +130,7 @@ def stored_key(tenant: int | None) -> str | None:
 
 def with_stored_key(tenant_id: int, stored: object) -> int:
     """Reverse ``stored_key``. Another tenant's key, as after an edit of the row, is ignored."""
+    # An integer key is stored as its digits, and is the id itself.
     if stored == str(tenant_id):
         return tenant_id
     kind, _, text = str(stored).partition(":")
