@@ -144,6 +144,7 @@ def _read_shard(project: PgJobsSettings, alias: str, config: Mapping[str, Any]) 
         raise ImproperlyConfigured(f"{name}: {error}") from None
     is_first = alias == project.database
     number = config.get("NUMBER", 0)
+    # The first shard must have the number 0, and no other may.
     if type(number) is not int or not 0 <= number < MAX_SHARDS or (number == 0) != is_first:
         raise ImproperlyConfigured(
             f"{name}['NUMBER'] must be 0 for PGJOBS['DATABASE'], and from 1 to {MAX_SHARDS - 1} "
@@ -176,6 +177,7 @@ def _parse_text_values(shard: Mapping[str, Any]) -> dict[str, Any]:
         if isinstance(entries, list | tuple | set) and any(
             isinstance(entry, UUID) for entry in entries
         ):
+            # Turn UUID objects into text, so that they are read below like UUIDs from a variable.
             entries = [*map(str, entries)]
         if isinstance(entries, str | list | tuple) and all(
             isinstance(entry, str) for entry in entries

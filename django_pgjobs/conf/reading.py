@@ -39,8 +39,8 @@ def read_settings(
         kind = annotation.removesuffix(" | None")
         value = given.get(key, "")
         value = value.strip() if isinstance(value, str) else value
-        # The two differ if the setting may be None.
-        if kind != annotation and (value is None or value in ("None", "none", "null")):
+        may_be_none = kind != annotation
+        if may_be_none and (value is None or value in ("None", "none", "null")):
             values[field.name] = None
         elif value is not None and value != "":
             try:
@@ -84,6 +84,7 @@ def _split_addresses(entries: Any) -> Any:
     """Separate addresses that are joined with semicolons, as mail programs write them."""
     if not (isinstance(entries, tuple) and all(isinstance(entry, str) for entry in entries)):
         return entries
+    # Split at most once between each two addresses.
     parts = (part for entry in entries for part in entry.split(";", entry.count("@") - 1))
     return tuple(part.strip("; ") for part in parts)
 
