@@ -1,8 +1,10 @@
 """The registry of the jobs and schedules declared in this process.
 
 *Discovery* imports the modules that may declare more jobs. Most lookups run it first, but the
-``peek`` methods never do. A *copy* is a module that Python has imported a second time under
-another path, such as ``apps.blog.jobs`` for ``blog.jobs``, and that so declares everything twice.
+``peek`` methods never do.
+
+Python imports a file twice if it is named by two paths, such as ``apps.blog.jobs`` and
+``blog.jobs``. The extra module, which ``peek_copies`` reports, declares everything a second time.
 """
 
 from __future__ import annotations
@@ -64,8 +66,8 @@ class Registry:
         self._schedules: dict[tuple[str, int], Schedule] = {}
         # The module and thread that made each declaration, by job name or schedule key.
         self._origins: dict[str | tuple[str, int], tuple[str, int]] = {}
-        # All modules that declared a schedule.
-        self._declarers: dict[tuple[str, int], set[str]] = {}
+        # All modules that declared a schedule, by its key: its name and tenant.
+        self._schedule_modules: dict[tuple[str, int], set[str]] = {}
         # The imports that failed during discovery, or None until it has run.
         self._failures: list[FailedImport] | None = None
         # The threads that are running discovery, so that an import can't start it again.
@@ -148,15 +150,15 @@ class Registry:
         """Register ``schedule``. Raise InvalidSchedule if a different one has the same key."""
         existing = self._schedules.get(schedule.key)
         if existing is not None and existing != schedule:
-            _reject_double_import(InvalidSchedule, *self._declarers.get(schedule.key, ()))
+            _reject_double_import(InvalidSchedule, *self._schedule_modules.get(schedule.key, ()))
             raise InvalidSchedule(
                 f"Two schedules are named {schedule.name!r}: one for {existing.job_name} and one "
                 f"for {schedule.job_name}. Rename one of them with schedule(…, name=…)."
             )
         origin = _current_origin()
         self._origins[schedule.key] = origin
-        earlier = self._declarers.get(schedule.key, ()) if existing else ()
-        self._declarers[schedule.key] = {*earlier, origin[0]}
+        earlier = self._schedule_modules.get(schedule.key, ()) if existing else ()
+        self._schedule_modules[schedule.key] = {*earlier, origin[0]}
         self._schedules[schedule.key] = schedule
 
     @property
@@ -167,18 +169,19 @@ class Registry:
 
     def peek_schedules(self) -> list[Schedule]:
         """Like ``schedules``, but never import anything."""
-        # Leave out the schedules that only a second import of a module has declared.
-        copies = self.peek_copies().keys()
+        # Leave out the schedules that only a second import of a module has declared. One whose
+        # modules are unknown is kept, because "" is never a duplicate.
+        duplicate_modules = self.peek_copies().keys()
         return [
             schedule
             for key, schedule in self._schedules.copy().items()
-            if not copies >= self._declarers.get(key, {""})
+            if not duplicate_modules >= self._schedule_modules.get(key, {""})
         ]
 
     def peek_copies(self) -> dict[str, str]:
         """Map the modules that were imported by a second path to their usual names."""
         modules = {module for module, _ in self._origins.copy().values()}
-        return _find_copies(modules.union(*self._declarers.copy().values()))
+        return _find_duplicate_modules(modules.union(*self._schedule_modules.copy().values()))
 
     def peek_definitions(self) -> list[JobDefinition]:
         """Like iterating, but never import anything."""
@@ -223,10 +226,10 @@ class Registry:
             if other.name != definition.name
         }
         for limit in definition.limits:
-            declared, other = other_limits.get(limit.name, (limit.declared, ""))
-            if declared != limit.declared:
+            other_values, other_job = other_limits.get(limit.name, (limit.declared, ""))
+            if other_values != limit.declared:
                 raise InvalidHandler(
-                    f"{definition.name!r} and {other!r} declare the limit {limit.name!r} with "
+                    f"{definition.name!r} and {other_job!r} declare the limit {limit.name!r} with "
                     "different values. Create one Limit and pass it to both."
                 )
 
@@ -293,6 +296,8 @@ class Registry:
             else DeclaredHook(
                 job_name=name,
                 hook_name=job.on_failure.name,
+                # The arguments that the hook inherits, or None for all. GUARD_NAME is the entry
+                # that makes older workers requeue a payload that they can't read.
                 arguments=(names := job.on_failure.parameters) and (*names, GUARD_NAME),
                 queue=job.on_failure.queue or queue,
                 priority=job.on_failure.priority,
@@ -328,6 +333,7 @@ class Registry:
         return nearest(name, alike) or next(iter(alike), None)
 
     def _declared(self) -> list[JobDefinition]:
+        """Return each definition once, although it is also registered under its former names."""
         # Iterate over a copy, because another thread may import a module that declares jobs.
         return [
             definition
@@ -360,12 +366,14 @@ def _current_origin() -> tuple[str, int]:
 
 def _reject_double_import(error: type[Exception], *modules: str) -> None:
     """Raise ``error`` if a name is taken because one of ``modules`` is being imported again."""
-    if copies := _find_copies([*modules, _current_origin()[0]]):
-        copy, usual = next(iter(copies.items()))
-        raise error(f"One file is imported as {usual} and as {copy}. Import it only as {usual}.")
+    if duplicate_modules := _find_duplicate_modules([*modules, _current_origin()[0]]):
+        duplicate, usual = next(iter(duplicate_modules.items()))
+        raise error(
+            f"One file is imported as {usual} and as {duplicate}. Import it only as {usual}."
+        )
 
 
-def _find_copies(modules: Iterable[str]) -> dict[str, str]:
+def _find_duplicate_modules(modules: Iterable[str]) -> dict[str, str]:
     """Find modules that were imported by two paths, such as ``blog.jobs`` and ``apps.blog.jobs``.
 
     Map each extra path to the preferred one, regardless of the order of the imports.
@@ -398,8 +406,8 @@ def _is_redeclaration(existing: JobDefinition, definition: JobDefinition) -> boo
         return False
     # A second import creates a new code object. Two functions that share one were defined in a
     # loop or a factory, and have different closures.
-    is_repeated = existing.function.__code__ is definition.function.__code__
-    return existing.function is definition.function or not is_repeated
+    shares_code = existing.function.__code__ is definition.function.__code__
+    return existing.function is definition.function or not shares_code
 
 
 def _location(definition: JobDefinition) -> str:

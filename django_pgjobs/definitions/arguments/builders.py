@@ -1,15 +1,15 @@
 """Construct pydantic models, dataclasses and enum members from their data, by an annotation.
 
-An object's *data* is what a job stores for it: a dict of its fields, or an enum member's value. It
-doesn't name a class, so the handler's annotation decides what to build. For a union, that is the
-first *member* (alternative) that fits. Here, a *model* is a pydantic model, and ``kind`` is a
-class.
+A job stores only an object's data: a dict of its fields, or an enum member's value. That doesn't
+name a class, so the handler's annotation decides what to build. For a union, it is the first
+alternative that fits. Here, a model is always a pydantic model, and ``kind`` is a class.
 
-*Notes* are extra entries stored with the data (see objects.py). One of them selects
-``LenientBuilder`` instead of ``Builder``.
+``Builder`` is the default. If it can't build an object, the enqueue stores a note with the data
+that tells the worker to use ``LenientBuilder``.
 
 The same code builds a job's result, whose classes may have changed since it was stored. ``former``
-then decides which unknown keys are removed fields, and can be ignored. It is None for arguments.
+then knows which fields they used to have, so that the data of a removed field can be ignored. It
+is None for arguments.
 """
 
 from __future__ import annotations
@@ -50,47 +50,53 @@ class Misfit(TypeError):
 
 
 class Builder:
-    """Builds one argument that was stored without notes.
+    """Builds one argument or result by the default rules.
 
     Workers of 0.9 read the same data, so this must give the same object as they do. If it accepted
-    more, the data of a waiting job could fit an earlier member of its union, and arrive as another
-    class. Extend LenientBuilder instead.
+    more, the data of a waiting job could fit an earlier alternative of its union, and arrive as
+    another class. Extend LenientBuilder instead.
     """
 
     def __init__(self, *, former: FormerFields | None = None) -> None:
         self._former = former
         self._get_hints: Callable[[Any], dict[str, Any]] = cache(get_type_hints)
+        # The instance or the error of each dataclass that was tried, by its data's id and class.
         self._outcomes: dict[tuple[int, Any], Any] = {}
 
     def build(self, data: Any, annotation: Any) -> Any:
         """Return the annotated object for ``data``. Raise TypeError or ValueError if none fits."""
+        # There is nothing to build unless the annotation names a model, a dataclass or an enum.
         if data is None or not classes_in(annotation):
             return data
         if is_union(annotation):
             return self._build_first(data, list(filter(classes_in, get_args(annotation))))
         return self._build_as(data, annotation)
 
-    def _build_first(self, data: Any, members: list[Any]) -> Any:
-        """Build the first member of a union that fits, or raise the last member's error."""
+    def _build_first(self, data: Any, alternatives: list[Any]) -> Any:
+        """Build the first alternative of a union that fits, or raise the last one's error."""
         if self._former is not None:
-            return self._build_result(data, members, self._former)
-        for member in members[:-1]:
+            return self._build_result(data, alternatives, self._former)
+        for alternative in alternatives[:-1]:
             with suppress(TypeError, ValueError):
-                return self.build(data, member)
-        return self.build(data, members[-1])
+                return self.build(data, alternative)
+        return self.build(data, alternatives[-1])
 
-    def _build_result(self, data: Any, members: list[Any], former: FormerFields) -> Any:
-        """Build the first member that fits, or raise the error of the one that comes closest."""
+    def _build_result(self, data: Any, alternatives: list[Any], former: FormerFields) -> Any:
+        """Build the first alternative that fits, or raise the error of the most similar one."""
         failures: list[tuple[Any, Exception]] = []
         # Try last the classes of which the result is known to have had no instance. After a change
-        # to the code, the data may also fit a member that it didn't come from.
-        for member in sorted(members, key=lambda member: former.lacks_class(unwrapped(member))):
+        # to the code, the data may also fit an alternative that it didn't come from.
+        for alternative in sorted(
+            alternatives, key=lambda alternative: former.lacks_class(unwrapped(alternative))
+        ):
             try:
-                return self.build(data, member)
+                return self.build(data, alternative)
             except (TypeError, ValueError) as error:
-                failures.append((unwrapped(member), error))
-        _member, closest = max(failures, key=lambda failure: former.likeness(failure[0], data))
-        raise closest
+                failures.append((unwrapped(alternative), error))
+        _alternative, closest_error = max(
+            failures, key=lambda failure: former.likeness(failure[0], data)
+        )
+        raise closest_error
 
     def _build_as(self, data: Any, annotation: Any) -> Any:
         """Build ``data`` as an annotation that is not a union."""
@@ -147,15 +153,17 @@ class Builder:
     def _build_model(self, data: Any, kind: Any) -> Any:
         """Validate a model, and raise Misfit if it has silently ignored a part of the data."""
         model = kind.model_validate(data, strict=False)
+        # Convert the model back to data, to see whether every stored key has survived.
         if not _has_kept_data(data, to_data(model)):
             if self._former is None:
                 raise unknown_field(kind)
+            # A result may have the keys of fields that were removed since.
             _check_used(data, model, self._former)
         return model
 
 
 class LenientBuilder(Builder):
-    """Also builds literals, blank choices, plain members of unions, and aliased fields by name.
+    """Also builds literals, blank choices, plain values in unions, and aliased fields by name.
 
     ``read`` converts a value whose annotation has no class, such as text for a Decimal.
     """
@@ -184,6 +192,7 @@ class LenientBuilder(Builder):
             return self._build_union(data, annotation)
         if kind is dict and parts and isinstance(data, dict):
             return self._build_as(data, annotation)
+        # The annotation has no model, dataclass or enum at any depth.
         if not get_catalog(annotation).has_objects:
             return self._read(data, annotation)
         return self._build_as(data, annotation)
@@ -200,22 +209,24 @@ class LenientBuilder(Builder):
         return super()._build_as(data, annotation)
 
     def _build_union(self, data: Any, annotation: Any) -> Any:
-        """Build a member of a union that has objects, or else fall back to a plain member."""
-        members = [part for part in get_args(annotation) if part is not type(None)]
-        if len(members) == 1:
-            return self.build(data, members[0])
-        classes = [member for member in members if get_catalog(member).has_objects]
-        if not classes:
+        """Build one of a union's models, dataclasses or enums, or else return a plain value."""
+        alternatives = [part for part in get_args(annotation) if part is not type(None)]
+        if len(alternatives) == 1:
+            return self.build(data, alternatives[0])
+        object_types = [
+            alternative for alternative in alternatives if get_catalog(alternative).has_objects
+        ]
+        if not object_types:
             return self._read(data, annotation)
         try:
-            return self._build_first(data, classes)
+            return self._build_first(data, object_types)
         except (TypeError, ValueError):
-            # No class fits. Accept the data as it is, or converted to one of the plain members.
+            # No class fits. Accept the data as it is, or converted to another alternative.
             if has_type(data, annotation):
                 return data
-            for member in members:
+            for alternative in alternatives:
                 with suppress(TypeError, ValueError):
-                    if has_type(value := self._read(data, member), member):
+                    if has_type(value := self._read(data, alternative), alternative):
                         return value
             raise
 
@@ -264,7 +275,7 @@ def _has_kept_data(stored: Any, rebuilt: Any) -> bool:
     """Return False if a model has ignored stored data, as it would after a field's rename."""
     if isinstance(rebuilt, Unhashables):
         # A worker of 0.9 fails on a set of objects or a dict with objects as keys, and would try
-        # the next member of a union. We must do the same.
+        # the next alternative of a union. We must do the same.
         return False
     if isinstance(stored, dict) and isinstance(rebuilt, dict):
         has_keys = set(map(str, stored)) <= set(map(str, rebuilt))
@@ -295,7 +306,11 @@ def _aliases_in(data: dict[str, Any], kind: Any) -> dict[str, str]:
 def _check_removed(
     kind: Any, data: Any, unknown: set[str], supplied: Container[str], former: FormerFields | None
 ) -> None:
-    """Raise Misfit unless the ``unknown`` keys are fields that a result's class has lost."""
+    """Raise Misfit unless the ``unknown`` keys are fields that a result's class has lost.
+
+    ``supplied`` has the fields that did get a value. Any other field may be the new name of an
+    unknown key, whose data must not be dropped.
+    """
     lacking = {stored_name(kind, name) for name in input_fields(kind) if name not in supplied}
     if former is None or not former.ignore(kind, data, unknown, lacking):
         raise unknown_field(kind)

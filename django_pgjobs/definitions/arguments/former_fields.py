@@ -4,13 +4,12 @@ A result is kept for months, and has no ``upcast``. So a stored field that its c
 ignored, unless the class also has a new field, which may be the same one under another name.
 The same rule lets an old process read a result with an added field.
 
-The data alone can't always show what is new: a model leaves out the fields that have their
-defaults or adds extra ones, and a union's data doesn't name its class. Such a result is stored
-with a note that lists the fields of its classes.
+The stored dict of fields can't always show what is new: a pydantic model leaves out the fields
+that have their defaults, one with ``extra="allow"`` adds undeclared ones, and a union's data
+doesn't name its class. Such a result is stored with a note of the fields that each of its classes
+had, such as ``{"Receipt": ["id", "total"]}``. ``noted`` is that note, or None if there is none.
 
-A *model* is a pydantic model, and ``kind`` is a class. An object's *data* is the dict of its
-fields that was stored. A *noted* class is one that the note lists; ``noted`` is None without a
-note. An *extra* field is an undeclared one, which a model with ``extra="allow"`` accepts.
+``kind`` is a class, and ``stored_name`` gives a field's key in the data: its alias or its name.
 """
 
 from __future__ import annotations
@@ -47,10 +46,11 @@ class FormerFields:
         if not has_fields(kind) or kind.__name__ in self._noted:
             return False
         # It may be one of the noted classes under a new name.
-        return {stored_name(kind, name) for name in field_names(kind)} not in self._lost_classes
+        current_fields = {stored_name(kind, name) for name in field_names(kind)}
+        return current_fields not in self._vanished_classes
 
     def likeness(self, kind: Any, data: Any) -> tuple[bool, int]:
-        """Rank a class as the source of some data: by the notes, then by their common fields."""
+        """Score how likely the data is from this class: by the note, then by common fields."""
         is_object = isinstance(kind, type) and has_fields(kind) and isinstance(data, dict)
         names = field_names(kind) if is_object else ()
         return not self.lacks_class(kind), sum(stored_name(kind, name) in data for name in names)
@@ -63,10 +63,10 @@ class FormerFields:
         # Without a note, any field that the data lacks may be a renamed one. With a note, the
         # class must already have had both the unknown and the lacking fields.
         if self._noted is None:
-            is_removed = not lacking and self._is_evident(kind, data)
+            is_removed = not lacking and self._belongs_to_class(kind, data)
         else:
-            is_noted = unknown | lacking <= set(self._noted.get(kind.__name__, ()))
-            is_removed = is_noted and not self._has_closer_namesake(kind, data)
+            had_all_fields = unknown | lacking <= set(self._noted.get(kind.__name__, ()))
+            is_removed = had_all_fields and not self._has_closer_namesake(kind, data)
         if is_removed:
             self.removed.update(unknown)
         return is_removed
@@ -81,31 +81,32 @@ class FormerFields:
             return None
         for instance, _ in _objects_in(built):
             kind = type(instance)
-            former = set(self._noted.get(kind.__name__, ()))
-            if _allows_extras(kind) and former & instance.model_extra.keys():
+            former_fields = set(self._noted.get(kind.__name__, ()))
+            if _allows_extras(kind) and former_fields & instance.model_extra.keys():
                 unset = kind.model_fields.keys() - instance.model_fields_set
-                if any(stored_name(kind, name) not in former for name in unset):
+                if any(stored_name(kind, name) not in former_fields for name in unset):
                     return kind
         return None
 
-    def _is_evident(self, kind: Any, data: Any) -> bool:
-        """Return whether data without notes counts as this class's, despite its unknown keys.
+    def _belongs_to_class(self, kind: Any, data: Any) -> bool:
+        """Return whether data without a note counts as this class's, despite its unknown keys.
 
-        The data of one member of a union could pass for a smaller member. But a pydantic dataclass
-        ignores unknown keys by itself, so it takes the data unless another class comes closer.
+        In a union it usually doesn't, because the data of one class could pass for that of a class
+        with fewer fields. But a pydantic dataclass ignores unknown keys by itself, so it takes the
+        data unless another class comes closer.
         """
         if not self._has_alternatives:
             return True
-        is_lenient = is_dataclass(kind) and hasattr(kind, "__pydantic_validator__")
+        is_pydantic_dataclass = is_dataclass(kind) and hasattr(kind, "__pydantic_validator__")
         likeness = self.likeness(kind, data)
-        return is_lenient and all(
+        return is_pydantic_dataclass and all(
             self.likeness(other, data) <= likeness for other in self._classes
         )
 
     def _has_closer_namesake(self, kind: Any, data: Any) -> bool:
         """Return whether another class with the same name fits the data better.
 
-        The notes don't tell the members of ``cards.Receipt | banks.Receipt`` apart.
+        The note doesn't tell the two classes of ``cards.Receipt | banks.Receipt`` apart.
         """
         return self._has_alternatives and any(
             self.likeness(other, data) > self.likeness(kind, data)
@@ -115,16 +116,18 @@ class FormerFields:
 
     @cached_property
     def _classes(self) -> list[Any]:
+        """The classes that today's return annotation names, directly or in their fields."""
         return list(get_catalog(self._annotation).classes.values())
 
     @cached_property
-    def _lost_classes(self) -> list[set[str]]:
+    def _vanished_classes(self) -> list[set[str]]:
         """The fields of each noted class whose name the annotation no longer has."""
         names = {kind.__name__ for kind in self._classes}
         return [set(fields) for name, fields in (self._noted or {}).items() if name not in names]
 
     @cached_property
     def _has_alternatives(self) -> bool:
+        """Whether the annotation has a union of a model or a dataclass and anything but None."""
         return has_alternatives(self._annotation)
 
 
@@ -135,6 +138,7 @@ def fields_to_note(value: Any, annotation: Any) -> dict[str, list[str]]:
     for instance, inputs in _objects_in(value):
         kind = type(instance)
         kinds[kind] = None
+        # The data of this model may have undeclared fields, or omits some declared ones.
         if _allows_extras(kind) or (is_model(kind) and kind.model_fields.keys() - inputs.keys()):
             is_ambiguous = True
     if not is_ambiguous:

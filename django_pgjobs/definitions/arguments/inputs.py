@@ -5,8 +5,8 @@ They come from code, from a person in a form or a command, from a schedule, or f
 such as a dict of its fields. To *tag* data is to wrap it in ``Typed``, which makes the worker
 build the annotated class from it. Untagged data reaches the handler as it is.
 
-A ``Typed`` may also have *notes*, with what the data lacks to give the same object. *Patches* are
-the notes that hold its other attributes. objects.py describes both.
+``to_storable`` tags an object. ``edited`` tags data that was entered or converted, and keeps what
+still applies of the attributes that were stored with its former version.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def encode_call(receiver: Receiver, arguments: Arguments, *, max_bytes: int, set
     stored = {name: to_storable(receiver, name, value) for name, value in arguments.items()}
     with suppress(PayloadTooLarge):
         return encode_payload(stored, max_bytes=max_bytes, setting=setting)
-    # The payload is too large, so try again without the patches that may be left out.
+    # The payload is too large, so try again without the objects' optional extra attributes.
     reason = "it is too large"
     bare = {name: without_patches(receiver, name, stored[name], reason) for name in stored}
     return encode_payload(bare, max_bytes=max_bytes, setting=setting)
@@ -69,7 +69,8 @@ def from_person(receiver: Receiver, arguments: Arguments, stored: Arguments) -> 
     for name, entered in arguments.items():
         former = stored.get(name)
         if isinstance(entered, Typed):
-            # Notes can bypass validators, so only the stored ones count.
+            # Take only the data. The notes in a Typed set attributes without running validators,
+            # so they may come only from the stored argument.
             value = edited(receiver, name, entered.data, former)
         else:
             # A pydantic schema converts its own input.
@@ -103,9 +104,11 @@ def from_schedule(receiver: Receiver, arguments: Arguments) -> dict[str, Any]:
     for name, passed in arguments.items():
         value = to_storable(receiver, name, passed)
         if isinstance(value, Typed):
+            # Drop the attributes that each run should compute itself, such as today's date.
             value = for_many_runs(receiver, name, value)
         elif not is_model(receiver):
             value = _tag_plain_data(receiver, name, value)
+            # Build the object only to validate the data.
             rebuild_input(receiver, name, _copy_if_typed(value))
         stored[name] = value
     return stored
@@ -120,23 +123,26 @@ def from_scheduled_run(receiver: Receiver, arguments: Arguments) -> dict[str, An
 
 def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> dict[str, Any]:
     """Tag the arguments that ``upcast`` has made of the data of the ``stored`` ones."""
-    typed = {name: value for name, value in stored.items() if isinstance(value, Typed)}
-    removed = [value for name, value in typed.items() if name not in upcasted]
+    stored_objects = {name: value for name, value in stored.items() if isinstance(value, Typed)}
+    removed_objects = [value for name, value in stored_objects.items() if name not in upcasted]
     converted = {}
     for name, value in upcasted.items():
         annotation = annotation_of(receiver, name)
         # The stored object that this argument was made from, if there is one.
-        former = typed.get(name) if name in stored else _find_renamed(value, removed)
-        is_added = bool(typed) and name not in stored
+        former = (
+            stored_objects.get(name) if name in stored else _find_renamed(value, removed_objects)
+        )
+        is_added_beside_objects = bool(stored_objects) and name not in stored
         if not get_catalog(annotation).has_objects:
+            # The annotation has no class to build.
             converted[name] = value
         elif not is_plain(Typed(value)) and not lacks_objects(value, annotation):
-            # upcast has returned the object itself.
+            # The value isn't data, and has the annotated type: upcast has returned the object.
             converted[name] = value
-            if former or is_added:
+            if former or is_added_beside_objects:
                 with suppress(InvalidPayload):
                     converted[name] = to_storable(receiver, name, value)
-        elif former or (is_added and classes_in(annotation)):
+        elif former or (is_added_beside_objects and classes_in(annotation)):
             # Data that replaces a stored object, or that upcast has added beside one, is tagged.
             converted[name] = edited(receiver, name, to_data(value), former)
         else:

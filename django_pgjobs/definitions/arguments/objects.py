@@ -2,13 +2,13 @@
 
 Such an *object* is stored as its *data*: a dict of the fields that it is constructed from, or a
 member's value. The data is *tagged*, which means wrapped in ``Typed``, so that the worker knows to
-build the annotated class. A *plain* value needs none of this. A ``Catalog`` lists the classes that
-a parameter's annotation leads to.
+build the annotated class. A *plain* value, such as a number or a list of strings, needs none of
+this. A ``Catalog`` lists the classes that an annotation names, directly or in their fields.
 
 A handler gets the object that the caller passed. To ensure that, the enqueue builds a copy from
 the data and compares their attributes. If the data isn't enough, it is stored with *notes*:
 
-- ``@lenient``: the object must be built by LenientBuilder, because Builder can't.
+- ``@lenient``: the object must be built by the looser rules of LenientBuilder.
 - ``@patches``: the attributes to set after building it. See patches.py.
 - ``@snapshot``: the whole value, attribute by attribute, if patches don't help. See snapshots.py.
 - ``@fingerprint``: a hash that is added to the job's unique, group and limit keys, if an unequal
@@ -81,11 +81,13 @@ def to_storable(
     """
     conf = get_settings()
     reject_huge({name: value}, conf.max_stored_payload_bytes, "MAX_STORED_PAYLOAD_BYTES")
+    # A member of TextChoices passes for a plain value, so look for enum members too.
     if is_plain(value) and next(members_in(value), None) is None:
         return value
     catalog = get_catalog(annotation_of(function, name))
     if not catalog.has_objects or _stays_plain(function, name, value, catalog):
         return value
+    # One of the classes has a field whose type can't be stored.
     if catalog.problems:
         problem = catalog.problems[0]
         report_inexact(function, name, f"may not arrive as it was passed: {problem}.")
@@ -119,40 +121,45 @@ def _to_typed(
     """
     annotation = annotation_of(function, name)
     # Build a copy from the data alone, as a worker would, and see how it differs.
-    stored = _encode_data(name, value, is_result=is_result)
-    built, notes = _build_copy(name, value, stored, annotation)
+    encoded = _encode_data(name, value, is_result=is_result)
+    built, notes = _build_copy(name, value, encoded, annotation)
     arrives_equal = is_equal(built, value)
-    is_tolerated = arrives_equal and not get_settings().exact_types
+    equal_is_enough = arrives_equal and not get_settings().exact_types
     if not arrives_equal:
         notes[FINGERPRINT] = fingerprint(value)
-    data = from_json(stored).data
-    closest = None
-    # "where" is the path of an attribute that differs, or None if the copy is exact.
-    where = _locate_change(value, built)
+    data = from_json(encoded).data
+    equal_version = None
+    # The path of an attribute that differs, or None if the copy is exact.
+    changed_path = _locate_change(value, built)
     reason = "Keep data in fields of the annotated types, and the rest in cached properties."
-    # Try each set of additional notes, until a copy that is built with them is exact.
-    only_inputs = is_tolerated and not is_result
-    ways = _ways_to_store(value, built, catalog, keeps_equal=is_tolerated, only_inputs=only_inputs)
+    # If an equal copy is enough, an argument leaves its other attributes to its constructor.
+    only_inputs = equal_is_enough and not is_result
+    candidate_notes = _candidate_notes(
+        value, built, catalog, keeps_equal=equal_is_enough, only_inputs=only_inputs
+    )
     try:
-        for additions in ways:
+        # Try each set of additional notes, until a copy that is built with them is exact.
+        for additions in candidate_notes:
             typed = Typed(data, notes | additions)
             if additions:
                 copy = _rebuild(from_json(to_json(typed, (name,))), annotation)
-                where = _locate_change(value, copy)
-            if where is None:
+                changed_path = _locate_change(value, copy)
+            if changed_path is None:
                 return typed
             # An equal copy is good enough, so keep these notes instead of trying larger ones.
-            if is_tolerated:
-                closest = typed
+            if equal_is_enough:
+                equal_version = typed
                 break
     except (TypeError, ValueError, AttributeError, InvalidPayload) as error:
         reason = f"The cause is that {_describe(error, catalog)}"
     # No notes gave an exact copy.
-    problem = f"would not arrive equal in type and state: {name}{where or ''} changes. {reason}"
-    if not is_tolerated:
+    problem = (
+        f"would not arrive equal in type and state: {name}{changed_path or ''} changes. {reason}"
+    )
+    if not equal_is_enough:
         raise _invalid(name, problem)
     warn_of_inexact(function, name, problem)
-    return closest or Typed(data, notes)
+    return equal_version or Typed(data, notes)
 
 
 def _encode_data(name: str, value: Any, *, is_result: bool) -> Any:
@@ -190,10 +197,14 @@ def _build_copy(name: str, value: Any, stored: Any, annotation: Any) -> tuple[An
     return ABSENT, {}
 
 
-def _ways_to_store(
+def _candidate_notes(
     value: Any, built: Any, catalog: Catalog, *, keeps_equal: bool, only_inputs: bool
 ) -> Iterator[dict[str, Any]]:
-    """Yield the notes that may complete the data, the smaller ones first."""
+    """Yield the notes that may turn ``built`` into ``value``: first patches, then a snapshot.
+
+    With ``keeps_equal``, a plain field gets no patch if only its type differs. With
+    ``only_inputs``, only the fields that the object is constructed from get patches.
+    """
     snapshots = Snapshots(catalog, budget=get_settings().max_stored_payload_bytes)
     comparison = Comparison(snapshots, keeps_equal=keeps_equal, only_inputs=only_inputs)
     if comparison.compare(value, built, []):
@@ -212,6 +223,7 @@ def with_fields(function: Callable[..., Any], name: str, value: Any, typed: Type
 def without_patches(function: Callable[..., Any], name: str, value: Any, reason: str) -> Any:
     """Return only an object's data, if that gives an equal object and ``EXACT_TYPES`` is off."""
     has_notes = isinstance(value, Typed) and value.notes
+    # Any other note, such as @lenient or @fingerprint, means that the data alone isn't enough.
     if not has_notes or value.notes.keys() - {_PATCHES, _SNAPSHOT} or get_settings().exact_types:
         return value
     warn_of_inexact(function, name, f"keeps only the fields it is built from, because {reason}.")
@@ -226,6 +238,7 @@ def has_hidden_state(value: Any) -> bool:
 def own_state(value: Any) -> list[Any]:
     """Return what tells a stored argument apart from others with the same data."""
     notes = value.notes if isinstance(value, Typed) else {}
+    # The attributes that the constructor computes from the data tell nothing apart.
     patches = without_derived(notes.get(_PATCHES, []))
     return [notes.get(FINGERPRINT), notes.get(_SNAPSHOT), *filter(adds_attributes, patches)]
 
@@ -307,6 +320,7 @@ def _rebuild_or_explain(
 def _rebuild(typed: Typed, annotation: Any, *, is_result: bool = False) -> Any:
     """Restore an object from its snapshot, or build it from its data and apply its patches."""
     notes = typed.notes
+    # A result's classes may have lost fields since it was stored, whose data is then ignored.
     former = FormerFields(notes.get(_FIELDS), annotation) if is_result else None
     if not notes or not (catalog := get_catalog(annotation)).has_objects:
         return Builder(former=former).build(typed.data, annotation)
@@ -320,8 +334,10 @@ def _rebuild(typed: Typed, annotation: Any, *, is_result: bool = False) -> Any:
         return snapshots.restore(notes[_SNAPSHOT])
     builder = LenientBuilder(former=former) if _LENIENT in notes else Builder(former=former)
     if _ENTERED in notes:
+        # read_value() converts text to the annotated type, such as "12.50" to a Decimal.
         builder = LenientBuilder(read_value)
     built = builder.build(typed.data, annotation)
+    # A model that allows extra fields would hide a renamed field among them.
     if former is not None and (kind := former.find_renamed_extra(built)) is not None:
         raise unknown_field(kind)
     apply_patches(built, notes.get(_PATCHES, []), snapshots, former.removed if former else ())

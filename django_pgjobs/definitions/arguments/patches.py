@@ -7,7 +7,7 @@ and stores the differences as *patches*. A value in a patch is a *snapshot*, a c
 
 A patch belongs to one model or dataclass in an argument, and has these entries:
 
-- ``@at``: the path to the object. Here, a *step* is one key or index of a path.
+- ``@at``: the path to the object. Each *segment* of a path is a key or an index.
 - ``@own``: the attributes that differ in the copy, such as a generated key.
 - ``@derived``: the attributes that the constructor reproduced, but may compute differently on
   another day or in another process.
@@ -80,24 +80,26 @@ class Comparison:
                 self._compare_objects(sent, built, path)
             return kind is type(built)
         if kind not in (dict, list, tuple) or kind is not type(built):
-            return self._is_same(sent, built)
+            return self._is_good_copy(sent, built)
         return len(sent) == len(built) and self._compare_items(sent, built, path)
 
-    def _is_same(self, sent: Any, built: Any) -> bool:
+    def _is_good_copy(self, sent: Any, built: Any) -> bool:
         """Return whether the copy of a value that can't be patched is good enough as it is."""
-        is_kept = self._keeps_equal and is_plain(sent) and is_equal(sent, built)
-        if is_kept and next(members_in(sent), None) is None:
+        equal_is_enough = self._keeps_equal and is_plain(sent) and is_equal(sent, built)
+        # An enum member must not arrive as its value, even if the two are equal.
+        if equal_is_enough and next(members_in(sent), None) is None:
             return True
         return find_change(sent, built) is None
 
     def _compare_items(self, sent: Any, built: Any, path: list[Any]) -> bool:
         """Like ``compare``, for two dicts, lists or tuples of the same length."""
-        if type(sent) is dict and not all(map(self._is_same, sent, built)):
+        # A dict's keys can't be patched, so they must match already.
+        if type(sent) is dict and not all(map(self._is_good_copy, sent, built)):
             return False
         count = len(self.patches)
-        copies = _parts_by_step(built)
-        for step, part in _parts_by_step(sent).items():
-            if not self.compare(part, copies.get(step, ABSENT), [*path, step]):
+        copies = _parts_by_segment(built)
+        for segment, part in _parts_by_segment(sent).items():
+            if not self.compare(part, copies.get(segment, ABSENT), [*path, segment]):
                 # The whole collection will be replaced, so drop the patches of its items.
                 del self.patches[count:]
                 return False
@@ -112,11 +114,11 @@ class Comparison:
         # First the fields that are in the data. Store the whole value of any that can't be
         # patched.
         for name, value in inputs.items():
-            step = stored_name(type(sent), name)
-            if not self.compare(value, copies.get(name, ABSENT), [*path, step]):
+            segment = stored_name(type(sent), name)
+            if not self.compare(value, copies.get(name, ABSENT), [*path, segment]):
                 with suppress(Misfit, RecursionError):
                     patch[_OWN][name] = self._snapshots.take(value)
-                    patch[_REPLACED].append(step)
+                    patch[_REPLACED].append(segment)
         # Then the other attributes, such as private ones.
         for name, value in read_attributes(sent).items():
             if name not in inputs and not self._only_inputs:
@@ -133,8 +135,9 @@ class Comparison:
         # Skip a reference to an object of the same argument, such as a link to its parent.
         if id(value) in self._visited:
             return
+        # If the copy has the same value, the constructor has computed it from the data.
         is_derived = find_change(value, copy) is None
-        if is_derived and not self._is_pinned(kind, name, value):
+        if is_derived and not self._should_store_derived(kind, name, value):
             return
         snapshot = self._snapshots.take(value, shared=self._visited)
         # A constructor may read a secret from the settings, which must not be written to a row.
@@ -142,9 +145,10 @@ class Comparison:
         if not (omits_secrets and is_suspect_text(encode_value({name: snapshot}, name))):
             patch[_DERIVED if is_derived else _OWN][name] = snapshot
 
-    def _is_pinned(self, kind: Any, name: str, value: Any) -> bool:
+    def _should_store_derived(self, kind: Any, name: str, value: Any) -> bool:
         """Return whether to store an attribute that the constructor has reproduced."""
         is_field = name in field_names(kind)
+        # Without EXACT_TYPES, only the fields of a dataclass qualify.
         if not self._settings.exact_types and (is_model(kind) or not is_field):
             return False
         # Store only scalars and plain fields. Any other value may be shared with the rest of the
@@ -152,17 +156,17 @@ class Comparison:
         return isinstance(value, (*SCALARS, Enum)) or (is_field and is_plain(value))
 
 
-def _parts_by_step(value: Any) -> dict[Any, Any]:
-    """Return the parts of an object or of its data, by the steps of a path."""
+def _parts_by_segment(value: Any) -> dict[Any, Any]:
+    """Return the parts of an object or of its data, by the segments of a path."""
     if has_fields(kind := type(value)):
         return {stored_name(kind, name): part for name, part in read_attributes(value).items()}
     if isinstance(value, dict):
         # Not by position, because jsonb sorts keys.
-        return {_path_step(key): part for key, part in value.items()}
+        return {_path_segment(key): part for key, part in value.items()}
     return dict(enumerate(value)) if isinstance(value, list | tuple) else {}
 
 
-def _path_step(key: Any) -> str:
+def _path_segment(key: Any) -> str:
     data = to_data(key)
     return data if isinstance(data, str) else repr(data)
 
@@ -176,10 +180,10 @@ class _Paths:
 
     def find(self, path: list[Any]) -> Any:
         value = self._root
-        for step in path:
+        for segment in path:
             if id(value) not in self._parts:
-                self._parts[id(value)] = _parts_by_step(value)
-            value = self._parts[id(value)].get(step, ABSENT)
+                self._parts[id(value)] = _parts_by_segment(value)
+            value = self._parts[id(value)].get(segment, ABSENT)
         return value
 
 
@@ -190,8 +194,10 @@ def apply_patches(
     paths = _Paths(built)
     for patch in patches:
         instance = paths.find(patch[_AT])
+        # The path leads to no object. That is an error if it loses attributes that nothing can
+        # compute again, unless the object was in a removed field.
         if not has_fields(type(instance)):
-            if _OWN in patch and not any(step in removed for step in patch[_AT]):
+            if _OWN in patch and not any(segment in removed for segment in patch[_AT]):
                 raise Misfit("an object with stored attributes is no longer there.")
             continue
         state = read_attributes(instance)
@@ -218,6 +224,7 @@ def _restore_derived(
 
 def adds_attributes(patch: Patch) -> bool:
     """Return whether a patch has own attributes that the data doesn't show."""
+    # Each entry of @own either replaces a key of the data, or is an additional attribute.
     return len(patch.get(_OWN, ())) > len(patch.get(_REPLACED, ()))
 
 
@@ -241,17 +248,16 @@ def carry_patches(patches: list[Patch], old: Any, new: Any) -> list[Patch] | Non
         new_data = after.find(path)
         # The items of a list may have changed places, so check each one on the path.
         list_paths = [
-            path[: index + 1] for index, step in enumerate(path) if isinstance(step, int)
+            path[: index + 1] for index, segment in enumerate(path) if isinstance(segment, int)
         ]
         # Drop the patch if its object is gone or may be another one. If the patch has own
         # attributes, which nothing can restore, give up instead.
         is_found = isinstance(old_data, dict) and isinstance(new_data, dict)
-        if not (
-            is_found
-            and all(
-                _agree(before.find(list_path), after.find(list_path)) for list_path in list_paths
-            )
-        ):
+        is_same_object = is_found and all(
+            _is_same_item(before.find(list_path), after.find(list_path))
+            for list_path in list_paths
+        )
+        if not is_same_object:
             if _OWN in patch:
                 return None
         elif old_data == new_data:
@@ -266,7 +272,7 @@ def carry_patches(patches: list[Patch], old: Any, new: Any) -> list[Patch] | Non
     return carried
 
 
-def _agree(first: Any, second: Any) -> bool:
+def _is_same_item(first: Any, second: Any) -> bool:
     """Return whether two items are the same, except for added fields."""
     if isinstance(first, dict) and isinstance(second, dict):
         return first.items() <= second.items()

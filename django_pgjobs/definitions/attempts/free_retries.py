@@ -48,7 +48,7 @@ class FreeRetry:
 
     Attributes:
         number: Its number among those with the same cause, starting at 1.
-        counts: The new value for ``UnsuccessfulEnding.outages``.
+        counts: The job's updated counts by cause, as JSON, to store with the attempt's outcome.
         is_allowed: Whether it is within the limit for its cause.
         is_first_excess: Whether it is the first one beyond that limit.
     """

@@ -1,4 +1,4 @@
-"""Hooks through which a worker handles durable steps, and the tasks of other frameworks.
+"""Callbacks through which a worker handles durable steps, and the tasks of other frameworks.
 
 The worker calls the ``Lifecycle`` of a job's definition at fixed points of each attempt, and so
 needs no knowledge of either. A context's *journal* tracks the handler's steps, and is None if it
@@ -28,7 +28,7 @@ TIME_LIMIT: Final = "task_time_limit"
 
 
 class Lifecycle:
-    """Hooks that a kind of job adds to its attempts. This base class handles durable steps."""
+    """Callbacks that a kind of job adds to its attempts. This base class handles steps."""
 
     # Whether the job is a task of another framework, such as Celery. That framework chooses the
     # handler's pool, doesn't pass it the job's context, and has acted on its result by the time it
@@ -45,10 +45,13 @@ class Lifecycle:
     def after_call(self, context: JobContext, error: BaseException | None) -> None:
         """Called when the handler has returned or raised, before the middleware sees that."""
         if context._journal is not None:
+            # Store the failures of its steps. This may raise an error that replaces the handler's.
             context._journal.settle(error)
+        # In a replay, check that the handler hasn't returned before a step that is unfinished.
         if context.claims > 1 and self._needs_check(context, error):
             check_reached(context)
         if error is not None and not self.is_external:
+            # If a stop signal may have caused the error, give it time to reach the worker too.
             wait_for_shutdown(context, error)
 
     async def aafter_call(self, context: JobContext, error: BaseException | None) -> None:
@@ -90,8 +93,10 @@ class Lifecycle:
         return replace(
             ending,
             is_suspension=is_pause and not journal.failed_steps,
+            # The circuit breaker counts each finished step as a success.
             successful_calls=journal.finished_steps,
             retries_call=journal.failed_steps > 0 if is_pause else ending.retries_call,
+            # The counts of retries that have used no attempt, whatever their cause.
             outages=journal.free_retries if is_pause else ending.outages,
         )
 

@@ -1,9 +1,12 @@
 """Read the results of finished jobs, including those that could not be stored.
 
-A *typed* result is a pydantic model, a dataclass or an enum member. It is stored as data, and
-rebuilt by the handler's return annotation. With ``EXACT_OUTCOMES``, reading a result that wasn't
-stored, or that no longer fits its class, raises an error. Without it, the reader gets None or the
-plain data.
+A result is stored as JSON, which may be encrypted. If the handler returned a pydantic model, a
+dataclass or an enum member, only its data is stored, and the handler's return annotation says
+which class to rebuild.
+
+Two things can go wrong: the result wasn't stored, as when it was too large, or its data no longer
+fits the class. With ``EXACT_OUTCOMES``, reading it then raises ResultNotStored. Without that
+setting, the reader gets None in the first case, and the plain data in the second.
 """
 
 from __future__ import annotations
@@ -41,12 +44,15 @@ def has_exact_outcomes() -> bool:
 
 
 def missing_reason(stored: Any) -> str | None:
-    """Return why reading a result, given as parsed JSON, must raise. None if it must not."""
+    """Return why a result wasn't stored. Return None if it was, or if ``EXACT_OUTCOMES`` is off.
+
+    ``stored`` is parsed JSON. A result that couldn't be stored was replaced by the reason.
+    """
     return unkept_reason(stored) if has_exact_outcomes() else None
 
 
 def check_stored(job_id: int, reason: str | None) -> None:
-    """Raise ResultNotStored if there is a ``missing_reason``."""
+    """Raise ResultNotStored if ``reason``, which says why the result wasn't stored, is given."""
     if reason is not None:
         raise ResultNotStored(
             f"Job {job_id} is completed, but its result was not stored: {reason}"
@@ -54,27 +60,37 @@ def check_stored(job_id: int, reason: str | None) -> None:
 
 
 def decode_result(job_id: int, stored: Any) -> Any:
-    """Decrypt and decode a result, given as parsed JSON. Raises one of ``UNREADABLE``."""
+    """Decrypt a result, given as parsed JSON, and return it without rebuilding its objects.
+
+    Raises:
+        EncryptionKeyMissing: this process lacks the encryption key.
+        UndecodablePayload: the stored value is malformed or was modified.
+    """
     return decode_stored(RESULT.decrypt(job_id, stored))
 
 
 def load_result(job_id: int, stored: Any, job_name: str) -> Any:
-    """Like ``decode_result``, but rebuild objects, which runs validators. May return a Misfit."""
+    """Decrypt a result and rebuild its objects, which runs their validators.
+
+    With ``EXACT_OUTCOMES``, return a Misfit if the data no longer fits its class.
+    """
     return load_decrypted(job_id, RESULT.decrypt(job_id, stored), job_name)
 
 
 def load_decrypted(job_id: int, decrypted: Any, job_name: str) -> Any:
-    """Like ``load_result``, for a result that is already decrypted."""
+    """Convert a decrypted result to what the handler returned, or to a Misfit."""
+    # The handler returned a pydantic model, a dataclass or an enum member.
     if is_typed(decrypted):
         return _rebuild(job_id, job_name, decrypted)
     data = decode_stored(decrypted)
     if data is not None and get_settings().exact_types and (job := registry.find(job_name)):
+        # Members of enums such as TextChoices were stored as plain values, so restore them.
         return with_members(job.function, data)
     return data
 
 
 def _rebuild(job_id: int, job_name: str, decrypted: Any) -> Any:
-    """Return a typed result as its object. If that fails, return its data or a Misfit."""
+    """Build the returned object from its data. If that fails, return the data or a Misfit."""
     typed = decode_typed(decrypted)
     if (definition := registry.find(job_name)) is None:
         return typed.data
@@ -90,7 +106,7 @@ def _rebuild(job_id: int, job_name: str, decrypted: Any) -> Any:
 
 
 def check_fits(job_id: int, loaded: Any) -> Any:
-    """Return the result of ``load_result``, or raise ResultNotStored if it is a Misfit."""
+    """Return a rebuilt result unchanged, or raise ResultNotStored if it is a Misfit."""
     if isinstance(loaded, Misfit):
         error = ResultNotStored(
             f"Job {job_id} is completed, but what it stored no longer fits its return "
@@ -102,7 +118,12 @@ def check_fits(job_id: int, loaded: Any) -> Any:
 
 
 def read_result(job_id: int, stored: Any, job_name: str = "") -> Any:
-    """Like ``load_result``, but also raises as ``check_stored`` and ``check_fits`` do."""
+    """Decrypt a result and rebuild its objects. Unlike ``load_result``, never return a Misfit.
+
+    Raises:
+        ResultNotStored: ``EXACT_OUTCOMES`` is on, and the result wasn't stored or no longer fits
+            the handler's return annotation.
+    """
     check_stored(job_id, missing_reason(stored))
     return check_fits(job_id, load_result(job_id, stored, job_name))
 
@@ -110,6 +131,7 @@ def read_result(job_id: int, stored: Any, job_name: str = "") -> Any:
 class _ParentWithoutResult(EndedParent):
     """Raises only when its result is read, so that a job that needs just the status can run."""
 
+    # The constructor's arguments: the id, the job name, and why the result can't be read.
     _arguments: tuple[JobId, str, str]
 
     def __init__(self, job_id: JobId, name: str, reason: str) -> None:
@@ -119,7 +141,8 @@ class _ParentWithoutResult(EndedParent):
 
     @property
     def result(self) -> Any:
-        check_stored(self.id, self._arguments[-1])
+        reason = self._arguments[-1]
+        check_stored(self.id, reason)
 
     # The inherited versions of these methods would read the result.
 
@@ -147,7 +170,8 @@ class _ParentWithMisfit(_ParentWithoutResult):
 
     @property
     def result(self) -> Any:
-        check_fits(self.id, Misfit(self._arguments[-1], self._data))
+        reason = self._arguments[-1]
+        check_fits(self.id, Misfit(reason, self._data))
 
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (*self._arguments, self._data)
@@ -168,7 +192,8 @@ def decode_parent(
 def load_parents(job_id: int, predecessor: str | None = None) -> list[EndedParent]:
     """Return the outcomes of the jobs that this job waited for, ordered by id.
 
-    The ``predecessor`` in its meta is left out, because the enqueue didn't ask to wait for that.
+    ``predecessor`` is the id of a job with the same unique key that was being cancelled. We added
+    that dependency ourselves, so it is left out.
 
     Raises:
         LookupError: one of them is no longer in the history.

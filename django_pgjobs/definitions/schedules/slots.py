@@ -140,7 +140,7 @@ def build_firing(
 
     ``slot`` is None for a manual run, and ``definition`` is None if the job is not registered in
     this process. ``missed`` lists the other scheduled times that this job replaces. ``declared``
-    are the schedules in code, which know the order of their arguments' keys. A row doesn't.
+    are the schedules in code, which know the order of their dict keys. A row doesn't.
     """
     meta: dict[str, Any] = {SCHEDULE: schedule_name}
     if slot is not None:
@@ -153,14 +153,15 @@ def build_firing(
         meta[MISSED] = {"count": len(slots), "is_all": missed.is_all, "slots": slots}
     # The row's jsonb has lost the order of dict keys, so take it from the schedule in the code.
     same_name = [schedule for schedule in declared if schedule.name == schedule_name]
-    if same_name and definition and (order := _declared_order(same_name, definition, payload)):
+    if same_name and definition and (order := _dict_order_in_code(same_name, definition, payload)):
         meta[KEY_ORDER] = order
-    # The options that the job declares override the defaults.
+    # The queue, priority and similar options of @job override the defaults.
     options: dict[str, Any] = {"priority": 0, **asdict(defaults)}
     if definition:
         for name in carried_fields(DECLARED):
             if (value := getattr(definition, name)) is not None:
                 options[name] = value
+        # The group key and the unique key are derived from the plaintext.
         payload = decrypt_for_keys(
             payload, definition.key_arguments, job_name=definition.name, tenant_id=tenant_id
         )
@@ -175,18 +176,20 @@ def build_firing(
     )
 
 
-def _declared_order(
+def _dict_order_in_code(
     schedules: Iterable[Schedule], definition: JobDefinition, payload: str
 ) -> str | None:
-    """Return the order of the stored payload's keys in the schedule that declares it."""
+    """Return the order of dict keys in the one of ``schedules`` that has this stored payload."""
     stored = json.loads(payload)
     if not isinstance(stored, dict):
         return None
+    # Ciphertext can't be compared with the code, so take those arguments from the row.
     encrypted = {name: stored[name] for name in encrypted_names(stored)}
     for schedule in schedules:
-        declared = guard_payload(schedule.payload, schedule.payload)
+        # Add the entry that a stored payload gets if older workers can't read it.
+        payload_in_code = guard_payload(schedule.payload, schedule.payload)
         # Tenants may use the same name, and the row may be from another version of the code.
-        if (arguments := json.loads(declared) | encrypted) == stored:
+        if (arguments := json.loads(payload_in_code) | encrypted) == stored:
             return describe_key_order(encode(arguments), has_kwargs=definition.parameters is None)
     return None
 

@@ -20,9 +20,10 @@ from ...outcomes import Suspended
 
 T = TypeVar("T")
 
-#: The order in which the handler gets outcomes: by the category below, and then by two numbers.
-#: Outcomes whose category and first number are equal are delivered together. OLD means stored by
-#: an earlier attempt, and NEW_WORK is a new step that has raised Deferred.
+#: The order in which the handler gets outcomes: (category, turn, position of the step). Outcomes
+#: with the same category and turn are delivered together. Each result has its own turn, and all
+#: exceptions have turn 0. In the categories below, OLD means stored by an earlier attempt, and
+#: NEW_WORK is a new step that has raised Deferred.
 Rank = tuple[int, int, int]
 NEW_RESULT, OLD_RESULT, OLD_FAILURE, NEW_WORK, NEW_ERROR, SUSPENSION = range(6)
 
@@ -60,10 +61,13 @@ class Branches:
         self._is_late = is_late
         self._calls: set[asyncio.Task[Any]] = set()
         self._held_outcomes: dict[asyncio.Future[None], Rank] = {}
+        # Whether two calls have ever been in flight at once.
         self.is_concurrent = False
         self._is_delivering = False
+        # The task that has called close(). No other task may begin a call after that.
         self._closing_task: asyncio.Task[Any] | None = None
         self._is_aborted = False
+        # Whether a call's exception has been delivered.
         self._has_raised = False
 
     async def run(self, call: Callable[[], Awaitable[T]], rank: Callable[[object], Rank]) -> T:
@@ -108,7 +112,7 @@ class Branches:
         self._closing_task = asyncio.current_task()
         if self._is_late():
             self.abort()
-        # This also consumes a deferred cancellation, which must not reach the worker's own code.
+        # This also consumes a held-back cancellation, which must not reach the worker's code.
         if await self._wait_uncancelled(asyncio.gather(_yield_to_loop(1), *self._calls)):
             raise asyncio.CancelledError
 
@@ -147,17 +151,20 @@ class Branches:
         in the order whenever ``iterations_left`` has counted down to zero.
         """
         if not iterations_left:
-            first = min(self._held_outcomes.values(), default=None)
+            first_rank = min(self._held_outcomes.values(), default=None)
             # Stop if nothing is held, or if the first outcome must wait for a call that is still
             # running. That call's _hold() starts the delivery again.
-            if first is None or (
-                first[0] != NEW_RESULT and len(self._held_outcomes) < len(self._calls)
+            if first_rank is None or (
+                first_rank[0] != NEW_RESULT and len(self._held_outcomes) < len(self._calls)
             ):
                 self._is_delivering = False
                 return
             together = [
-                delivery for delivery, rank in self._held_outcomes.items() if rank[:2] == first[:2]
+                delivery
+                for delivery, rank in self._held_outcomes.items()
+                if rank[:2] == first_rank[:2]
             ]
+            # pop() both removes each outcome and returns its rank to sort by.
             for delivery in sorted(together, key=self._held_outcomes.pop):
                 delivery.set_result(None)
         next_count = iterations_left - 1 if iterations_left else 2 * _ITERATIONS

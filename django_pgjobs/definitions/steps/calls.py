@@ -133,12 +133,12 @@ class Call:
     def _enter(self) -> Step:
         """Validate the options and look the step up. Prepare it to run, unless it has finished."""
         _check_function(self.name, self.function)
-        tries = self.max_attempts
+        max_tries = self.max_attempts
         backoff = self.backoff
-        if (tries, backoff) != (None, None) and (type(tries) is not int or tries < 1):
+        if (max_tries, backoff) != (None, None) and (type(max_tries) is not int or max_tries < 1):
             raise StepError(
                 f"To retry step {short_repr(self.name)}, max_attempts must be a positive integer, "
-                f"not {short_repr(tries)}."
+                f"not {short_repr(max_tries)}."
             )
         if not (backoff is None or isinstance(backoff, Backoff) or callable(backoff)):
             try:
@@ -148,7 +148,7 @@ class Call:
         step = self.journal.enter(self.name, "step")
         if step.result is not None:
             return step
-        runs_once = tries == 1 and not self.atomic and get_settings().strict_steps
+        runs_once = max_tries == 1 and not self.atomic and get_settings().strict_steps
         return self.journal.start(step, runs_once=runs_once)
 
     def _fail(self, step: Step, error: Exception) -> NoReturn:
@@ -156,6 +156,7 @@ class Call:
         journal = self.journal
         self._mark_call(step, error)
         # Pass on an error that isn't the step's fault: an outage, a snooze or a timeout.
+        # exhaustion_in() finds a LimitExhausted even inside an exception group.
         is_interrupted = isinstance(exhaustion_in(error) or error, _INTERRUPTIONS)
         if self._is_outage(error) or is_interrupted or journal.is_late():
             raise error
@@ -173,22 +174,31 @@ class Call:
                 # The worker requeues the job, and the step keeps its tries.
                 raise error
             journal.free_retries = retry.counts
-        tries = step.retries + 1
+        try_number = step.retries + 1
         # Count the try, unless the step has retries and the job's circuit breaker is open.
-        counted = step.retries if self._has_retries and journal.is_breaker_open() else tries
+        counted_tries = (
+            step.retries if self._has_retries and journal.is_breaker_open() else try_number
+        )
         # If no try is left or the error is permanent, raise it to the handler.
-        if counted >= (self.max_attempts or 1) or (delay := self._delay(tries, error)) is None:
+        if (
+            counted_tries >= (self.max_attempts or 1)
+            or (delay := self._delay(try_number, error)) is None
+        ):
+            # A final failure makes the job dead if the handler doesn't catch it.
             journal.fail(step, error, is_final=self.max_attempts is not None)
         # Slow down the uncounted tries, because max_attempts doesn't limit them.
-        if counted < tries:
+        if counted_tries < try_number:
             retry = count_retry(journal.context, "breaker")
             delay = max(delay, slowdown(retry.number))
             journal.free_retries = retry.counts
-        journal.retries.append(StepRetry(step.name, error, tries, self.max_attempts or 1))
-        self._retry(replace(step, retries=counted), error, delay, tries)
+        journal.retries.append(StepRetry(step.name, error, try_number, self.max_attempts or 1))
+        self._retry(replace(step, retries=counted_tries), error, delay, try_number)
 
     def _mark_call(self, step: Step, error: Exception) -> None:
-        """Store that the step's result was unstorable, or undo its start if it has snoozed."""
+        """Flag a step whose result was unstorable. Let one that has snoozed start again.
+
+        The latter matters for a step that runs at most once, whose start is stored beforehand.
+        """
         if self._is_unstorable:
             with suppress(Error, LeaseLost):
                 self.journal.open(step, is_unstorable=True)
@@ -205,13 +215,13 @@ class Call:
             self.journal.free_retries = count_retry(context, SHUTDOWN).counts
             self._retry(step, error, timedelta(0), step.retries + 1)
 
-    def _retry(self, step: Step, error: Exception, delay: timedelta, tries: int) -> NoReturn:
+    def _retry(self, step: Step, error: Exception, delay: timedelta, try_number: int) -> NoReturn:
         """Store the error, and suspend the job for ``delay``, until the step's next try."""
         journal = self.journal
         journal.save_failure(replace(step, time_left=delay), error)
         journal.failed_steps += 1
         message = "A step failed and will be retried: id=%s attempt=%s error=%s"
-        logger.warning(message, journal.job_id, tries, class_path(error))
+        logger.warning(message, journal.job_id, try_number, class_path(error))
         journal.suspend(step.name, delay)
 
     @property
@@ -228,7 +238,7 @@ class Call:
             for cause in causes
         )
 
-    def _delay(self, tries: int, error: Exception) -> timedelta | None:
+    def _delay(self, try_number: int, error: Exception) -> timedelta | None:
         """Return the backoff after a failure, or None if it is final."""
         if isinstance(error, Cancel):
             return None
@@ -238,9 +248,9 @@ class Call:
         policy = job.backoff if self.backoff is None else self.backoff
         if isinstance(error, Retry) and error.delay is not None:
             policy = error.delay
-        if (delay := chosen_delay(policy, tries, error)) is not None:
+        if (delay := chosen_delay(policy, try_number, error)) is not None:
             return delay
-        return longest_backoff(*backoff_bounds(policy), tries) * random.random()  # noqa: S311
+        return longest_backoff(*backoff_bounds(policy), try_number) * random.random()  # noqa: S311
 
 
 async def _complete(record: Awaitable[Step]) -> Step:

@@ -1,24 +1,22 @@
 """The journal: decides whether a step may run, so that a replay takes the path of the first run.
 
 A handler always runs from the top. A step that is in the journal returns its stored result, and
-any other step runs and is added. The handler *continues past* an exception if it catches it, and
-then calls another step or returns. An exception from a step or a wait is one of two kinds:
+any other step runs and is added. A *wait* is a step that suspends the job, such as ``sleep``. A
+*branch* is one of the concurrent steps or waits of an async handler.
 
-- A *failure* of the step's function is recorded as soon as the handler continues past it, and
-  every replay raises it again. If it ends the handler instead, the next attempt runs the step.
+The handler *continues past* an exception if it catches it, and then calls another step or returns.
+An exception from a step or a wait is one of two kinds:
+
+- A *failure* of the step's function is *recorded* as the step's outcome as soon as the handler
+  continues past it, and every replay raises it again. If it ends the handler instead, the next
+  attempt runs the step. It is *final* if retrying the job is pointless: the step has used its own
+  ``max_attempts``, or the failure is recorded.
 - Any other exception, such as a suspension or a StepError, *halts* the attempt. A replay would not
   raise it, so the handler must not continue past it: its next step, or its return, raises it
   again. A suspension also replaces any error that follows it.
 
-A step that the attempt has reached but not finished is stored without an outcome, so that
-unreached.py can tell if a replay misses it.
-
-The main entry points are ``call``, which wraps each step or wait, ``enter``, which looks it up,
-and ``settle``, which runs after the handler. branches.py orders the calls of an async handler.
-
-A *wait* is a step that suspends the job, such as ``sleep``. A *branch* is one of the concurrent
-calls of an async handler. A failure is *final* if retrying the job is pointless: the step has used
-its own ``max_attempts``, or the failure is recorded.
+``open`` stores an unfinished step without an outcome, so that we can tell if a replay misses it.
+``call`` wraps each step or wait, ``enter`` looks it up, and ``settle`` runs after the handler.
 """
 
 from __future__ import annotations
@@ -117,8 +115,10 @@ class Journal(FailureRecords):
             except Exception as error:
                 # If a concurrent step has suspended the job, raise that suspension instead of a
                 # new failure: the handler must not react while that step has tries left.
-                is_new = any(failure.step.result is None for failure in self._failures_with(error))
-                if is_new and self._has_paused_step and self._suspension:
+                is_unrecorded = any(
+                    failure.step.result is None for failure in self._failures_with(error)
+                )
+                if is_unrecorded and self._has_paused_step and self._suspension:
                     raise self._suspension from None
                 raise
 
@@ -149,12 +149,13 @@ class Journal(FailureRecords):
             self._check_may_begin(step)
         self._used_names.add(step.name)
         # Raise a recorded failure again, or one that the last attempt never passed to the handler.
-        stored = self.decrypt(step.name, step.error or "{}")
-        if step.result == FAILED or stored.get("is_held"):
-            error, stand_in = rebuild_with_stand_in(stored)
-            if stand_in != step.replayed_as:
-                self.mark(mark_replayed, step.name, stand_in)
-            self.fail(step, error, is_final=stored.get("is_final", True))
+        stored_error = self.decrypt(step.name, step.error or "{}")
+        if step.result == FAILED or stored_error.get("is_held"):
+            error, substitute_class = rebuild_with_stand_in(stored_error)
+            # If the error's class isn't loaded, a base class is raised. Tell operators which.
+            if substitute_class != step.replayed_as:
+                self.mark(mark_replayed, step.name, substitute_class)
+            self.fail(step, error, is_final=stored_error.get("is_final", True))
         return replace(step, error=None, time_left=None) if kind == "step" else step
 
     def start(self, step: Step, *, runs_once: bool) -> Step:
@@ -186,13 +187,13 @@ class Journal(FailureRecords):
     def running(self, step: Step) -> Iterator[None]:
         """Mark the block that calls a step's function and records it."""
         token = enclosing_step.set(step.name)
-        started = time.perf_counter()
+        start_time = time.perf_counter()
         self._running[step.name] = step.position
         try:
             yield
         finally:
             self._running.pop(step.name, None)
-            duration = timedelta(seconds=time.perf_counter() - started)
+            duration = timedelta(seconds=time.perf_counter() - start_time)
             self._longest_step = max(self._longest_step, duration)
             enclosing_step.reset(token)
 
@@ -227,11 +228,14 @@ class Journal(FailureRecords):
         """
         if not isinstance(error, Exception | BaseExceptionGroup) or isinstance(error, StepError):
             return None
-        # A step's failure is delivered before the waits of other branches, so it came first.
-        causes = set(map(id, error_chain(error)))
-        is_failure = any(id(failure.error) in causes for failure in self._unrecorded_failures())
-        is_failure |= any(map(self._failures_with, (error, error.__cause__)))
-        if self._halt is None or self.is_late() or (is_failure and not self._has_paused_step):
+        # A step's failure reaches the handler before the waits of other branches, so it stands,
+        # unless another step has suspended the job.
+        cause_ids = set(map(id, error_chain(error)))
+        is_from_step = any(
+            id(failure.error) in cause_ids for failure in self._unrecorded_failures()
+        )
+        is_from_step |= any(map(self._failures_with, (error, error.__cause__)))
+        if self._halt is None or self.is_late() or (is_from_step and not self._has_paused_step):
             return None
         return suspension_in(self._halt.error)
 
@@ -240,20 +244,22 @@ class Journal(FailureRecords):
         error = suspension or suspension_in(error) or error
         failures = self._unrecorded_failures()
         if self._suspension and isinstance(error, Suspended | None):
+            # The next attempt raises the failures that the handler hasn't received yet.
             self._hold_failures()
         # The ids of the handler's exception and of the exceptions that led to it.
-        causes = set() if error is None else set(map(id, error_chain(error)))
+        cause_ids = set() if error is None else set(map(id, error_chain(error)))
         is_interrupted = self.is_late() or not isinstance(error, Exception | Suspended | None)
         if self._halt and not isinstance(self._halt.error, Suspended):
             # Concurrent steps may have failed too, while gather() raised only the exception that
             # halts the attempt. The handler has then not continued past their failures.
             is_interrupted = True
         # Record the failures, unless the handler was interrupted or one of them has ended it.
-        if is_interrupted or any(id(failure.error) in causes for failure in failures):
+        if is_interrupted or any(id(failure.error) in cause_ids for failure in failures):
             # The handler has not continued past these failures, so their steps run again.
             self._save_for_display(failures, error)
         else:
             self._record_failures(failures)
+            # If an error was stored incompletely, replay now to see if the handler needs the rest.
             self._replay_early()
         # If the handler has ended with a final failure, tell the worker not to retry the job.
         raised = error.exceptions if isinstance(error, BaseExceptionGroup) else (error,)
@@ -261,13 +267,13 @@ class Journal(FailureRecords):
         if error is not None and not (is_interrupted or isinstance(error, Retry)):
             # The handler may have wrapped a failure in an error of its own.
             failure_ids = {id(failure.error) for failure in failures}
-            raised_ids |= {id(error.__cause__)} | (causes & failure_ids)
+            raised_ids |= {id(error.__cause__)} | (cause_ids & failure_ids)
         if any(
             failure.is_final and id(failure.error) in raised_ids
             for failure in self._failures.values()
         ):
             self.context._final_error = error
-        self._store_ending(error, causes)
+        self._store_ending(error, cause_ids)
         # Replace the handler's outcome with a StepError or a suspension that it has caught. If it
         # has returned although the attempt was halted, raise that too.
         if replacement := self.context._step_error or suspension:
@@ -280,6 +286,7 @@ class Journal(FailureRecords):
         suspension = self._suspension_before(error)
         if self._branches is not None:
             await self._branches.close()
+        # Use a thread only if there may be something to write.
         if self._failures or self._postponed_steps(error):
             await sync_to_async(self._settle)(error, suspension)
         else:
@@ -317,6 +324,7 @@ class Journal(FailureRecords):
             for failure in failures:
                 failure.has_reached_handler = True
                 self._unreplayed.pop(failure.step.name, None)
+                # Direct further output to the section after this step.
                 self._passed = Section(failure.step.position)
                 self.failed_positions.add(failure.step.position)
             # Any other exception halts the attempt, except a timeout: check_time() raises that
@@ -357,15 +365,15 @@ class Journal(FailureRecords):
             return []
         return [step for name, step in self._due_steps.items() if name not in self._steps]
 
-    def _store_ending(self, error: BaseException | None, causes: set[int]) -> None:
-        """Store the postponed steps, and mark the recorded failures that have led to ``error``."""
+    def _store_ending(self, error: BaseException | None, cause_ids: set[int]) -> None:
+        """Store the postponed steps, and flag the recorded failures that have led to ``error``."""
         with suppress(Error, LeaseLost):
             for step in self._postponed_steps(error):
                 self.open(step)
         recorded = (
             failure for failure in self._failures.values() if failure.step.result == FAILED
         )
-        names = [failure.step.name for failure in recorded if id(failure.error) in causes]
+        names = [failure.step.name for failure in recorded if id(failure.error) in cause_ids]
         if names and isinstance(error, Exception) and not isinstance(error, Snooze):
             self.mark(mark_fatal, names)
 
@@ -469,9 +477,11 @@ class Journal(FailureRecords):
             # Skip the backoff. With no other unfinished branch to resume the job early, an
             # operator must have resumed it.
             backoff = timedelta(0)
-        time_left = context.time_left if self.finished_steps else None
+        # The attempt's first step always begins, or the job might never advance.
+        until_timeout = context.time_left if self.finished_steps else None
         may_time_out = (
-            time_left is not None and timedelta(0) < time_left < self._longest_step * _TIME_MARGIN
+            until_timeout is not None
+            and timedelta(0) < until_timeout < self._longest_step * _TIME_MARGIN
         )
         if backoff or context.is_stopping or may_time_out:
             self._has_paused_step = True

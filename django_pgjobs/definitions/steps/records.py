@@ -104,6 +104,7 @@ class Records:
         self.free_retries: str | None = None
         self.failed_positions: set[int] = set()
         self.stopped_steps: set[str] = set()
+        # Encrypts and decrypts values so that only this job can read them.
         self._owner = Owner(context.id, context.tenant_id)
         self._steps: dict[str, Step] = {}
         # Whether _steps matches the database. On a job's first claim, there is nothing to read.
@@ -111,6 +112,7 @@ class Records:
         self._last_position = 0
         # The bytes that the stored steps take.
         self._size = 0
+        # How many steps and waits were open or had stopped early when they were last read.
         self._unfinished_count = 0
         self._cancel_requested = False
         # Whether a part of a recorded exception could not be stored.
@@ -161,7 +163,10 @@ class Records:
         return connections[self.context.database]
 
     def finish(self, step: Step, text: str, started: float | None = None) -> Step:
-        """Record and return a finished step. ``text`` is its encoded result."""
+        """Record and return a finished step.
+
+        ``text`` is its encoded result, and ``started`` is the ``perf_counter()`` when it began.
+        """
         step = replace(step, result=self._encrypt(step, text))
         save = partial(self._save, step, started)
         try:
@@ -184,6 +189,7 @@ class Records:
             with handler_transaction.open():
                 step = replace(step, result=self._encrypt(step, function()))
                 handler_transaction.note_returned()
+                # Prepare the rest of the handler's transaction for our own write.
                 begin_record(self.connection)
                 self._save(step, started)
         except Error as error:
@@ -319,6 +325,7 @@ class Records:
             if saved is None:
                 raise self.lost()
             self._cancel_requested = saved.cancel_requested
+            # The job has used attempts, which it gets back now that a step has an outcome.
             if saved.has_failures and step.result is not None:
                 with unless_changed(connection):
                     self._reset_attempts()
@@ -337,6 +344,7 @@ class Records:
         return get_settings().strict_steps or self.decrypt(step.name, step.result) is None
 
     def _reset_attempts(self) -> None:
+        """Give the job its full ``max_attempts`` again, because a step has an outcome."""
         # This transaction holds other locks, so it must not wait for the job's row. If every try
         # finds the row locked, the next step resets the attempts.
         for _ in range(_TRIES):
@@ -355,5 +363,6 @@ class Records:
             self.finished_steps += 1
         if step.result is not None:
             self.context.attempt = 1
+            # A timeout that counts from the latest progress starts over.
             self.context._timeout_extension.note_progress()
         return step

@@ -94,11 +94,13 @@ def receive(
     """Return the oldest unread message, once there is one or the wait has timed out."""
     step = journal.enter(name, "receive")
     if step.result is None:
+        # step.message is the name of the message that this wait has taken, if any.
         if step.message is None:
             step.topics = None if on is None else _parse_topics(name, on)
         wait = _begin(journal, step, timeout)
         if wait.message is None:
             # Suspend until the deadline, or until it is time to review an unread message.
+            # unread_for is the age of the job's newest unread message, whatever its name.
             at_most = LONGEST_DURATION if wait.unread_for is None else wait.unread_for
             _suspend_until_deadline(journal, step, wait, max(at_most, _REVIEW_UNREAD_AFTER))
             # The deadline has passed. Let open transactions commit their messages, and look again.
@@ -128,15 +130,16 @@ def wait_for(
     awaited_id = _parse_awaited_id(name, kind, awaited)
     step = journal.enter(name, kind, awaited_id)
     if step.result is None:
+        # A wait that has ended lacks its result only if that was erased.
         if step.has_ended:
             _refuse(step, f"the outcome that it returned was erased. {_ENQUEUE_AGAIN}")
         shard, outcomes = _read_outcomes(journal, step, awaited_id)
-        is_here = shard == journal.connection.alias
+        is_on_this_shard = shard == journal.connection.alias
         # Store the wait if it must go on, is new, or has moved to the awaited job's successor.
         if outcomes is None or not step.is_stored or step.awaited_id != awaited_id:
-            wait = _begin(journal, step, timeout, is_watched=is_here)
+            wait = _begin(journal, step, timeout, is_watched=is_on_this_shard)
             if outcomes is None:
-                at_most = LONGEST_DURATION if is_here else _POLL_OTHER_SHARD_EVERY
+                at_most = LONGEST_DURATION if is_on_this_shard else _POLL_OTHER_SHARD_EVERY
                 _suspend_until_deadline(journal, step, wait, at_most)
         step = journal.finish(replace(step, timed_out=outcomes is None), outcomes or "null")
     if step.timed_out:
@@ -204,6 +207,7 @@ def _wait_for_senders(journal: Journal, step: Step) -> None:
             for topic in topics:
                 if not close_message(connection, journal.job_id, journal.fence_token, topic):
                     raise journal.lost()
+            # Also wait for the transactions that have sent further messages on these topics.
             wait_for_streams(connection, journal.job_id, topics)
             limit_lock_wait(connection, timeout=previous)
             # With ``on``, undo the closing, because later waits may receive on the same topics.
@@ -234,6 +238,7 @@ def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str |
         return (alias, awaited) if awaited.is_known else None
 
     try:
+        # ask_for() calls read() on each shard until one knows the job or batch.
         answer = journal.persist(lambda: ask_for(awaited_id, read))
     except ShardUnavailable as error:
         logger.warning(
