@@ -211,6 +211,7 @@ def _check(
         return [], find_failed_parent(job)
     time_reasons = [*find_expiry(snapshot, job)]
     hold_reasons, next_id = _find_blocker(snapshot, job)
+    # A suspended workflow waits in a step, such as a sleep or a wait for a message.
     if job.scheduled_at > snapshot.now and (wait := find_wait(job)):
         hold = explain_wait(job, wait, snapshot.now)
         time_reasons += [hold.reason, *_find_lack_of_maintenance(snapshot, hold)]
@@ -218,10 +219,11 @@ def _check(
     elif not time_reasons:
         time_reasons += _explain_waiting(snapshot, job)
     is_pending = job.status == JobStatus.PENDING
-    breakers = list(find_breakers(snapshot, job)) if is_pending else None
+    # None means that the condition does not apply yet.
+    breaker_reasons = list(find_breakers(snapshot, job)) if is_pending else None
     # Breakers and pauses have their own conditions, so don't report them as other gates too.
     if (job.held_by or "").startswith(BREAKER):
-        breakers = hold_reasons
+        breaker_reasons = hold_reasons
         hold_reasons = []
     pause = explain_job_pause(snapshot.connection, job)
     if pause and (job.held_by or "").startswith(PAUSE):
@@ -238,16 +240,17 @@ def _check(
         ),
     ]
     if pause:
+        # A user who is limited to some tenants doesn't see the details, which all tenants share.
         reasons = [pause.in_words(is_short=snapshot.is_limited)]
         conditions.insert(1, _condition(_("Job is not paused"), reasons))
     if locked := list(find_lock(snapshot, job)):
         conditions.insert(0, _condition(_("Row is unlocked"), locked))
     conditions += [
-        _condition(_("Breaker is closed"), breakers),
+        _condition(_("Breaker is closed"), breaker_reasons),
         _condition(_("Tenant is below its cap"), find_cap(snapshot, job) if is_pending else None),
     ]
-    is_next = is_pending and all(condition.is_met for condition in conditions)
-    return [*conditions, _check_turn(snapshot, job, applies=is_next)], next_id
+    meets_all_others = is_pending and all(condition.is_met for condition in conditions)
+    return [*conditions, _check_turn(snapshot, job, applies=meets_all_others)], next_id
 
 
 def _format_time(instant: datetime) -> str:
@@ -284,6 +287,7 @@ def _find_blocker(snapshot: Snapshot, job: ActiveJob) -> tuple[list[str], int | 
     if not job.held_by:
         return [], None
     hold = find_hold(snapshot.connection, job, snapshot.now)
+    # Other jobs are ahead of it in the line at its gate.
     if snapshot.ahead:
         hold = behind_others(hold, job)
     reasons = [hold.in_words(is_short=snapshot.is_limited), *find_ahead(snapshot, job)]
@@ -374,6 +378,7 @@ def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:
         "worker": snapshot.name_of(last.worker_id),
         "reason": ((last.error_message or "") if snapshot.shows_errors else "").rstrip("."),
     }
+    # A step has no result yet, and has failed in the job's latest claim.
     if (step := find_failed_step(job)) and step.result is None and step.claim == job.claims:
         values["step"] = step.name
         text = (

@@ -103,17 +103,17 @@ def _warn_of_tenants(alias: str) -> Iterator[str]:
     }
     if not definitions:
         return
-    detached: dict[str, list[_HeldKey]] = defaultdict(list)
-    for holding in _list_unfinished(alias, list(definitions)):
-        definition = definitions[holding.job.job_name]
-        if _new_tenant(definition, holding) != holding.tenant_id:
-            detached[definition.name].append(holding)
-    for holding in _list_unique_for_keys_in_old_tenant(alias, definitions):
-        detached[definitions[holding.job.job_name].name].append(holding)
-    for name, holdings in detached.items():
+    outdated_by_name: dict[str, list[_HeldKey]] = defaultdict(list)
+    for held_key in _list_unfinished(alias, list(definitions)):
+        definition = definitions[held_key.job.job_name]
+        if _new_tenant(definition, held_key) != held_key.tenant_id:
+            outdated_by_name[definition.name].append(held_key)
+    for held_key in _list_unique_for_keys_in_old_tenant(alias, definitions):
+        outdated_by_name[definitions[held_key.job.job_name].name].append(held_key)
+    for name, held_keys in outdated_by_name.items():
         labels = [
-            f"#{holding.job.id} ({holding.key!r} in tenant {holding.tenant_id})"
-            for holding in holdings
+            f"#{held_key.job.id} ({held_key.key!r} in tenant {held_key.tenant_id})"
+            for held_key in held_keys
         ]
         yield (
             f"{name} has tenant_by={definitions[name].tenant_by!r}, but stored jobs hold their "
@@ -123,18 +123,19 @@ def _warn_of_tenants(alias: str) -> Iterator[str]:
         )
 
 
-def _new_tenant(definition: JobDefinition, holding: _HeldKey) -> int | None:
-    """Return the tenant that a job would get today. None stands for an unknown one."""
+def _new_tenant(definition: JobDefinition, held_key: _HeldKey) -> int | None:
+    """Return the tenant that ``tenant_by`` would give a job today. None if that is unknown."""
     try:
-        return tenant_of_arguments(definition, upcast_arguments(holding.job, with_files=False))
+        return tenant_of_arguments(definition, upcast_arguments(held_key.job, with_files=False))
     except Exception:
         # An older payload may lack the argument, and migrate may lack the encryption keys.
         # Assume that a job with a tenant has the right one, and report a job without a tenant.
-        return holding.tenant_id or None
+        return held_key.tenant_id or None
 
 
 def _oldest(rows: QuerySet[Any, Any], order: str) -> QuerySet[Any, Any]:
     """Keep the oldest rows of each name, because those are the ones from before a deploy."""
+    # Rank the rows with a tenant and those without one separately.
     partition: list[Any] = [F("job_name"), Q(tenant_id=0)]
     rank = Window(RowNumber(), partition_by=partition, order_by=order)
     ranked: QuerySet[Any, Any] = rows.annotate(rank=rank)
@@ -144,12 +145,14 @@ def _oldest(rows: QuerySet[Any, Any], order: str) -> QuerySet[Any, Any]:
 def _list_unfinished(alias: str, names: Sequence[str]) -> Iterator[_HeldKey]:
     """Yield the key or group of each unfinished job in a sample of those with these names."""
     jobs = ActiveJob.objects.using(alias)
+    # A key that the unique index can't enforce alone, such as a debounce key, is noted in meta.
     keyed = jobs.filter(
         Q(idempotency_key__isnull=False) | Q(group_key__isnull=False) | Q(meta__has_key=KEY_GATE),
         job_name__in=names,
     )
     ids = _read(_oldest(keyed, "id").values_list("id", flat=True))
     for job in _read(jobs.filter(id__in=ids).order_by("id")):
+        # A key that several jobs may share is in meta instead of the column.
         key = (job.meta or {}).get(SHARED_KEY) or job.idempotency_key or job.group_key
         # A debounced job stores only a hash of its key.
         yield _HeldKey(job, job.tenant_id, key or "debounced")
@@ -171,21 +174,21 @@ def _list_unique_for_keys_in_old_tenant(
     uncopied = keys.filter(~Exists(copies)).exclude(
         idempotency_key__regex=_REPLACE_OR_DEBOUNCE_KEY
     )
-    periods = _read(_oldest(uncopied, "job_id"))
+    stored_keys = _read(_oldest(uncopied, "job_id"))
     completed = CompletedJob.objects.using(alias).filter(
-        id__in=[period.job_id for period in periods], status=JobStatus.COMPLETED
+        id__in=[stored_key.job_id for stored_key in stored_keys], status=JobStatus.COMPLETED
     )
     holders = {job.id: job for job in _read(completed.defer("result", "log"))}
-    for period in periods:
-        if (holder := holders.get(period.job_id)) is None:
+    for stored_key in stored_keys:
+        if (holder := holders.get(stored_key.job_id)) is None:
             continue
-        holding = _HeldKey(holder, period.tenant_id, period.idempotency_key)
-        definition = definitions[period.job_name]
-        tenant = _new_tenant(definition, holding)
-        if tenant == holding.tenant_id:
+        held_key = _HeldKey(holder, stored_key.tenant_id, stored_key.idempotency_key)
+        definition = definitions[stored_key.job_name]
+        tenant = _new_tenant(definition, held_key)
+        if tenant == held_key.tenant_id:
             continue
-        if tenant is None or not _read(keys.filter(pk=(tenant, definition.name, holding.key))):
-            yield holding
+        if tenant is None or not _read(keys.filter(pk=(tenant, definition.name, held_key.key))):
+            yield held_key
 
 
 # A new period of a rate limit.

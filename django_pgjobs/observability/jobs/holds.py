@@ -2,8 +2,7 @@
 
 A blocked job's ``held_by`` is the name of its gate: a prefix for the kind, and then a name or an
 id, as in ``limit api`` or ``job 42``. Each kind has a ``_find_…`` function, listed in
-``_FINDERS``, which returns the explanation as a ``Hold``. ``held_cost`` is how many permits the
-job needs. A limit is *exhausted* while it is closed because a job raised ``LimitExhausted``.
+``_FINDERS``, which returns the explanation as a ``Hold``.
 """
 
 from __future__ import annotations
@@ -80,6 +79,7 @@ def find_hold(connection: Executor, job: ActiveJob, now: datetime) -> Hold:
 def behind_others(hold: Hold, job: ActiveJob) -> Hold:
     """Amend the hold of a job that isn't first in line: the jobs ahead get any free capacity."""
     prefix, gate = split_gate(str(job.held_by))
+    # This applies only to limits, and not to the built-in one for a schedule's runs.
     if prefix != LIMIT or str(job.held_by).startswith(SCHEDULE):
         return hold
     order = _(
@@ -159,17 +159,23 @@ def _find_breaker(connection: Executor, job: ActiveJob, name: str, now: datetime
 
 
 def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) -> Hold:
-    """Explain a wait at a limit: it is exhausted, lacks permits, or has another job in front."""
+    """Explain a wait at a limit.
+
+    A job has closed the limit by raising ``LimitExhausted``, the limit lacks permits, or another
+    job is ahead in its line.
+    """
     limit = next(iter(list_limit_rules(connection, [gate])), None)
     if limit and limit.is_of_schedule:
         return _explain_earlier_run(connection, job, limit)
-    # The job fits the rate limit once at most this many of its permits are in use.
+    # ``held_cost`` is how many permits the job needs. It fits the rate limit once at most
+    # ``spare`` permits are in use.
     spare = max(0, limit.per_period - (job.held_cost or 1)) if limit and limit.per_period else 0
     free = read_limit_capacity(connection, LIMIT + gate, spare=spare)
     shortage = None if limit is None or free is None else _explain_shortage(job, limit, free)
     if free is not None and free.exhausted_for:
         hold = _explain_exhaustion(job, gate, now, free.exhausted_for)
-        # If the rate limit delays the job for longer than the exhaustion does, say that instead.
+        # ``opens_in`` is the time until the rate limit has room. If that is after the end of the
+        # exhaustion, say that instead.
         if shortage and free.opens_in and free.opens_in > free.exhausted_for:
             return replace(hold, details=shortage)
         return hold
@@ -227,7 +233,7 @@ def _explain_shortage(job: ActiveJob, limit: LimitRule, free: LimitCapacity) -> 
     if limit.is_zero:
         return _("The limit is set to 0, so no jobs can run. Raise it in the admin, under Limits.")
     # ``seats`` are the free permits of the concurrency limit, and ``uses`` those of the rate
-    # limit.
+    # limit. A job that costs more than the whole limit needs only all of its permits.
     if free.seats is not None and free.seats < min(cost, limit.concurrency or cost):
         return _(
             "The limit allows a concurrency of %(most)d and is held by: %(jobs)s. Check those "

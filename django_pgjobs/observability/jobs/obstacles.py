@@ -91,7 +91,7 @@ def take_snapshot(
     settings = get_settings()
     connection = get_connection()
     attempts = attempts_of([job]).defer("traceback", "log").order_by("-claim")
-    declared = Breaker.objects.filter(keyed_by=None)
+    unkeyed_breakers = Breaker.objects.filter(keyed_by=None)
     find_session = find_lock_holder if job.status == JobStatus.RUNNING else find_locker
     with read_only(connection):
         last = attempts.first()
@@ -109,7 +109,7 @@ def take_snapshot(
                 JobWorker.objects.filter(heartbeat_at__gte=now - settings.unresponsive_after)
             ),
             pause=QueueConfig.objects.filter(pk=job.queue_name, paused=True).first(),
-            breakers=list(declared.exclude(state=Breaker.State.CLOSED)),
+            breakers=list(unkeyed_breakers.exclude(state=Breaker.State.CLOSED)),
             cap=next(iter(list_caps(connection, [job.tenant_id])), None),
             locker=find_session(connection, job.pk),
             ahead=count_ahead(connection, job.pk, limit=COUNT_AT_MOST),
@@ -197,8 +197,8 @@ def find_pause(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 
 def find_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if no worker serves the queue of a job."""
-    is_task = TASK_ID in (job.meta or ())
-    if not (snapshot.vitals.workers or is_task):
+    is_celery_task = TASK_ID in (job.meta or ())
+    if not (snapshot.vitals.workers or is_celery_task):
         yield _("No workers are running. Start one with manage.py pgjobs_worker.")
     elif snapshot.workers_of(job.queue_name):
         return
@@ -206,7 +206,7 @@ def find_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         text = _("All workers for queue '%(queue)s' are draining.") % {"queue": job.queue_name}
         advice = _("Stop draining one of them, or start another worker.")
         yield f"{text} {advice}"
-    elif is_task:
+    elif is_celery_task:
         text = _("Queue '%(queue)s' has no workers. Start one: celery worker -Q %(queue)s")
         yield text % {"queue": job.queue_name}
     else:
@@ -286,13 +286,15 @@ def has_free_worker(snapshot: Snapshot, queue: str) -> bool:
     ):
         return False
     all_workers = snapshot.workers_of(queue)
+    # A worker may report how many slots a queue can use. Otherwise assume its concurrency.
     slots = sum(
         worker.slots.get(queue, {}).get("all", worker.concurrency) for worker in all_workers
     )
     if snapshot.ahead and 2 * sum(worker.free_for(queue) for worker in free_workers) <= slots:
         # With a backlog, up to half of the slots may look free just because they are between jobs.
         return False
-    # The heartbeats may be out of date, so count the jobs that these workers have now.
+    # The heartbeats may be out of date, so count the jobs that these workers have now. With
+    # ``full_at`` jobs, they have no free slot left.
     full_at = sum(worker.running + worker.free_for(queue) for worker in free_workers)
     ids = [worker.pk for worker in free_workers]
     counts = count_in_flight(snapshot.connection, ids, tenant_id=None, limit=full_at)

@@ -1,18 +1,17 @@
 """Leave the jobs that an operator holds back on purpose out of the health check.
 
-A *deliberate hold* is one of these:
+An operator can hold jobs back with:
 
 - a tenant's concurrency cap;
 - an override that pauses or lowers a limit for one tenant or key;
 - a pause of a queue or a job name that has an end time.
 
-The first two are *endless*: they last until an operator removes them. A job is *held* if it waits
-for a hold, or only for jobs that are held. The *blockers* of a gate are the jobs that keep it
-closed, such as a parent, or the first job of a group.
+With ``HOLDS_FAIL_HEALTH=False``, a job is excused from being late if it waits for such a hold, or
+only for other excused jobs. Excused jobs are left out before problems are derived, so that a real
+fault is never reported as a mere symptom of a hold.
 
-With ``HOLDS_FAIL_HEALTH=False``, held jobs aren't late. They are left out before problems are
-derived, so that a real fault is never reported as a mere symptom of a hold. An endless hold
-excuses only its own tenant: other tenants' jobs that wait for it get their own problem.
+A cap or an override is endless: it lasts until an operator removes it. So it excuses only its own
+tenant's jobs. If other tenants' jobs wait behind those, they get a problem of their own.
 """
 
 from __future__ import annotations
@@ -74,21 +73,23 @@ class DeliberateHolds:
         self._capped = {
             name: queue_occupancy
             for name, queue_occupancy in occupancy.items()
-            if _is_capped(queue_occupancy)
+            if _is_late_only_at_caps(queue_occupancy)
         }
         paused = {queue.queue_name for queue in queues if queue.is_paused and is_timed(queue)}
-        self._held_queues = paused | self._capped.keys()
+        self._excused_queues = paused | self._capped.keys()
         rules = backlog.limits.values()
-        self._capped_gates = {rule.gate for rule in rules if rule.is_key_capped}
-        self._held_gates = {
-            *self._capped_gates,
+        # An override lowers the limit for one tenant or key (``is_key_capped``), or sets it to 0
+        # (``is_key_paused``).
+        self._lowered_gates = {rule.gate for rule in rules if rule.is_key_capped}
+        self._excused_gates = {
+            *self._lowered_gates,
             *(rule.gate for rule in rules if rule.is_key_paused),
             *(PAUSE + pause.job_name for pause in pauses if is_timed(pause)),
         }
         # The gates of the batches in which no job has finished for a while.
         self._quiet_batches = {f"{BATCH}{batch.id}" for batch in backlog.batches}
-        #: For the gate of each held group or dependency, the endless holds that it waits for, at
-        #: most one per tenant.
+        #: For the gate of each excused group or dependency, the endless holds that it waits for,
+        #: at most one per tenant.
         self._endless: dict[str, list[_EndlessHold]] = {}
         self._add_gates_behind()
 
@@ -105,11 +106,12 @@ class DeliberateHolds:
         skipped = self._backlog.skipped
         return replace(
             self._backlog,
-            blocked=[jobs for jobs in blocked if not self._are_held(jobs)],
+            blocked=[jobs for jobs in blocked if not self._are_excused(jobs)],
             skipped=[
                 schedule
                 for schedule in skipped
-                if f"{JOB}{schedule.job_id}" not in self._held_gates
+                # A schedule is skipped because this earlier job of it has not finished.
+                if f"{JOB}{schedule.job_id}" not in self._excused_gates
             ],
         )
 
@@ -130,16 +132,18 @@ class DeliberateHolds:
 
     def _add_gates_behind(self) -> None:
         """Add the groups and dependencies that only wait for jobs on hold, at any depth."""
+        # A gate's blockers are the jobs that keep it closed: a parent, the members of a batch,
+        # or the first job of a group. Each pass excuses the gates whose blockers all are excused.
         remaining = {
             gate: jobs
             for gate, jobs in self._backlog.blockers.items()
             if gate.startswith(GROUP) or is_dependency(gate)
         }
-        while held_gates := [
-            gate for gate, jobs in remaining.items() if all(map(self._is_held, jobs))
+        while newly_excused := [
+            gate for gate, jobs in remaining.items() if all(map(self._is_excused, jobs))
         ]:
-            self._held_gates.update(held_gates)
-            for gate in held_gates:
+            self._excused_gates.update(newly_excused)
+            for gate in newly_excused:
                 self._endless[gate] = self._holds_behind(gate, remaining.pop(gate))
 
     def _holds_behind(self, gate: str, blockers: Sequence[Blocker]) -> list[_EndlessHold]:
@@ -152,56 +156,63 @@ class DeliberateHolds:
         return list({hold.job.tenant_id: hold for hold in reversed(holds)}.values())
 
     def _endless_holds(self, job: Blocker) -> list[_EndlessHold]:
-        """Return the holds without an end that a held job waits for, at any depth."""
+        """Return the holds without an end that an excused job waits for, at any depth."""
+        # ``held_by`` is the gate at which the job is blocked. Without one, the job is pending,
+        # and only a cap can hold it back without an end.
         if job.held_by:
             rule = self._backlog.limits.get(job.held_by)
             return [_EndlessHold(rule, job)] if rule else self._endless.get(job.held_by, [])
         cap = self._capped.get(job.queue_name, Occupancy()).reached_caps.get(job.tenant_id)
         return [_EndlessHold(cap, job)] if cap else []
 
-    def _is_held(self, job: Blocker) -> bool:
-        """Return whether a blocker is itself held, in its queue or at a gate."""
+    def _is_excused(self, job: Blocker) -> bool:
+        """Return whether a blocker is itself excused, in its queue or at the gate it waits at."""
         if job.status == JobStatus.PENDING:
-            return job.queue_name in self._held_queues
-        return job.held_by in self._held_gates
+            return job.queue_name in self._excused_queues
+        return job.held_by in self._excused_gates
 
-    def _are_held(self, jobs: BlockedJobs) -> bool:
-        """Return whether the jobs that are blocked at one gate are held."""
-        if jobs.gate in self._held_gates:
+    def _are_excused(self, jobs: BlockedJobs) -> bool:
+        """Return whether the jobs that are blocked at one gate are excused."""
+        if jobs.gate in self._excused_gates:
             return True
-        # A group also counts as held if its tenant is at its cap. All of that tenant's groups fall
-        # behind, including the few whose first job is running and so isn't held.
+        # A group is also excused if its tenant is at its cap. All of that tenant's groups fall
+        # behind, including the few whose first job is running and so isn't excused.
         occupancy = self._capped.get(jobs.queue_name)
         if occupancy is None or not jobs.gate.startswith(GROUP):
             return False
+        # ``holder_caps`` are the caps of the tenants whose jobs are running in the queue's slots.
         at_cap = {cap.tenant_id for cap in occupancy.holder_caps if cap.running >= cap.cap}
         return at_cap.issuperset(jobs.tenant_ids)
 
     def _wait_without_holds(self, queue: QueueState) -> timedelta | None:
-        """Return the longest wait of a queue's pending jobs that are not held, if any."""
-        if queue.queue_name in self._held_queues:
+        """Return the longest wait of a queue's pending jobs that are not excused, if any."""
+        if queue.queue_name in self._excused_queues:
             return None
-        capped = self._tenants_at_capped_keys(queue) & {0, *queue.tenants}
-        if not capped or not queue.workers or queue.is_paused:
+        lowered_tenants = self._tenants_at_lowered_limits(queue) & {0, *queue.tenants}
+        if not lowered_tenants or not queue.workers or queue.is_paused:
             return queue.oldest_pending_age
         # Ignore the tenants that have a lowered limit. Each job that such a limit lets through is
         # already late, and is pending for a moment. Still count the jobs that passed no gate.
-        waits = [age for tenant, age in queue.longest_waits.items() if tenant not in capped]
+        waits = [
+            age for tenant, age in queue.longest_waits.items() if tenant not in lowered_tenants
+        ]
         if queue.oldest_ungated_age is not None:
             waits.append(queue.oldest_ungated_age)
         return max(waits, default=None)
 
-    def _tenants_at_capped_keys(self, queue: QueueState) -> set[int]:
+    def _tenants_at_lowered_limits(self, queue: QueueState) -> set[int]:
         """Return the tenants with jobs in this queue that are blocked by a lowered limit."""
         return {
             tenant
             for jobs in self._backlog.blocked
-            if jobs.gate in self._capped_gates and jobs.queue_name == queue.queue_name
+            if jobs.gate in self._lowered_gates and jobs.queue_name == queue.queue_name
             for tenant in jobs.tenant_ids
         }
 
 
-def _is_capped(occupancy: Occupancy) -> bool:
+def _is_late_only_at_caps(occupancy: Occupancy) -> bool:
     """Return whether only tenants at their caps are late. Tenant 0 stands for the whole site."""
+    # ``occupancy.cap`` is set only if no other tenant is late. ``is_held`` means that the tenant
+    # is being moved between shards, which is no excuse.
     cap = occupancy.cap
     return cap is not None and cap.tenant_id != 0 and not cap.is_held

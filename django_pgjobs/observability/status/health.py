@@ -1,7 +1,6 @@
 """Health check: the state of queues, workers and maintenance, and a list of problems.
 
-A problem's *key* is the string that identifies it. A *symptom* is a problem that another one
-causes. A *deliberate hold* is an operator's pause or cap: see deliberate_holds.py.
+A problem's ``key`` is the string that identifies it. A symptom is a problem that another causes.
 """
 
 from __future__ import annotations
@@ -133,16 +132,16 @@ class HealthData:
         moving: for each tenant on hold for a move between shards, how long it has been held.
         backlog: the blocked, running and failing work that may be late.
         losses: the jobs that were cancelled although no one asked for that.
-        stalled: the jobs that are never overdue, yet may make no progress.
+        stalled: the jobs that keep snoozing or being requeued, or that wait without end.
         pauses: the job names that are paused.
         muted: for each muted fingerprint, its dead jobs when it was muted.
         slow_limits: the limits that are slow on purpose.
         mode: whether the database accepts writes.
-        stalls: what is waiting because the server's clock was set back.
+        stalls: the schedules and jobs that wait because the server's clock was set back.
         occupancy: by late queue, what keeps its jobs from starting.
-        has_unchecked_dead: whether customers' dead webhooks may hide jobs from ``dead``.
+        has_unchecked_dead: whether so many webhooks to customers died that ``dead`` may lack jobs.
         crashed: the workers that were recently lost with jobs in flight, if that keeps happening.
-        holds_fail: whether the jobs that wait for a deliberate hold count as late.
+        holds_fail: whether jobs that an operator has paused or capped on purpose count as late.
     """
 
     queues: list[QueueState]
@@ -192,9 +191,9 @@ class HealthData:
         unserved = [queue for queue in self.queues if queue.pending and not queue.workers]
         return frozenset(problem.key for problem in self._every_problem) | {
             *(problem_key("error", error.job_name, error.fingerprint or "") for error in errors),
-            # Expired outbox events get one problem per error class. When the first is gone, the
-            # next takes over its shorter key. Keep its long key too, or that would look like a
-            # recovery.
+            # Expired outbox events get one problem per error class, and all but the first have the
+            # class in their key. When the first is gone, the next one's key loses its class. Keep
+            # the key with the class too, or that change would look like a recovery.
             *(key_of_cause(jobs) for jobs in self.dead if jobs.fingerprint == EXPIRED),
             *(problem_key("queue", queue.queue_name) for queue in unserved),
         }
@@ -212,13 +211,14 @@ class HealthData:
             behind_holds = holds.problems()
         dead = _unmuted(self.dead, self.muted)
         latest = {(failure.job_name, failure.fingerprint): failure for failure in backlog.failures}
-        late = filter(is_late, backlog.blocked)
-        gated = {jobs.queue_name for jobs in late if not is_dependency(jobs.gate)}
+        late_jobs = filter(is_late, backlog.blocked)
+        late_at_gates = {jobs.queue_name for jobs in late_jobs if not is_dependency(jobs.gate)}
+        # A breaker is excused if it is open only because a customer's webhook is down.
         breakers = [
             breaker for breaker in self.breakers if BREAKER + breaker.name not in backlog.excused
         ]
         problems = [
-            *problems_of_queues(queues, self.vitals, gated, self.occupancy),
+            *problems_of_queues(queues, self.vitals, late_at_gates, self.occupancy),
             *(
                 dead_jobs_problem(jobs, latest.get((jobs.job_name, jobs.fingerprint or "")))
                 for jobs in dead
@@ -345,6 +345,7 @@ def read_health_data(
             queues=queues,
             occupancy=read_occupancy(connection, queues, settings.unresponsive_after),
             vitals=read_vitals(connection, lost_after=settings.lease_duration),
+            # ``defaults[table]`` is the size of the default partition: don't count an empty one.
             strays={
                 table: defaults[table]
                 and count_default_rows(connection, table=table, limit=STRAYS_AT_MOST)
@@ -463,7 +464,7 @@ def _read_refused_jobs(connection: Executor, now: datetime) -> list[RefusedJobs]
 def _find_dead_jobs(
     connection: psycopg.Connection[Any], now: datetime
 ) -> tuple[list[DeadJobs], bool]:
-    """Return the site's dead jobs, and whether customers' webhooks may hide others."""
+    """Return the dead jobs, and whether a flood of dead webhooks to customers may hide others."""
     sample = _read_dead_jobs(connection, now)
     if not has_unchecked_dead_jobs(connection, sample, since=now - DEAD_WITHIN):
         return sample, False

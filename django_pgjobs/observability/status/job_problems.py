@@ -291,9 +291,10 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
     error = error_name(jobs.error_class, jobs.fingerprint)
     key = problem_key("error", jobs.job_name, jobs.fingerprint or "")
     advice = _advice_on_dead_jobs(jobs)
-    is_typo = is_unknown_address(jobs.fingerprint)
-    # A redrive can't help a wrong address, or jobs that would all repeat a step's stored error.
-    is_final = is_typo or jobs.repeating == jobs.jobs
+    is_bad_address = is_unknown_address(jobs.fingerprint)
+    # A redrive can't help a wrong email address, or the ``repeating`` jobs, which would only raise
+    # a step's stored error again.
+    is_final = is_bad_address or jobs.repeating == jobs.jobs
     retry = _(
         "To retry the rest: `manage.py pgjobs_reschedule --job %(name)s --status %(status)s`"
     )
@@ -305,16 +306,17 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         in_release(latest.release) if latest else "",
         _explain_poison_pill() if jobs.error_class == _POISON_PILL else "",
         advice,
-        warn_of_order(is_grouped=jobs.is_grouped and jobs.is_redrivable and not is_typo),
+        warn_of_order(is_grouped=jobs.is_grouped and jobs.is_redrivable and not is_bad_address),
         remedy(retry, name=jobs.job_name, status=format_status_option(latest))
         if latest and latest.jobs
         else "",
         kind=Kind.DEAD_JOBS,
+        # Outbox events that expired after another error than the first ones need their own key.
         key=key_of_cause(jobs) if jobs.is_further_cause else key,
         message=latest.message if latest else "",
         subject=Subject.DEAD_JOBS,
         name=jobs.fingerprint or "",
-        is_error=not is_typo,
+        is_error=not is_bad_address,
         is_final=is_final,
         tenants=jobs.tenants,
         has_more=jobs.has_more,

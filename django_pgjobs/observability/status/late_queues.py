@@ -1,8 +1,7 @@
 """Why a queue that has workers is late: who fills their slots, or which cap keeps them free.
 
-A queue is *late* if its oldest pending job has waited for longer than the target wait time. A
-*holder* is a set of jobs with one name, tenant and queue that occupy slots of its workers. A cap
-is *reached* if raising it would let more of its tenant's jobs start.
+A queue is late if its oldest pending job has waited for longer than the target wait time. A
+``SlotHolder`` counts the jobs with one name, tenant and queue that occupy slots of its workers.
 """
 
 from __future__ import annotations
@@ -68,10 +67,12 @@ def _examine(connection: Executor, queue: QueueState, unresponsive_after: timede
     holders = _read_holders(connection, queue, unresponsive_after)
     holder_caps = list_caps(connection, {holder.tenant_id for holder in holders})
     caps = list_caps(connection, sorted({0, *queue.tenants})[:ROWS_AT_MOST])
-    reached = {cap.tenant_id: cap for cap in caps if _is_reached(cap, queue)}
+    limiting_caps = {cap.tenant_id: cap for cap in caps if _is_holding_jobs_back(cap, queue)}
     after = min(queue.target, _MAIL_LATE_AFTER)
     emails = count_late_emails(connection, queue.queue_name, after=after, limit=COUNT_AT_MOST)
-    return Occupancy(holders, _find_cap(connection, queue, reached), holder_caps, reached, emails)
+    return Occupancy(
+        holders, _find_cap(connection, queue, limiting_caps), holder_caps, limiting_caps, emails
+    )
 
 
 def _read_holders(
@@ -89,22 +90,22 @@ def _read_holders(
 
 
 def _find_cap(
-    connection: Executor, queue: QueueState, reached: Mapping[int, TenantCap]
+    connection: Executor, queue: QueueState, limiting_caps: Mapping[int, TenantCap]
 ) -> TenantCap | None:
     """Return the cap of the tenant that has waited longest, if only capped tenants are late."""
     waiting = {0, *queue.tenants}
-    if not reached or _find_late(connection, queue, waiting - reached.keys()):
+    if not limiting_caps or _find_late(connection, queue, waiting - limiting_caps.keys()):
         return None
-    wait = _find_late(connection, queue, set(reached))
-    return reached[wait.first_tenant] if wait else None
+    wait = _find_late(connection, queue, set(limiting_caps))
+    return limiting_caps[wait.first_tenant] if wait else None
 
 
-def _is_reached(cap: TenantCap, queue: QueueState) -> bool:
+def _is_holding_jobs_back(cap: TenantCap, queue: QueueState) -> bool:
     """Return whether a higher cap would let more of its tenant's jobs start."""
     if cap.cap >= queue.slots:
         return False
-    # While workers have free slots, half of the cap counts as reached. At any instant, some of a
-    # tenant's slots are between two jobs, as in QueueState.is_busy.
+    # At any instant, some of a tenant's slots are between two jobs. So if most of the workers'
+    # slots are free (the queue isn't busy), running half of the cap counts as reaching it.
     return cap.running >= cap.cap or (not queue.is_busy and 2 * cap.running >= cap.cap)
 
 
@@ -133,6 +134,7 @@ def explain_wait(queue: QueueState, occupancy: Occupancy) -> Iterator[str | Reme
 
 def _explain_slots(queue: QueueState) -> Iterator[str | Remedy]:
     yield _("Worker slots are busy (%(slots)s in total).") % {"slots": queue.slots}
+    # ``shrunk_for`` is the memory limit, in bytes, that made a worker lower its concurrency.
     if queue.shrunk_for is None:
         yield remedy(_("Start more workers."))
         return

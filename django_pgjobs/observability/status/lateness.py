@@ -4,11 +4,9 @@ A job is late when it has been due for longer than its queue's target, whatever 
 job is late when it has not advanced for far longer than a usual run. A job that depends on others
 is late only if one of those is late or failing: until then it isn't its turn.
 
-A gate is named by a string, such as ``job 42``, ``limit api`` or ``limit api/KEY``. A limit or a
-breaker may have a separate gate for each *key*, and its *declared* name is the one without a key.
-A gate's *blockers* are the jobs that keep it closed. A *run* is a running job, and a *quiet* batch
-is one in which no job has finished for a while. A limit is *exhausted* while it is closed because
-a job raised ``LimitExhausted``. A wait is *excused* if it is not the site's problem.
+A gate is named by a string, such as ``job 42`` or ``limit api``. A limit or a breaker may have a
+separate gate for each key, such as a tenant or a host: ``limit api/KEY``. A gate's blockers are
+the jobs that keep it closed, such as a parent or the first job of a group.
 """
 
 from __future__ import annotations
@@ -51,7 +49,7 @@ REFUSED_WITHIN: Final = timedelta(minutes=15)
 #: A job that reports progress and has no history may go this long without advancing.
 _WITH_PROGRESS: Final = timedelta(hours=1)
 
-#: A limit may be exhausted for this long, as long as no job is late.
+#: Jobs may keep a limit closed by raising ``LimitExhausted`` for this long, if no job is late.
 _EXHAUSTED_FOR: Final = timedelta(minutes=10)
 
 #: This many failures of one job, or skips of one schedule, are no longer chance.
@@ -65,7 +63,7 @@ _STREAK_FOR: Final = timedelta(minutes=1)
 
 #: If the webhook endpoints on this many hosts have gone down since the last successful delivery,
 #: the fault is probably the site's.
-_RECEIVERS: Final = 3
+_MANY_HOSTS: Final = 3
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -109,9 +107,10 @@ def read_backlog(
 ) -> Backlog:
     """Read the backlog. The number of rows read is bounded, however many jobs there are."""
     since = now - RECENT
-    excused = _find_excused(connection, breakers)
+    excused = _find_customer_outages(connection, breakers)
     blocked = [jobs for jobs in read_blocked(connection) if jobs.gate not in excused]
     runs = stuck.list_long_runs(connection, limit=ROWS_AT_MOST)
+    # A batch is quiet if none of its jobs has finished for a while.
     batches = stuck.list_quiet_batches(connection, since=since, walked=GATES_EACH)
     skipped = stuck.list_skipped_schedules(connection, skips=_REPEATEDLY, limit=GATES_EACH)
     failures = read_failures(connection, now)
@@ -123,9 +122,10 @@ def read_backlog(
     }
     blockers = defaultdict(list)
     for job in stuck.list_blockers(connection, gates, most=BLOCKERS_EACH):
-        # A job in EXPECTED_WAITS may snooze for any time without counting as stuck.
-        is_excused = job.status == JobStatus.RETRYABLE and job.job_name in expected_waits
-        blockers[job.gate].append(replace(job, has_lingered=False) if is_excused else job)
+        # A snoozed (RETRYABLE) job counts as stuck once it has lingered: it began its work more
+        # than half of the target wait time ago. One in EXPECTED_WAITS may snooze for any time.
+        may_snooze = job.status == JobStatus.RETRYABLE and job.job_name in expected_waits
+        blockers[job.gate].append(replace(job, has_lingered=False) if may_snooze else job)
     names = {run.job_name for run in runs}
     limits = {gate.removeprefix(LIMIT) for gate in gates if gate.startswith(LIMIT)}
     scheduled = stuck.list_scheduled_names(connection, limit=ROWS_AT_MOST)
@@ -150,7 +150,10 @@ def read_backlog(
 def _read_key_errors(
     connection: Executor, breakers: list[BreakerState], excused: Collection[str], since: datetime
 ) -> dict[str, list[stuck.GateError]]:
-    """Return the errors of the jobs at breakers' keys that aren't excused, by declared name."""
+    """Return the errors of the jobs that per-key breakers block, except at ``excused`` gates.
+
+    They are grouped by ``keyed_by``, which is the breaker's name without the key.
+    """
     by_declared: defaultdict[str, list[str]] = defaultdict(list)
     for breaker in breakers:
         gate = BREAKER + breaker.name
@@ -164,24 +167,25 @@ def _read_key_errors(
     }
 
 
-def _find_excused(connection: Executor, breakers: list[BreakerState]) -> set[str]:
+def _find_customer_outages(connection: Executor, breakers: list[BreakerState]) -> set[str]:
     """Return the gates of the breakers that are open because a customer's webhook is down.
 
     Return none if so many hosts are down that the fault seems to be the site's.
     """
+    # The breaker of the job that delivers outbox events knows which hosts are customers'.
     outbox = (job := registry.find(EVENT_JOBS[0])) and job.breaker
     # For each customer's host, the time since its breaker last changed state.
-    hosts: dict[str, timedelta] = {}
+    down_for: dict[str, timedelta] = {}
     excused = set()
     for breaker in breakers:
         host = host_breaker_name(breaker.name)
         if outbox and outbox._is_customer(host):  # noqa: SLF001
-            hosts[host] = min(breaker.changed_for, hosts.get(host, timedelta.max))
+            down_for[host] = min(breaker.changed_for, down_for.get(host, timedelta.max))
             excused.add(BREAKER + breaker.name)
-    if len(hosts) >= _RECEIVERS:
+    if len(down_for) >= _MANY_HOSTS:
         # Look for a delivery that has succeeded since the last few hosts went down. The outbox job
         # has a usual run time only if there was one.
-        within = min(sorted(hosts.values())[_RECEIVERS - 1], USUAL_WITHIN)
+        within = min(sorted(down_for.values())[_MANY_HOSTS - 1], USUAL_WITHIN)
         if not read_usual_times(connection, EVENT_JOBS[:1], most=ROWS_AT_MOST, within=within):
             return set()
     return excused
@@ -217,6 +221,7 @@ def is_late(jobs: stuck.BlockedJobs) -> bool:
 
 def stays_exhausted(limit: ExhaustedLimit, blocked: Collection[stuck.BlockedJobs]) -> bool:
     """Return whether a limit has been exhausted for too long, or that explains its late jobs."""
+    # If it blocks late jobs, half of their target wait time is already too long.
     return limit.age > min(
         [_EXHAUSTED_FOR, *(jobs.target / 2 for jobs in blocked if is_late(jobs))]
     )
@@ -239,12 +244,15 @@ def seems_hung(run: stuck.LongRun, usual: UsualTime | None, *, share: float = 1)
     """
     definition = registry.find(run.job_name)
     timeout = definition.timeout if definition else None
+    # A Celery task keeps its time limit in an attribute of its handler.
     if definition and (seconds := getattr(definition.function, TIME_LIMIT, None)):
         timeout = timedelta(seconds=float(seconds))
-    pause = definition.progress_timeout if definition else None
-    if (timeout and run.age <= timeout) or (pause and run.idle_for <= pause):
+    # ``idle_for`` is the time since the job started, reported progress or finished a step.
+    max_idle = definition.progress_timeout if definition else None
+    if (timeout and run.age <= timeout) or (max_idle and run.idle_for <= max_idle):
         return False
     # Work out how long the job may go without advancing, from its usual run time if it has one.
+    # ``run.target`` is its queue's target wait time, and ``TARGET`` is the default one.
     longest = run.target
     if usual is not None:
         longest = max(min(run.target, TARGET), 5 * usual.median, 2 * usual.longest)
@@ -257,9 +265,13 @@ def keeps_failing(failures: stuck.Failures) -> bool:
     """Return whether one job has failed repeatedly, or all jobs with the name do."""
     if not failures.jobs:
         return False
+    # ``age`` is the time since the first failing job started. ``attempts`` is the most that one
+    # job has used, and ``streak`` counts the failures since a job with this name last succeeded.
     without_success = min(failures.age, failures.success_age or failures.age)
     return (
+        # One job has failed repeatedly, for longer than the target wait time.
         (failures.attempts >= _REPEATEDLY and failures.age > failures.target)
+        # All jobs with the name fail, and have done so for a while or very often.
         or (failures.streak >= _STREAK and without_success > min(failures.target, _STREAK_FOR))
         or failures.streak >= _LONG_STREAK
     )
@@ -279,7 +291,7 @@ def _is_missing(name: str, failures: Collection[stuck.Failures]) -> bool:
     if registry.find(name) is not None:
         return False
     module = name.rpartition(".")[0]
-    # The names of Celery tasks are often chosen freely, so they say nothing about modules.
+    # Skip Celery's (foreign) tasks. Their names are often chosen freely, not after their modules.
     job_names = (job_name for job in registry if not job.is_foreign for job_name in job.names)
     if module and any(job_name.rpartition(".")[0] == module for job_name in job_names):
         return registry.load(name) is None

@@ -1,13 +1,15 @@
 """Root causes: trace late jobs, batches and schedules to the job or gate that holds them up.
 
-A *key* in this module is the string that identifies a problem, from ``problem_key``. Problems with
-the same key are reported together. A *symptom* is a problem that another one causes, and its
-``cause`` is the key of that other problem.
+Suppose that job 42 hangs, and the jobs that depend on it are late. They are blocked at the gate
+``job 42`` (their ``held_by``), and job 42 is that gate's blocker: a job that keeps it closed. This
+module reports both problems, and makes the hung job the cause of the late ones.
 
-A gate is named by a string, such as ``job 42``, ``batch 7`` or ``limit api``. A blocked job's
-``held_by`` is the gate that it waits at. A gate's *blockers* are the jobs that keep it closed: a
-parent, the members of a batch, the first job of a group, or the jobs that hold a limit's permits.
-A blocker may be blocked itself, so tracing a gate is recursive.
+Other blockers are the members of a batch (``batch 7``), the first job of a group, and the jobs
+that hold a limit's permits (``limit api``). A blocker may be blocked itself, so tracing a gate is
+recursive.
+
+Each problem is identified by a string, its ``key``, and problems with the same key are reported
+together. A problem's ``cause`` is the key of the problem that explains it.
 """
 
 from __future__ import annotations
@@ -37,7 +39,9 @@ from .lateness import (
 )
 from .problems import Kind, Problem, Subject, problem_key
 
+#: The start of the key of a problem about jobs that wait for a parent or a batch.
 _DEPENDENTS: Final = "dependents"
+#: The statuses of a job that is backing off after a failure, or is snoozed.
 _POSTPONED: Final = frozenset({JobStatus.FAILED, JobStatus.RETRYABLE})
 
 
@@ -136,12 +140,12 @@ class Tracer:
             usual = self._backlog.usual.get(name)
             # A job is a suspect after half of the time at which it counts as hung.
             suspects = [run for run in runs if seems_hung(run, usual, share=0.5)]
-            late = [run for run in suspects if seems_hung(run, usual)]
+            hung = [run for run in suspects if seems_hung(run, usual)]
             if suspects:
-                problem = report.long_run_problem(late or suspects, usual)
-                problem = _blame_lock_holder(problem, late or suspects)
+                problem = report.long_run_problem(hung or suspects, usual)
+                problem = _blame_lock_holder(problem, hung or suspects)
                 problem = self._add_tenant_cap_advice(problem, runs)
-                self._add_suspect(problem, [run.id for run in suspects], is_proven=bool(late))
+                self._add_suspect(problem, [run.id for run in suspects], is_proven=bool(hung))
 
     def _add_tenant_cap_advice(self, problem: Problem, runs: Sequence[LongRun]) -> Problem:
         """Add the advice to cap the tenant whose long jobs fill the queue.
@@ -154,6 +158,7 @@ class Tracer:
         if queue is None or queue.is_paused or queue.queue_name in capped:
             return problem
         advice = explain_long_runs(queue, runs, self._backlog.caps)
+        # The problem is an error if the jobs have a usual run time, which they have exceeded.
         if problem.is_error or any(run.lock_holder for run in runs):
             # Put the cap last: the jobs are known to be stuck, and it wouldn't free their slots.
             return problem.with_detail(problem.facts, *problem.remedies, *advice)
@@ -161,8 +166,9 @@ class Tracer:
 
     def _find_failures(self, breakers: Sequence[BreakerState], muted: Collection[str]) -> None:
         """Add the failing jobs as suspects. If their breaker is open, it is their cause."""
-        # The open breaker of each job name.
-        guards = {name: breaker.name for breaker in breakers for name in breaker.job_names}
+        open_breaker_by_job = {
+            name: breaker.name for breaker in breakers for name in breaker.job_names
+        }
         # Skip muted errors, and jobs that a worker requeued because it couldn't run them.
         for failure in self._backlog.failures:
             if (
@@ -171,8 +177,10 @@ class Tracer:
                 and not was_refused(failure.fingerprint)
             ):
                 problem = report.failing_problem(failure)
-                if (guard := guards.get(failure.job_name)) and self._may_explain(guard, failure):
-                    problem = replace(problem, cause=problem_key("breaker", guard))
+                if (
+                    breaker_name := open_breaker_by_job.get(failure.job_name)
+                ) and self._may_explain(breaker_name, failure):
+                    problem = replace(problem, cause=problem_key("breaker", breaker_name))
                 self._add_suspect(problem, [failure.job_name], is_proven=keeps_failing(failure))
 
     def _may_explain(self, breaker: str, failures: Failures) -> bool:
@@ -180,6 +188,8 @@ class Tracer:
 
         All outbox targets share their job names, so for them the error has to match too.
         """
+        # The errors of the jobs that the breaker blocks, if it opens separately per host or the
+        # like. ``EVENT_JOBS`` are the names of the jobs that deliver outbox events.
         errors = self._backlog.key_errors.get(breaker)
         if failures.job_name not in EVENT_JOBS or not errors:
             return True
@@ -202,9 +212,9 @@ class Tracer:
             return problem
         hung = [run for run in self._backlog.runs if run.id in self._suspect_key_by_job]
         hung_in_queue = [run for run in hung if run.queue_name == queue.queue_name]
-        everywhere = sum(other.running for other in self._queues.values())
+        running_in_all_queues = sum(other.running for other in self._queues.values())
         # Check the queue's own jobs first, and then all jobs, because queues may share workers.
-        for runs, running in ((hung_in_queue, queue.running), (hung, everywhere)):
+        for runs, running in ((hung_in_queue, queue.running), (hung, running_in_all_queues)):
             if runs and 2 * len(runs) >= max(running, queue.slots):
                 return replace(problem, cause=self._suspect_key_by_job[runs[0].id])
         return problem
@@ -280,6 +290,7 @@ class Tracer:
 
     def _follow(self, gate: str) -> _Trace:
         """Work out why the jobs at a gate are late, depending on the kind of gate."""
+        # The name of a limit or a breaker, such as "api" for the gate "limit api/tenant-7".
         name = declared_name(gate)
         blockers = self._backlog.blockers.get(gate)
         if gate in self._pauses:
@@ -288,6 +299,8 @@ class Tracer:
             return _Trace(problem_key("breaker", name))
         if limit := self._backlog.limits.get(gate):
             cause = self._find_cause(self._stuck_blocker(gate))
+            # A limit may be slow on purpose, but that explains neither a stuck job that holds its
+            # permits, nor a limit that is set to 0.
             is_expected = name in self._slow_limits and not cause and not limit.is_zero
             return _Trace() if is_expected else _Trace(report.limit_key(limit), cause)
         queue = self._late[gate][0].queue_name
@@ -317,9 +330,11 @@ class Tracer:
         )
         if job is None:
             return _Trace()
+        # The cause is the stalled batch's problem, or else whatever holds up the parent.
         cause = self._key("batch", job) if is_batch else self._find_cause(job)
         if job.held_by and cause.startswith(_DEPENDENTS):
-            # A whole chain is one problem, which names the job at its head.
+            # The parent is itself a late dependent. A whole chain is one problem, which names the
+            # job at its head.
             return self._trace(job.held_by)
         return _Trace(problem_key(_DEPENDENTS, cause or queue), cause, job)
 
@@ -327,21 +342,23 @@ class Tracer:
         """Return a job at a gate that has a problem, or that keeps being postponed."""
         blockers = self._backlog.blockers.get(gate, ())
         if gate.startswith(BATCH):
-            moving = {job.queue_name for job in blockers if job.status == JobStatus.RUNNING}
-            blockers = [job for job in blockers if not self._awaits_turn(job, moving)]
+            running_queues = {
+                job.queue_name for job in blockers if job.status == JobStatus.RUNNING
+            }
+            blockers = [job for job in blockers if not self._awaits_turn(job, running_queues)]
         # A job has lingered if it began its work more than half of the target wait time ago.
         postponed = (job for job in blockers if job.has_lingered and job.status in _POSTPONED)
         return next(filter(self._find_cause, blockers), None) or next(postponed, None)
 
-    def _awaits_turn(self, member: Blocker, moving: Collection[str]) -> bool:
+    def _awaits_turn(self, member: Blocker, running_queues: Collection[str]) -> bool:
         """Return whether a member of a batch only waits behind other members that are running.
 
-        In that case the batch is slow, not stalled. ``moving`` has the queues of the running
-        members.
+        In that case the batch is slow, not stalled. ``running_queues`` are the queues in which
+        its members are running.
         """
         if limit := self._backlog.limits.get(member.held_by or ""):
-            return bool(moving) and not limit.is_zero
-        return member.status == JobStatus.PENDING and member.queue_name in moving
+            return bool(running_queues) and not limit.is_zero
+        return member.status == JobStatus.PENDING and member.queue_name in running_queues
 
     def _find_cause(self, job: Blocker | None) -> str:
         """Return the key of the problem that explains why a job doesn't finish, or ""."""

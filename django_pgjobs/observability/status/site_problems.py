@@ -3,9 +3,9 @@
 A problem's ``key`` is the string that identifies it, and its ``cause`` is the key of the problem
 that would explain it. Its ``grace`` is how long its alert waits for it to end by itself.
 
-A breaker's *key* is something else. A *keyed* breaker has a separate state for each key, such as a
-tenant or a webhook's host, and each state's ``keyed_by`` names the *declared* breaker. Those keys
-may come from job arguments, so they are marked as ``private``, and alerts leave them out.
+A breaker can open separately for each tenant, webhook host or the like. Each of those *scopes* has
+its own ``BreakerState``, whose ``keyed_by`` is the name of the whole breaker. A scope may come
+from job arguments, so it is marked as ``private``, and alerts leave it out.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ from .lateness import Backlog
 from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, problem_key
 from .remedies import Remedy, remedy
 
-#: How many of a breaker's keys, or of a worker's job names, a problem lists.
+#: How many of a breaker's scopes, or of a worker's job names, a problem lists.
 _MAX_NAMED: Final = 3
 
 #: The most rows to count in a default partition.
@@ -207,31 +207,32 @@ def unsynced_schedules_problem(schedules: UnsyncedSchedules) -> Problem:
 def problems_of_breakers(
     breakers: Sequence[BreakerState], held: Mapping[str, HeldJobs], backlog: Backlog
 ) -> Iterator[Problem]:
-    """Yield a problem for each breaker that is not closed. A keyed breaker's keys share one."""
+    """Yield a problem for each breaker that is not closed. All its scopes share that problem."""
     opened: defaultdict[str, list[BreakerState]] = defaultdict(list)
     for breaker in breakers:
         if breaker.state != "closed":
             opened[breaker.keyed_by or breaker.name].append(breaker)
     job_names = {breaker.name: breaker.job_names for breaker in breakers}
-    for declared, states in opened.items():
-        # A breaker that is open as a whole stands for all of its keys.
+    for breaker_name, states in opened.items():
+        # A breaker that is open as a whole stands for all of its scopes.
         reported = [state for state in states if state.keyed_by is None] or states
         if len(reported) > 1:
-            problem = _open_keys(declared, reported, held)
+            problem = _open_scopes(breaker_name, reported, held)
         else:
             problem = _open_breaker(reported[0], held)
-        names = job_names.get(declared, ())
+        names = job_names.get(breaker_name, ())
         failures = [failure for failure in backlog.failures if failure.job_name in names]
         errors: Sequence[Failures | GateError] = failures
         if reported[0].keyed_by:
-            errors = backlog.key_errors.get(declared) or _shared_by_all_keys(failures)
-        yield _with_error(replace(problem, key=problem_key("breaker", declared)), errors)
+            # Prefer the errors of the jobs that the open scopes block.
+            errors = backlog.key_errors.get(breaker_name) or _shared_by_all_scopes(failures)
+        yield _with_error(replace(problem, key=problem_key("breaker", breaker_name)), errors)
 
 
-def _shared_by_all_keys(failures: Sequence[Failures]) -> list[Failures]:
-    """Return a keyed breaker's failures if all have the same error class, and otherwise none.
+def _shared_by_all_scopes(failures: Sequence[Failures]) -> list[Failures]:
+    """Return a scoped breaker's failures if all have the same error class, and otherwise none.
 
-    Their messages are removed, because they may be about another key than the open one.
+    Their messages are removed, because they may be about another scope than the open one.
     """
     if len({failure.error_class for failure in failures}) > 1:
         return []
@@ -250,12 +251,12 @@ def _with_error(problem: Problem, failures: Iterable[Failures | GateError]) -> P
     return replace(explained, message=latest.message)
 
 
-def _open_keys(
-    declared: str, opened: Sequence[BreakerState], held: Mapping[str, HeldJobs]
+def _open_scopes(
+    breaker_name: str, opened: Sequence[BreakerState], held: Mapping[str, HeldJobs]
 ) -> Problem:
-    """Report a breaker that is open for several keys. ``held`` has the jobs that each blocks."""
-    jobs = sum(held[key.name].jobs for key in opened if key.name in held)
-    first = list_first_names(gate_label(key.name) for key in opened) + "."
+    """Report a breaker that is open for several scopes. ``held`` has the jobs each blocks."""
+    jobs = sum(held[scope.name].jobs for scope in opened if scope.name in held)
+    scope_labels = list_first_names(gate_label(scope.name) for scope in opened) + "."
     text = ngettext(
         "Breaker '%(name)s' is open for %(keys)s key. Blocked jobs: %(jobs)s.",
         "Breaker '%(name)s' is open for %(keys)s keys. Blocked jobs: %(jobs)s.",
@@ -263,20 +264,20 @@ def _open_keys(
     )
     targets = list_first_names(filter(None, map(_find_outbox_target, opened)))
     return describe(
-        text % {"name": declared, "keys": format_number(len(opened)), "jobs": counted(jobs)},
+        text % {"name": breaker_name, "keys": format_number(len(opened)), "jobs": counted(jobs)},
         _("Outbox targets: %(names)s.") % {"names": targets} if targets else "",
-        first,
+        scope_labels,
         kind=Kind.BREAKER,
-        private=(first,),
+        private=(scope_labels,),
         subject=Subject.BREAKER,
-        name=declared,
-        age=max(key.changed_for for key in opened),
+        name=breaker_name,
+        age=max(scope.changed_for for scope in opened),
         size=max(jobs, len(opened)),
     )
 
 
 def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Problem:
-    """Report a breaker that is open or half-open as a whole, or for a single key."""
+    """Report a breaker that is open or half-open as a whole, or for a single scope."""
     held = counts.get(breaker.name, HeldJobs(breaker.name, 0))
     values = {
         "name": gate_label(breaker.name),
@@ -299,8 +300,9 @@ def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Prob
         translate_breaker_reason(breaker),
         probe,
         kind=Kind.BREAKER,
+        # Its probe is due, and only the maintenance process starts one.
         cause=Kind.MAINTENANCE if breaker.is_due else "",
-        private=(_private_key(breaker),) if breaker.keyed_by else (),
+        private=(_private_scope(breaker),) if breaker.keyed_by else (),
         subject=Subject.OPEN_BREAKER if breaker.state == "open" else Subject.BREAKER,
         name=breaker.name,
         tenants=held.tenants,
@@ -310,8 +312,8 @@ def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Prob
     )
 
 
-def _private_key(breaker: BreakerState) -> str:
-    """Return the part of a keyed breaker's label that comes from the arguments of jobs."""
+def _private_scope(breaker: BreakerState) -> str:
+    """Return the part of a scoped breaker's label that comes from the arguments of jobs."""
     label = gate_label(breaker.name)
     if target := _find_outbox_target(breaker):
         # The label is "outbox (TARGET)" or "outbox (TARGET, HOST)".
@@ -319,6 +321,7 @@ def _private_key(breaker: BreakerState) -> str:
         host = label.removeprefix(public).removeprefix(", ").removesuffix(")")
         # Redacting a host that is named like its target would hide the target too.
         return "" if host == target else host
+    # Drop the breaker's name, and the separator after it.
     return label.removeprefix(breaker.keyed_by or "")[1:]
 
 
@@ -334,8 +337,11 @@ def problems_of_partitions(
     strays: Mapping[str, int | None], vitals: Vitals, database: DatabaseState | None
 ) -> Iterator[Problem]:
     """Yield a problem for each table whose default partition is missing or should be empty."""
-    missing = problem_key(Kind.DATABASE, "partitions")
-    cause = missing if vitals.leader_id else Kind.MAINTENANCE
+    # ``strays`` counts the rows in each default partition, and is None if there is no partition.
+    # Rows get there when daily partitions are missing, which the database check reports.
+    missing_days_key = problem_key(Kind.DATABASE, "partitions")
+    cause = missing_days_key if vitals.leader_id else Kind.MAINTENANCE
+    # Rows in these large default partitions are no problem: they stay there until they expire.
     large = database.large_defaults if database else []
     for table, rows in strays.items():
         if rows is None:
@@ -344,7 +350,9 @@ def problems_of_partitions(
             problem = _default_partition_problem(
                 table, counted(rows, has_more=rows >= STRAYS_AT_MOST)
             )
-            yield replace(problem, cause=cause, alert_key=missing, grace=_PARTITIONS_GRACE)
+            yield replace(
+                problem, cause=cause, alert_key=missing_days_key, grace=_PARTITIONS_GRACE
+            )
 
 
 def _default_partition_problem(table: str, rows: str | None) -> Problem:
