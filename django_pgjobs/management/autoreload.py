@@ -100,6 +100,7 @@ class Reloader:
     def __init__(self, stop: Callable[[], None]) -> None:
         self._stop = stop
         self._changes = Watch().changes()
+        # Whether the worker was stopped for a reload, and so should restart.
         self._is_due = False
         # The command may have relative paths, and a handler may change the working directory.
         self._folder = Path.cwd()

@@ -82,9 +82,12 @@ def parse_erasure_list(
     }
     titles = []
     if headings and not is_typed:
+        # An unconfirmed line above the first heading is a title, unless it has an email address.
         above = [number for number in persons if number < headings[0]]
         titles = [number for number in above if number in unconfirmed and "@" not in texts[number]]
-    if len(persons) == len(titles) and (titles or not may_be_empty):
+    # ``may_be_empty`` allows a list without any text, but not one with nothing but titles.
+    has_no_entries = len(persons) == len(titles)
+    if has_no_entries and (titles or not may_be_empty):
         raise CommandError("Standard input has no text to erase.")
     return ErasureList(persons, skipped, titles, confirmed)
 

@@ -1,14 +1,13 @@
 """Stop an erasure if a line of its list may be a heading, a title or a total.
 
-No word list has every heading in every language, so a line is judged by the jobs that it matches.
+Erasing a heading such as "Kunde" would erase every job that contains the word, and no word list
+has every heading in every language. So a line is judged by the jobs that it matches. It is
+suspicious if it is unlike the other lines, such as a word in a list of email addresses, and it
+matches jobs that neither the ordinary lines nor the command's other options select.
 
-Erasing a heading such as "Kunde" would erase every job that contains the word. So a line is
-suspicious if it is *unlike* the others, such as a word in a list of email addresses, and it has
-*extra* matches: jobs that neither the ordinary lines nor the command's other options select.
-
-Lines are identified by their numbers. A *title* is a line above the list's heading, and is
-skipped. The *entries* are the lines to erase. A *subject* is a job, a schedule or a Celery result
-that a line matches, such as ``("job", 7)``.
+Lines are identified by their numbers. A list's ``entries`` are the lines to erase. Its ``titles``
+are the lines above its heading, which are skipped. Each line's text is wrapped in a ``Person``,
+which describes whose data to search for. An address is always an email address.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ _DATE: Final = re.compile(r"\d{4}-\d\d(?:-\d\d)?|(?:[HQ]?\d\d?[./-]){0,2}(?:19|2
 #: A phone number, an IBAN or a UUID has at least this many digits, and a heading has fewer.
 _DIGITS_OF_LONG_ID: Final = 7
 
-#: A shard's alias, and something on that shard.
+#: A shard's alias, and a job, a schedule or a Celery result on it, such as ``("job", 7)``.
 Match = tuple[str, Subject]
 
 
@@ -65,6 +64,7 @@ class ListReview:
 
     def check_columns(self) -> None:
         """Refuse a line that matches nothing only because it has more than an address."""
+        # Such a line probably has several columns, as in "Ann Lee ann@example.com".
         addresses = {}
         for number in self.unmatched:
             text = self._listed.persons[number].text or ""
@@ -92,10 +92,10 @@ class ListReview:
         """Return what each of these lines adds to the rest of the erasure, if anything."""
         # Compare with the ordinary lines only. Two suspicious lines, such as a title and a
         # heading, may match the same jobs, and would then hide each other.
-        certain = self._combined_matches(self._listed.entries.keys() - numbers)
+        ordinary_matches = self._combined_matches(self._listed.entries.keys() - numbers)
         added = {}
         for number in numbers:
-            extra = self.matches[number] - certain
+            extra = self.matches[number] - ordinary_matches
             if extra and not extra <= self._selected_by_options:
                 added[number] = extra - self._selected_by_options
         return added

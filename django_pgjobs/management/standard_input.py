@@ -28,7 +28,7 @@ _LINE_END: Final = re.compile(r"\r\n?|\n")
 def read_lines(prompt: str, *, until_empty_line: bool = False) -> list[str]:
     """Return the lines of standard input, without line ends and byte order marks.
 
-    Both arguments apply only on a terminal.
+    On a terminal, show ``prompt``, and with ``until_empty_line`` stop at the first blank line.
 
     Raises:
         CommandError: the input can't be decoded.

@@ -1,12 +1,9 @@
 """``manage.py pgjobs_erase``: remove a person's data from the job tables.
 
 Each value of ``--tag``, ``--argument`` or ``--text`` becomes a ``Person`` of its own, and a job is
-erased if it matches any of them. With ``--text -``, a *list* of texts is read from standard input.
+erased if it matches any of them. With ``--text -``, a list of texts is read from standard input.
 It may be a spreadsheet export, so it is reviewed first: erasing a heading such as "Email" would
 erase other people's jobs.
-
-A *doubtful* (or uncertain) match may be someone else's data, so it is reported but not erased. A
-*tenant's key* is the string, such as an email address, that a tenant id stands for.
 """
 
 from __future__ import annotations
@@ -55,7 +52,7 @@ class Command(ShardCommand):
     )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        # Personal data can contain commas. See _split_lists.
+        # Personal data can contain commas. See _split_at_commas.
         many: dict[str, Any] = {"action": Many, "split": False, "may_be_empty": True}
         parser.add_argument(
             "--tag",
@@ -111,7 +108,7 @@ class Command(ShardCommand):
             if erasure_list:
                 persons += self._review(erasure_list, persons, chosen_shards(options))
             # If no value is left, Person() raises the error that asks for one.
-            persons = _split_lists(persons or [Person()])
+            persons = _split_at_commas(persons or [Person()])
         return options | {"persons": persons, "skipped_values": tuple(skipped)}
 
     def _review(
@@ -171,8 +168,10 @@ class Command(ShardCommand):
         self._require_complete(erasure)
 
     def _warn_of_preview(self, forecast: Erasure) -> None:
+        # A tenant's key is the string, such as an email address, that its id stands for.
         if forecast.tenant_keys:
             self.warn(f"Jobs that would lose only their tenant's key: {forecast.tenant_keys:,}.")
+        # An uncertain match may be someone else's data, so it is reported but not erased.
         if doubts := forecast.uncertain + forecast.uncertain_records:
             self.warn(_describe_doubts(doubts))
         elif not (forecast.jobs or forecast.tenant_keys):
@@ -255,7 +254,7 @@ def _read_persons(options: dict[str, Any]) -> tuple[list[Person], list[str]]:
 
 
 def _has_blank_part(tag: str | None) -> bool:
-    """Return whether a comma-separated list of tags has a blank one."""
+    """Return whether any of several comma-separated tags is blank."""
     parts = parse_list(tag) if isinstance(tag, str) and "," in tag else []
     return any(is_blank_tag(part, is_typed=True) for part in parts)
 
@@ -292,12 +291,12 @@ def _find_misspellings(persons: list[Person]) -> Iterator[str]:
                 yield f"No job has the tag {tag!r}. Did you mean {suggestion!r}?"
 
 
-def _split_lists(persons: list[Person]) -> list[Person]:
+def _split_at_commas(persons: list[Person]) -> list[Person]:
     """Split a tag with commas into several tags, unless a job has the whole tag.
 
     Raises:
-        CommandError: an argument or a text is a list. Splitting ``1,317`` on a guess could
-            erase other people's data.
+        CommandError: an argument or a text seems to be several values. Splitting ``1,317`` on a
+            guess could erase other people's data.
     """
     result = []
     for person in persons:
@@ -324,12 +323,14 @@ def _split_person(person: Person) -> list[Person]:
         name = ""
         value = person.tag or person.text
     pieces = parse_list(value) if isinstance(value, str) and "," in value else []
+    # Split any tag, but another value only if each piece looks like an id or an email address.
     if not (person.tag or all(map(_IDENTIFIER.fullmatch, pieces))):
         return []
     parts = []
     for part in pieces:
         with suppress(OperationError):
             if name:
+                # A piece may have its own name, as in "id=1,other_id=2".
                 parts.append(
                     Person(arguments=argument(part if part.find("=") > 0 else f"{name}={part}"))
                 )

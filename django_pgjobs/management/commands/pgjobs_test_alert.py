@@ -62,19 +62,21 @@ class Command(PrintingCommand):
         failures: list[str] = []
         # The channels that can report a problem. If there are any, the heartbeat URL is requested
         # only after a channel has delivered the alert.
-        reporters = reporters_among(channels)
-        reaches_anyone = not reporters
+        problem_channels = reporters_among(channels)
+        reaches_anyone = not problem_channels
         for name, channel in channels.items():
             with _noting_failure(name, failures):
                 is_delivered, has_enqueued = _send(channel, alert)
                 reaches_anyone = reaches_anyone or is_delivered
                 result = _email_result(has_enqueued=has_enqueued) if name == "email" else "sent"
-                if name in reporters and not is_delivered:
+                if name in problem_channels and not is_delivered:
                     result = "not delivered, because every receiver raised an exception."
                 self.stdout.write(f"{name}: {result}")
         if heartbeat_url:
             with _noting_failure("heartbeat", failures):
-                result = _send_heartbeat(heartbeat_url, settings.database, is_heard=reaches_anyone)
+                result = _send_heartbeat(
+                    heartbeat_url, settings.database, reaches_anyone=reaches_anyone
+                )
                 self.stdout.write(f"heartbeat: {result}")
         if failures:
             raise CommandError("The test alert was not delivered. " + "; ".join(failures))
@@ -109,9 +111,9 @@ def _send(channel: Channel, alert: Alert) -> tuple[bool, bool]:
     return any(results), bool(enqueues)
 
 
-def _send_heartbeat(url: str, database: str, *, is_heard: bool) -> str:
-    """Request the heartbeat URL unless alerts reach no one, like the watcher. Return a status."""
-    if not is_heard:
+def _send_heartbeat(url: str, database: str, *, reaches_anyone: bool) -> str:
+    """Request the heartbeat URL unless alerts reach no one, as in production. Return a status."""
+    if not reaches_anyone:
         return (
             "not requested, because no channel has delivered the alert. "
             "The monitor would show a recovery while alerts reach no one."
