@@ -162,6 +162,7 @@ class Attempt:
     @property
     def is_lost(self) -> bool:
         """Whether the lease is lost, or may be, so that another worker can run the job."""
+        # The reasons after CANCELLED are ISOLATED (an outage), LEASE_LOST and FORCE_STOP.
         return self.context._stop_reason > StopReason.CANCELLED
 
     @property
@@ -278,6 +279,7 @@ def take_all(waiting: deque[Attempt]) -> list[Attempt]:
     return taken
 
 
+#: The job's columns that its context exposes, as pairs of the attribute and the column's name.
 _IN_CONTEXT = [(column.field, column.name) for column in carried_columns(CONTEXT)]
 
 
@@ -324,7 +326,8 @@ class AttemptsInFlight:
     ) -> None:
         self._attempts: dict[FenceToken, Attempt] = {}
         #: Attempts that are still in flight, but no longer count against their pool.
-        self._slot_freed: set[FenceToken] = set()
+        self._without_slot: set[FenceToken] = set()
+        #: Attempts whose outcome couldn't be recorded. See ``give_up``.
         self._given_up: set[FenceToken] = set()
         self._loads = loads
         #: The capped tenants that have had a slot freed since ``take_below_caps``.
@@ -356,8 +359,10 @@ class AttemptsInFlight:
             ]
             # In this order, so that a slot that free_slots() has freed isn't freed twice.
             self._free_capacity(removed)
-            if self._slot_freed:
-                self._slot_freed.difference_update(attempt.job.fence_token for attempt in removed)
+            if self._without_slot:
+                self._without_slot.difference_update(
+                    attempt.job.fence_token for attempt in removed
+                )
             self.note_below_caps(
                 {attempt.job.tenant_id for attempt in removed if attempt.job.is_capped}
             )
@@ -408,11 +413,11 @@ class AttemptsInFlight:
                 attempt for attempt in attempts if attempt.job.fence_token in self._attempts
             ]
             self._free_capacity(attempts)
-            self._slot_freed.update(attempt.job.fence_token for attempt in attempts)
+            self._without_slot.update(attempt.job.fence_token for attempt in attempts)
 
     def _free_capacity(self, attempts: Iterable[Attempt]) -> None:
         counted = [
-            attempt for attempt in attempts if attempt.job.fence_token not in self._slot_freed
+            attempt for attempt in attempts if attempt.job.fence_token not in self._without_slot
         ]
         for pool, calls in _calls_by_pool(counted):
             self._loads[pool].remove([(call.job.job_name, call.seconds) for call in calls])

@@ -92,6 +92,7 @@ class RunTimesByName:
 
     def __init__(self) -> None:
         self._run_times = defaultdict[str, RunTime](RunTime)
+        #: Each name's ``next_turn_at``.
         self._turns: dict[str, float] = {}
 
     def seconds_of(self, name: str, unknown: float = MAX_PREFETCH_WAIT) -> float:
@@ -380,11 +381,11 @@ class Capacity:
 
     def with_room(self, queues: frozenset[str]) -> frozenset[str]:
         """Return the ``queues`` that have ``room``."""
-        return self._open_among(queues, lambda load: load.room > 0)
+        return self._filter_queues_by_pools(queues, lambda load: load.room > 0)
 
     def with_free_slots(self, queues: frozenset[str]) -> frozenset[str]:
         """Return the ``queues`` that have ``free`` slots."""
-        return self._open_among(queues, lambda load: load.free > 0)
+        return self._filter_queues_by_pools(queues, lambda load: load.free > 0)
 
     def slots(self, queue: str) -> dict[str, int]:
         """Count a queue's slots, as ``all`` and ``free``.
@@ -394,8 +395,9 @@ class Capacity:
         loads = list(self._loads_for_queue(queue))
         unused = [load.unused for load in loads]
         free = 0 if self.is_draining else min(unused, default=0)
-        taken = sum(load.size for load in loads) - sum(unused)
-        slots = {"all": taken + free, "free": free}
+        # Report the slots in use plus those that the queue's next jobs could get.
+        in_use = sum(load.size for load in loads) - sum(unused)
+        slots = {"all": in_use + free, "free": free}
         if shrunk_for := max((load.shrunk_for for load in loads), default=0):
             slots["shrunk_for"] = shrunk_for
         return slots
@@ -405,15 +407,15 @@ class Capacity:
         loads = {pool: self.loads[pool] for pool in self.used}
         return frozenset(pool for pool, load in loads.items() if 2 * load.unused <= load.size)
 
-    def _open_among(
-        self, queues: frozenset[str], is_open: Callable[[PoolLoad], bool]
+    def _filter_queues_by_pools(
+        self, queues: frozenset[str], can_take_jobs: Callable[[PoolLoad], bool]
     ) -> frozenset[str]:
-        """Return the ``queues`` for which ``is_open`` is true of every pool that they use."""
+        """Return the ``queues`` for which ``can_take_jobs`` is true of all of their pools."""
         # Pool by pool, because there can be thousands of queues and this runs as jobs finish.
         if self.is_draining:
             return frozenset()
         for pool, load in self.loads.items():
-            if pool in self.used and not is_open(load):
+            if pool in self.used and not can_take_jobs(load):
                 # This also drops the undeclared queues, which need every pool.
                 queues = (queues & self._declared_queues) - self._queues[pool]
         return queues
@@ -448,6 +450,7 @@ class ShardRoundRobin:
         self._clock = clock
         #: The line, in order: each shard's check for room, and when it last asked for its turn.
         self._waiting: dict[str, tuple[Callable[[], bool], float]] = {}
+        #: The shard that has the turn.
         self._claiming: str | None = None
 
     def take(self, shard: str, has_room: Callable[[], bool]) -> bool:
@@ -455,15 +458,16 @@ class ShardRoundRobin:
         with self.changed:
             now = self._clock()
             self._waiting[shard] = (has_room, now)
-            alive = {
+            # Ignore the shards whose claimers have stopped asking, even the one that has the turn.
+            responsive = {
                 alias: room_check
                 for alias, (room_check, asked_at) in self._waiting.items()
                 if now - asked_at < TURN_TIMEOUT
             }
-            if self._claiming in alive:
+            if self._claiming in responsive:
                 return self._claiming == shard
             # The turn goes to the first shard in line that has room. Those in ``last`` come last.
-            ready = (alias for alias, room_check in alive.items() if room_check())
+            ready = (alias for alias, room_check in responsive.items() if room_check())
             is_next = min(ready, key=lambda alias: alias in self._last, default=None) == shard
             self._claiming = shard if is_next else None
             return is_next

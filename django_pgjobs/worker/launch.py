@@ -1,7 +1,7 @@
 """Start a child that calls one function: a process of a pool, or a supervisor's worker.
 
-A child is a new interpreter, or with ``--preload`` a fork of the template process. The
-alternatives don't work:
+A child is a new interpreter. With ``--preload``, it is a fork of the *template*, a process that
+has already imported the project and runs no jobs. The alternatives don't work:
 
 - a fork of the worker: the child inherits the locks of all threads, which may never be released.
 - multiprocessing's forkserver: it doesn't check what the project's imports have left open.
@@ -48,6 +48,7 @@ def _start_interpreter(
 ) -> subprocess.Popen[bytes]:
     """Start an interpreter with this process's options, path and environment."""
     module, _, name = function.partition(":")
+    # The label is a bare string that does nothing, so that ps shows it first.
     code = (
         f"{label!r}; import sys; sys.path[:] = {sys.path!r}; "
         f"from {module} import {name}; {name}(*{args!r})"

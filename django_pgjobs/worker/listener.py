@@ -60,6 +60,7 @@ class Listener(ServiceThread):
         self._wake = wake
         self._is_hosted = is_hosted
         self._own_receiver = _Receiver(channel, wake)
+        # The receiver for the heartbeat's connection.
         self._hosted = _Receiver(channel, wake)
 
     def stop(self, *, timeout: float = _STOP_TIMEOUT) -> None:
@@ -77,12 +78,13 @@ class Listener(ServiceThread):
 
     def _step(self) -> None:
         if self._is_hosted:
+            # The heartbeat listens on its connection, so this thread needs none.
             self._session.close()
             self._stopping.wait(_LONGEST_WAIT)
         elif not may_listen(self._session.connection):
-            # Behind a pooler, poll and try again later: a new connection may have a session of its
-            # own. The heartbeat can't reconnect to find out, because a full pooler might not give
-            # it another connection.
+            # Behind a pooler, poll and try again later: a new connection may get a dedicated
+            # server session, where LISTEN works. The heartbeat can't reconnect to find out,
+            # because a full pooler might not give it another connection.
             self._session.close()
             note_polling(self._session.alias, polls=True)
             self._wake("")

@@ -108,8 +108,8 @@ class Worker:
             prefetches=settings.prefetch,
             occasional=self._routing.occasional_pools(),
         )
-        self._shrunk = sorted(used_pools & options.shrunk_sizes.keys(), reverse=True)
-        for name in self._shrunk:
+        self._shrunk_pools = sorted(used_pools & options.shrunk_sizes.keys(), reverse=True)
+        for name in self._shrunk_pools:
             self._capacity.loads[name].shrunk_for = options.memory_bytes or 0
         self._round_robin = ShardRoundRobin(last=options.stolen_from)
         self._drained_by: set[DatabaseWorker] = set()
@@ -285,10 +285,10 @@ class Worker:
             ",".join(self._database_workers[0].order.names),
             loads[THREADS].size,
         ]
-        if self._shrunk:
+        if self._shrunk_pools:
             message += " (default pool sizes were reduced to fit %s MB of memory: %s)"
             values.append((self._options.memory_bytes or 0) // 2**20)
-            values.append(" ".join(f"{name}={loads[name].size}" for name in self._shrunk))
+            values.append(" ".join(f"{name}={loads[name].size}" for name in self._shrunk_pools))
         logger.info(message, *values)
 
     def _prepare_process(self) -> bool:
@@ -403,8 +403,8 @@ class Worker:
         # Count the jobs at limits before looking for pending ones. In the other order, a rate
         # limit could unblock a job between the two checks, and neither would see it.
         limited = database_worker.claimer.poller.count_limited()
-        room_in = seconds_until_room(limited) if self._settings.wait_for_rate_limits else None
-        has_work_left = room_in is not None or database_worker.claimer.poller.has_work_left()
+        rate_wait = seconds_until_room(limited) if self._settings.wait_for_rate_limits else None
+        has_work_left = rate_wait is not None or database_worker.claimer.poller.has_work_left()
         with self._round_robin.changed:
             self._limited[database_worker] = limited
             if has_work_left:
@@ -420,11 +420,11 @@ class Worker:
                 "nothing is left to run: worker=%s dead_jobs=%s", self.worker_id, self._deaths
             )
             self.stop()
-        if room_in is None:
+        if rate_wait is None:
             self._stopping.wait(CHECK_EVERY if is_over else _RECHECK_EMPTY_EVERY)
         else:
             self._stopping.wait(
-                min(room_in, database_worker.unblocker.due_in(), _RECHECK_RATES_EVERY)
+                min(rate_wait, database_worker.unblocker.due_in(), _RECHECK_RATES_EVERY)
             )
 
     @property

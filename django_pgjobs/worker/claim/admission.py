@@ -53,8 +53,8 @@ class Admission:
     find_slow: Callable[[list[ClaimedJob]], list[ClaimedJob]] = lambda jobs: []
     prefetches: bool = True
     has_one_thread: bool = False
-    #: The minimum size of the next claim. It grows while no claimed job can start. See ``room``.
-    _reach: int = 0
+    #: The size of the next claim if that is enlarged, or else 0. See ``room``.
+    _enlarged_size: int = 0
 
     def __post_init__(self) -> None:
         self._strays = StrayFinder(self.declared.registry)
@@ -75,7 +75,7 @@ class Admission:
         Otherwise it would work through thousands of jobs to be blocked one at a time.
         """
         room = share(self.room_in(queue))
-        return max(room, self._reach) if room > 0 else room
+        return max(room, self._enlarged_size) if room > 0 else room
 
     def admit(
         self, connection: Connection, jobs: list[ClaimedJob], *, is_by_name: bool = False
@@ -86,10 +86,11 @@ class Admission:
         pool has room, even if their queue has none.
         """
         claim = self._new_claim(connection, jobs)
+        # The stages add a refusal for each job that must be blocked, and may drop jobs.
         check_claim(claim)
         jobs = claim.jobs
         admitted = [job for job in jobs if job.id not in claim.refusals]
-        if self._reach and admitted and not is_by_name:
+        if self._enlarged_size and admitted and not is_by_name:
             room = self.room_in(admitted[0].queue_name)
             # The claim was enlarged, so leave the jobs that have no room to other workers. Keep
             # those that already hold a permit or their turn in a group.
@@ -105,8 +106,9 @@ class Admission:
             self.unblocker.wake_others(connection, jobs[0].queue_name, len(slow))
         # Double the next claim if no job of this one could start.
         if self.prefetches and not is_by_name:
-            self._reach = 0 if admitted else min(2 * len(jobs), _MAX_ENLARGED_SIZE)
+            self._enlarged_size = 0 if admitted else min(2 * len(jobs), _MAX_ENLARGED_SIZE)
         claim.admitted = admitted
+        # Let the stages finish their work, now that it is known which jobs start.
         settle_claim(claim)
         return admitted
 
@@ -133,6 +135,7 @@ class Admission:
         self, connection: Connection, jobs: Sequence[ClaimedJob], refusals: Mapping[JobId, Refusal]
     ) -> None:
         """Block the jobs that have a refusal, and make the others pending again."""
+        # Return the permits that they have taken from rate limits.
         refund(connection, jobs)
         reasons = [refusals.get(job.id) or Refusal(job.id, None) for job in jobs]
         tokens = [job.fence_token for job in jobs]

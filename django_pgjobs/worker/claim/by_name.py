@@ -11,9 +11,9 @@ From that list, ``_plan`` chooses one of three kinds of claim, and shares.py cho
 - A claim *in order* takes the most urgent jobs of one pool. It serves a queue that the ordinary
   claim skips because another of its pools is full.
 
-Here a *line* is the listed jobs of one pool in one queue, not the jobs at a gate. A full pool is
-*stalled* if no job has started or ended in it for a moment. A *crowd* is more than ``CROWD``
-waiting tenants. See docs/internals/claiming.md.
+A full pool is *stalled* if no job has started or ended in it for a moment. A *crowd* is more than
+``CROWD`` waiting tenants. A ``Pick`` tells the claim statement how many jobs to take for a tenant,
+and with which names. See docs/internals/claiming.md.
 """
 
 from __future__ import annotations
@@ -59,8 +59,8 @@ _SPARES_FOR_NAMES: Final = 2
 _MAX_TRIES: Final = 4
 
 
-class _Line(NamedTuple):
-    """The next jobs of one pool in one queue.
+class _Backlog(NamedTuple):
+    """The listed jobs of one queue that would run in one pool: one for each tenant and name.
 
     The ``candidates`` are those of them that don't have to wait for a higher priority.
     """
@@ -77,7 +77,7 @@ class _Line(NamedTuple):
 
 
 class _Plan(NamedTuple):
-    line: _Line
+    backlog: _Backlog
     #: Whether to share the slots among the job names, instead of claiming in order of urgency.
     shares_slots: bool
     express_pool: str | None = None
@@ -92,7 +92,7 @@ class ByNameClaimer:
     queue_shares: QueueShares
     #: When the next search is due. It is infinite while the worker isn't searching.
     _search_at: float = inf
-    #: When the slots may next be shared by name in a line that has a crowd.
+    #: When the slots may next be shared by name in a backlog that has a crowd.
     _share_crowd_at: float = 0.0
     #: For each queue, the tenant after which its next list starts.
     _after_tenants: dict[str, int] = field(default_factory=dict)
@@ -134,7 +134,11 @@ class ByNameClaimer:
             self._start_searching()
         while self._search_at < until:
             # A search stays due while no pool has room for what it might find.
-            pause = max(0.0, self._search_at - monotonic()) if self._is_useful() else SEARCH_EVERY
+            pause = (
+                max(0.0, self._search_at - monotonic())
+                if self._could_take_a_job()
+                else SEARCH_EVERY
+            )
             if pause >= timeout or not in_flight.times_out(condition, timeout=pause):
                 break
             self._search_if_due()
@@ -150,18 +154,19 @@ class ByNameClaimer:
         context = self.context
         order = self.context.order
         self._search_if_due()
-        is_search = self._has_fresh_list
+        follows_search = self._has_fresh_list
         self._has_fresh_list = False
-        if not is_search:
+        if not follows_search:
             # Between searches, query only if the old list suggests that a claim is worthwhile.
-            if not (self._listed and self._plan(is_search=False, ignores_caps=refills_cap)):
+            if not (self._listed and self._plan(follows_search=False, ignores_caps=refills_cap)):
                 return [], None
             # List again, or a job could overtake one of a higher priority that has arrived since.
+            # A worker with many queues first asks which of them have jobs.
             self._list(self.poller.list_pending() if order.has_many else order.names)
         for _ in range(_MAX_TRIES):
-            if not (plan := self._plan(is_search=is_search)):
+            if not (plan := self._plan(follows_search=follows_search)):
                 return [], None
-            queue = plan.line.queue
+            queue = plan.backlog.queue
             picks = self._pick(plan)
             # Count the picks as failed in advance. The claimer clears them if a job starts.
             self.failed_picks |= {
@@ -176,9 +181,11 @@ class ByNameClaimer:
             )
             if jobs:
                 self._has_claimed = True
+                # The queue may have more jobs, and these count against its weight.
                 order.note_refilled(queue)
                 order.charge(queue, len(jobs))
-                capped = {job.tenant_id for job in plan.line.jobs if job.room is not None}
+                # A listed job's ``room`` is how many more its tenant's cap allows, or None.
+                capped = {job.tenant_id for job in plan.backlog.jobs if job.room is not None}
                 return note_caps(jobs, capped), plan.express_pool
         self.is_ready = lambda: False
         return [], None
@@ -190,6 +197,7 @@ class ByNameClaimer:
 
     def _start_searching(self) -> None:
         """Schedule a first search, unless a claim by name could never help this worker."""
+        # It helps if FAIR_NAMES shares the slots among names, or if jobs use several pools.
         has_choice = self.context.settings.fair_names or len(self.context.capacity.used) > 1
         if self._search_at == inf and has_choice and self.context.options.concurrency > 1:
             self._search_at = monotonic() + SEARCH_EVERY
@@ -205,31 +213,32 @@ class ByNameClaimer:
         served = self.context.order.served
         return self.context.capacity.with_free_slots(served) != served
 
-    def _is_useful(self) -> bool:
+    def _could_take_a_job(self) -> bool:
         """Return whether the pools could take a job that a search might find."""
         capacity = self.context.capacity
         served = self.context.order.served
         has_room = any(map(capacity.room_in, capacity.used))
         if self.context.settings.fair_names:
             return has_room or any(map(capacity.find_express_pool, capacity.used))
+        # Without FAIR_NAMES, only a queue that the ordinary claim skips needs a claim by name.
         return has_room and capacity.with_room(served) != served
 
     def _search_if_due(self) -> None:
         """List the next jobs, schedule the next search, and note whether the list has a plan."""
         context = self.context
         started_at = monotonic()
-        if started_at < self._search_at or not self._is_useful():
+        if started_at < self._search_at or not self._could_take_a_job():
             return
         self.failed_picks.clear()
-        self._turn_page()
+        self._move_to_next_tenants()
         queues = self.poller.list_pending()
         self._list(queues)
         longest = context.settings.poll_interval.total_seconds()
-        # Search less often if the query is slow or the server is far away.
+        # Search less often if the query is slow, or if the server is far away (``stretch``).
         pause = min(_PAUSE_FACTOR * (monotonic() - started_at), longest)
         pause = max(pause, context.stretch(SEARCH_EVERY))
         self._search_at = monotonic() + pause if queues or self._is_full() else inf
-        self._has_fresh_list = self._plan(is_search=True) is not None
+        self._has_fresh_list = self._plan(follows_search=True) is not None
 
     def _list(self, queues: list[str]) -> None:
         """Read the next jobs of these queues into ``_listed``, for a limited number of tenants."""
@@ -253,7 +262,7 @@ class ByNameClaimer:
                 by_queue = self._listed.setdefault(context.pool_of(job.job_name), {})
                 by_queue.setdefault(queue, []).append(job)
 
-    def _turn_page(self) -> None:
+    def _move_to_next_tenants(self) -> None:
         """Start each queue's next list after the tenants that were last listed."""
         served = self.context.order.served
         pools = self._listed.values()
@@ -268,18 +277,22 @@ class ByNameClaimer:
             walked = sorted((tenant <= after, tenant) for tenant in tenants)[:MAX_TENANTS]
             _, self._after_tenants[queue] = walked[-1]
 
-    def _plan(self, *, is_search: bool, ignores_caps: bool = False) -> _Plan | None:
+    def _plan(self, *, follows_search: bool, ignores_caps: bool = False) -> _Plan | None:
         """Choose the next claim from the last list, or None to leave it to the ordinary claim."""
         capacity = self.context.capacity
         in_flight = self.context.in_flight
         pools = self._random.sample(list(self._listed), len(self._listed))
-        lines = {pool: self._build_lines(pool, ignores_caps=ignores_caps) for pool in pools}
+        backlogs = {pool: self._build_backlogs(pool, ignores_caps=ignores_caps) for pool in pools}
         full_pools = [pool for pool in pools if not capacity.room_in(pool)]
-        express = (self._plan_express(lines[pool], is_search=is_search) for pool in pools)
+        express = (
+            self._plan_express(backlogs[pool], follows_search=follows_search) for pool in pools
+        )
         plan = next(filter(None, express), None)
         if plan is None:
-            with_room = [line for pool in pools if pool not in full_pools for line in lines[pool]]
-            plan = self._plan_room(with_room)
+            with_room = [
+                backlog for pool in pools if pool not in full_pools for backlog in backlogs[pool]
+            ]
+            plan = self._plan_for_pools_with_room(with_room)
         # The list stays worth a claim if it has a plan now. It becomes so when a full pool gets
         # room, a spare thread is freed, or a capped tenant's job ends.
         spare = capacity.loads.get(SPARE)
@@ -292,7 +305,7 @@ class ByNameClaimer:
         )
         return plan
 
-    def _build_lines(self, pool: str, *, ignores_caps: bool) -> list[_Line]:
+    def _build_backlogs(self, pool: str, *, ignores_caps: bool) -> list[_Backlog]:
         """Return what a pool could run next, in the order of the queues' turns.
 
         Leave out the failed picks and, unless ``ignores_caps``, the tenants at their caps.
@@ -308,14 +321,14 @@ class ByNameClaimer:
 
         listed = self._listed[pool]
         is_fair = self.context.settings.fair_names
-        lines = []
+        backlogs = []
         for queue in self.context.order.rank(listed):
             if jobs := usable(listed[queue]):
                 candidates = usable(find_candidates(listed[queue])) if is_fair else []
-                lines.append(_Line(pool, queue, jobs, candidates))
-        return lines
+                backlogs.append(_Backlog(pool, queue, jobs, candidates))
+        return backlogs
 
-    def _plan_express(self, lines: list[_Line], *, is_search: bool) -> _Plan | None:
+    def _plan_express(self, backlogs: list[_Backlog], *, follows_search: bool) -> _Plan | None:
         """Plan one job for a full pool, of a name that holds no slot and isn't known to be slow.
 
         A pool that isn't stalled will soon have room. So it gets only one express job for each
@@ -323,110 +336,114 @@ class ByNameClaimer:
         thread may get a spare thread.
         """
         capacity = self.context.capacity
-        eligible = lines[:1] if self.context.order.is_strict else lines
-        for line in eligible:
-            pool_to_use = capacity.find_express_pool(line.pool)
-            load = capacity.loads[line.pool]
-            if pool_to_use is None or not (is_search or load.is_stalled):
+        eligible = backlogs[:1] if self.context.order.is_strict else backlogs
+        for backlog in eligible:
+            pool_to_use = capacity.find_express_pool(backlog.pool)
+            load = capacity.loads[backlog.pool]
+            if pool_to_use is None or not (follows_search or load.is_stalled):
                 return None
+            # A name that has never run is assumed to be fast only if the pool is stalled.
             jobs = [
                 job
-                for job in line.candidates
+                for job in backlog.candidates
                 if not (
                     load.names[job.job_name] or capacity.loads[pool_to_use].names[job.job_name]
                 )
                 and load.times.seconds_of(job.job_name, 0.0 if load.is_stalled else inf) < SLOW
             ]
             if not jobs and pool_to_use == SPARE:
-                jobs = self._find_jobs_of_unserved_tenants(line)
+                jobs = self._find_jobs_of_threadless_tenants(backlog)
             # Outside a spare thread, the job overtakes the prefetched ones, so its priority must
             # be at least theirs.
             lowest = (
-                self._find_priority_to_go_first(line) if jobs and pool_to_use != SPARE else -inf
+                self._find_priority_to_go_first(backlog) if jobs and pool_to_use != SPARE else -inf
             )
             if jobs := [job for job in jobs if job.priority >= lowest]:
                 return _Plan(
-                    line._replace(candidates=jobs), shares_slots=True, express_pool=pool_to_use
+                    backlog._replace(candidates=jobs), shares_slots=True, express_pool=pool_to_use
                 )
         return None
 
-    def _find_jobs_of_unserved_tenants(self, line: _Line) -> list[NextJob]:
+    def _find_jobs_of_threadless_tenants(self, backlog: _Backlog) -> list[NextJob]:
         """Return the next jobs of the tenants that hold no thread, if one may take a spare."""
         loads = self.context.capacity.loads
-        load = loads[line.pool]
+        load = loads[backlog.pool]
         if loads[SPARE].free <= _SPARES_FOR_NAMES or not load.is_stalled:
             return []
         # Give a crowd with fast jobs no spare threads. Its pool looks stalled whenever a write of
         # outcomes is slow, and most of its tenants hold no thread at any moment anyway.
-        if load.has_prefetched and line.is_crowded:
+        if load.has_prefetched and backlog.is_crowded:
             return []
-        served = {
+        tenants_with_threads = {
             attempt.job.tenant_id
             for attempt in self.context.all_attempts()
-            if attempt.pool in {line.pool, SPARE}
+            if attempt.pool in {backlog.pool, SPARE}
         }
-        return [job for job in line.candidates if job.tenant_id not in served]
+        return [job for job in backlog.candidates if job.tenant_id not in tenants_with_threads]
 
-    def _find_priority_to_go_first(self, line: _Line) -> float:
+    def _find_priority_to_go_first(self, backlog: _Backlog) -> float:
         """Return the lowest priority with which a job may go ahead of the prefetched jobs.
 
         It is infinite if another job already has that position, or if the order is strict and the
         pool has jobs of another queue.
         """
         pool_attempts = [
-            attempt for attempt in self.context.all_attempts() if attempt.pool == line.pool
+            attempt for attempt in self.context.all_attempts() if attempt.pool == backlog.pool
         ]
         is_strict = self.context.order.is_strict
         if any(
-            attempt.is_express or (is_strict and attempt.job.queue_name != line.queue)
+            attempt.is_express or (is_strict and attempt.job.queue_name != backlog.queue)
             for attempt in pool_attempts
         ):
             return inf
         prefetched = [attempt.job for attempt in pool_attempts if not attempt.has_begun]
         return max((job.priority for job in prefetched), default=-inf)
 
-    def _plan_room(self, lines: list[_Line]) -> _Plan | None:
-        """Plan a claim from the first of these lines, unless the ordinary claim would do as well.
+    def _plan_for_pools_with_room(self, backlogs: list[_Backlog]) -> _Plan | None:
+        """Plan a claim from the first backlog, unless the ordinary claim would do as well.
 
-        All of the lines belong to pools that have room.
+        All of the backlogs belong to pools that have room.
         """
-        # A line is contested if some tenant has candidates with several names, so that there are
-        # slots to share. A crowd's line also has to wait for _share_crowd_at.
-        contested = [
-            line
-            for line in lines
-            if len(line.candidates) > len({job.tenant_id for job in line.candidates})
-            and (monotonic() >= self._share_crowd_at or not line.is_crowded)
+        # Slots can be shared by name where some tenant has candidates with several names. In a
+        # crowd, that also has to wait for _share_crowd_at.
+        shareable = [
+            backlog
+            for backlog in backlogs
+            if len(backlog.candidates) > len({job.tenant_id for job in backlog.candidates})
+            and (monotonic() >= self._share_crowd_at or not backlog.is_crowded)
         ]
-        # A queue is closed to the ordinary claim if another of its pools is full. Then all lines
-        # are served by name. Otherwise the other lines would lose their turns.
-        is_closed = not all(self.context.capacity.room(line.queue) for line in lines)
-        # Also claim by name if any line is contested, unless the first is an uncontested crowd.
-        if is_closed or (contested and (lines[0] in contested or not lines[0].is_crowded)):
-            return _Plan(lines[0], shares_slots=lines[0] in contested)
+        # The ordinary claim skips a queue if another of its pools is full. Then claim from all
+        # backlogs by name. Otherwise the other backlogs would lose their turns.
+        skips_a_queue = not all(self.context.capacity.room(backlog.queue) for backlog in backlogs)
+        # Also claim by name if any backlog is shareable, unless the first is a crowd that isn't.
+        if skips_a_queue or (
+            shareable and (backlogs[0] in shareable or not backlogs[0].is_crowded)
+        ):
+            return _Plan(backlogs[0], shares_slots=backlogs[0] in shareable)
         return None
 
     def _pick(self, plan: _Plan) -> list[Pick]:
         """Return how many jobs to claim for each tenant, and with which names."""
         context = self.context
-        line = plan.line
-        load = context.capacity.loads[line.pool]
+        backlog = plan.backlog
+        load = context.capacity.loads[backlog.pool]
         max_jobs = 1 if plan.express_pool else context.settings.claim_batch_size
-        room = self.queue_shares.limit(line.queue, max(1, min(load.room, max_jobs)))
+        # Take no more than the queue's weight entitles it to.
+        room = self.queue_shares.limit(backlog.queue, max(1, min(load.room, max_jobs)))
         jobs_in_flight = Counter(
             (attempt.job.tenant_id, attempt.job.job_name)
             for attempt in context.all_attempts()
-            if attempt.pool == line.pool
-            and attempt.job.queue_name == line.queue
+            if attempt.pool == backlog.pool
+            and attempt.job.queue_name == backlog.queue
             and attempt.takes_slot
         )
         if not plan.shares_slots:
             self._share_crowd_at = min(self._share_crowd_at, self._search_at)
-            return share_in_order(line.jobs, jobs_in_flight, room, self._random)
-        if line.is_crowded and not plan.express_pool:
+            return share_in_order(backlog.jobs, jobs_in_flight, room, self._random)
+        if backlog.is_crowded and not plan.express_pool:
             # Don't share a crowd's slots again until after a claim in order and the next search.
             self._share_crowd_at = inf
-        return share_slots(line.candidates, load, jobs_in_flight, room, self._random)
+        return share_slots(backlog.candidates, load, jobs_in_flight, room, self._random)
 
 
 def _is_crowd(jobs: list[NextJob]) -> bool:

@@ -1,9 +1,9 @@
 """Queue order: choose the next queue by weight (stride scheduling) or by strict priority.
 
 A claim that finds nothing still costs a round trip, so the order also remembers which queues were
-recently empty, and tries those last. A *preferred* queue is one that the claimer was just woken
-for, and is tried first. A worker with many queues *lists* those that have jobs, in one statement,
-and tries only these *active* ones. A *drained* queue is one that a claim has emptied.
+recently empty, and tries those last. The queue that the claimer was just woken for is *preferred*:
+it is tried first. A worker with many queues doesn't try each. It first asks the database for a
+list of those that have jobs.
 """
 
 from __future__ import annotations
@@ -42,26 +42,30 @@ class QueueOrder:
     def __init__(self, weights: Mapping[str, int], *, is_strict: bool = False) -> None:
         self._weights = dict(weights)
         self.served = frozenset(self._weights)
+        #: The queues that may have jobs. Only these are tried.
         self.active = set(self._weights)
+        #: Until when the last list of the queues that have jobs counts as current.
         self._listed_until = 0.0
-        #: Each queue's index in the given order.
+        #: Each queue's index in the order of ``weights``, which breaks ties.
         self._ranks = {queue: rank for rank, queue in enumerate(self._weights)}
         self.is_strict = is_strict
         #: Whether the queue whose next job has the highest priority goes before all others.
         self.compares_priorities = False
+        #: How much each queue has been served, in jobs per unit of weight. The lowest goes first.
         self._positions = dict.fromkeys(self._weights, 0.0)
+        #: Until when each queue is assumed to be empty, and so is tried last.
         self._empty_until = dict.fromkeys(self._weights, 0.0)
         self.empty_for = EMPTY_FOR
         #: The highest position from which a queue has been served. New and lagging queues go on
         #: from here.
         self._virtual_time = 0.0
-        #: When each queue that was given to ``add`` last had jobs.
-        self._used_at: dict[str, float] = {}
-        #: The queues that were given to ``prefer`` since the last claim.
+        #: When each queue that was discovered after startup (``add``) last had jobs.
+        self._last_had_jobs: dict[str, float] = {}
+        #: The queues that the claimer was woken for since the last claim. See ``prefer``.
         self.woken: set[str] = set()
         self._preferred: str | None = None
-        self._has_just_preferred = False
-        #: The queues that have got jobs since the claimer last slept, and are not drained.
+        self._last_claim_was_preferred = False
+        #: The queues that have got jobs since the claimer last slept, and aren't empty again.
         self.refilled: set[str] = set()
         #: The queues whose last claim found jobs, and may have left some.
         self.backlogged: set[str] = set()
@@ -94,9 +98,10 @@ class QueueOrder:
     def should_list(self, *, expects: bool) -> bool:
         """Return whether the next claim should start by listing the queues that have jobs."""
         # A preferred queue goes first whatever the list says, so a woken worker need not wait.
-        is_preferred = self._preferred and not self._has_just_preferred
-        is_decided = (is_preferred or (expects and self.refilled)) and not self.is_strict
-        return self.has_many and monotonic() >= self._listed_until and not is_decided
+        # Nor need one that knows which queues have got new jobs (``expects``).
+        has_preferred = self._preferred and not self._last_claim_was_preferred
+        knows_first_queue = (has_preferred or (expects and self.refilled)) and not self.is_strict
+        return self.has_many and monotonic() >= self._listed_until and not knows_first_queue
 
     def was_empty(self, queue: str) -> bool:
         """Return whether ``queue`` was recently empty, so that a claim may skip it."""
@@ -116,11 +121,12 @@ class QueueOrder:
         # Don't give two claims in a row to preferred queues, or a group whose jobs follow each
         # other would starve all other queues. Nor prefer a queue that holds its share of the
         # slots.
-        if self._has_just_preferred or preferred in self.at_fair_share:
+        if self._last_claim_was_preferred or preferred in self.at_fair_share:
             preferred = None
-        self._has_just_preferred = preferred is not None
-        expected = self.refilled.difference(self.at_fair_share) if expects else ()
-        return sorted(queues, key=lambda queue: (queue != preferred, queue not in expected))
+        self._last_claim_was_preferred = preferred is not None
+        # After the preferred queue come those that the caller knows to have new jobs.
+        with_new_jobs = self.refilled.difference(self.at_fair_share) if expects else ()
+        return sorted(queues, key=lambda queue: (queue != preferred, queue not in with_new_jobs))
 
     def rank(self, queues: Iterable[str]) -> list[str]:
         """Return those of ``queues`` that are served, in the order of their turns."""
@@ -141,8 +147,8 @@ class QueueOrder:
     def charge(self, queue: str, jobs: int) -> None:
         """Note that this many jobs were claimed from ``queue``."""
         self._empty_until[queue] = 0.0
-        if queue in self._used_at:
-            self._used_at[queue] = monotonic()
+        if queue in self._last_had_jobs:
+            self._last_had_jobs[queue] = monotonic()
         # Advance the queue's position, as in start-time fair queuing. A queue that has fallen
         # behind goes first once, so that queues that share a tenant's cap don't starve. It then
         # continues from the virtual time, so it can't save up turns.
@@ -179,8 +185,8 @@ class QueueOrder:
         """Serve these queues too, with the default weight."""
         for queue in queues:
             is_new = queue not in self._weights
-            if is_new or queue in self._used_at:
-                self._used_at[queue] = monotonic()
+            if is_new or queue in self._last_had_jobs:
+                self._last_had_jobs[queue] = monotonic()
             if is_new:
                 last_rank = next(reversed(self._ranks.values()), -1)
                 self._ranks[queue] = last_rank + 1
@@ -192,15 +198,17 @@ class QueueOrder:
 
     def forget_unused(self, in_flight: Callable[[], Collection[str]]) -> None:
         """Stop serving the added queues that have long been empty, except those ``in_flight``."""
-        oldest = sorted(self._used_at, key=self._used_at.__getitem__)[:-KEPT_QUEUES]
-        unused = {queue for queue in oldest if monotonic() - self._used_at[queue] >= FORGET_AFTER}
+        oldest = sorted(self._last_had_jobs, key=self._last_had_jobs.__getitem__)[:-KEPT_QUEUES]
+        unused = {
+            queue for queue in oldest if monotonic() - self._last_had_jobs[queue] >= FORGET_AFTER
+        }
         if unused:
             for queue in unused.difference(in_flight()):
                 del self._weights[queue]
                 del self._ranks[queue]
                 del self._positions[queue]
                 del self._empty_until[queue]
-                del self._used_at[queue]
+                del self._last_had_jobs[queue]
             self.served = frozenset(self._weights)
             self.active &= self.served
 

@@ -5,8 +5,8 @@ then waits for a backoff, at whose end all workers would race for it, and one th
 could win every time. So a worker that knows the job *stages* it: it makes the job pending early,
 while the others are asleep, and claims it like any other.
 
-Only an attempt shows whether the arguments fit. A worker that has refused a job with the same name
-and error leaves it to its backoff.
+A worker can't know whether its code accepts a job's arguments until it tries. Once it has refused
+a job with the same name and error itself, it leaves such jobs to their backoff.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ from .poller import Poller
 SEARCH_EVERY: Final = 5.0
 
 #: The most waiting jobs that a search reads.
-_MAX_WALKED: Final = 1_000
+_MAX_JOBS_READ: Final = 1_000
 
 #: Jobs that were refused for these causes keep their backoff, because a try by every worker would
-#: harm them. If an argument can't be rebuilt or a migration is missing, the tries would use up the
-#: limited retries that don't count as attempts. If the storage for large arguments is down, they
-#: would lengthen the backoff far beyond a short outage.
-_LIMITED: Final = (UNBUILT, "unmigrated", STORAGE_OUTAGE)
+#: harm them. If an argument can't be rebuilt (UNBUILT) or a migration is missing, the tries would
+#: use up the limited retries that don't count as attempts. If the storage for large arguments is
+#: down, they would lengthen the backoff far beyond a short outage.
+_CAUSES_THAT_KEEP_BACKOFF: Final = (UNBUILT, "unmigrated", STORAGE_OUTAGE)
 
 
 class RefusedJobStager:
@@ -103,8 +103,8 @@ class RefusedJobStager:
             connection,
             fingerprint=NEEDS_NEWER_CODE,
             since=read_now(connection) - MAX_REQUEUE_DELAY,
-            limited=_LIMITED,
-            walked=_MAX_WALKED,
+            limited=_CAUSES_THAT_KEEP_BACKOFF,
+            walked=_MAX_JOBS_READ,
         )
         jobs = [job for job in listed if self._serves(job.queue_name) and _is_backing_off(job)]
         self._unknown = {name for name in {job.job_name for job in jobs} if not self._knows(name)}

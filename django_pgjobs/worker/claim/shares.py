@@ -47,12 +47,13 @@ def share_slots(
     random: Random,
 ) -> list[Pick]:
     """Hand out the free slots one by one, and return picks for up to ``room`` jobs in all."""
-    slots = min(room, max(1, ceil(load.size - load.taken)))
-    needs = _find_needs(candidates, in_flight, slots, load.jobs_per_slot)
+    # ``room`` limits the whole claim, while ``job.room`` is what one tenant's cap still allows.
+    free_slots = min(room, max(1, ceil(load.size - load.taken)))
+    needs = _find_needs(candidates, in_flight, free_slots, load.jobs_per_slot)
     slots_by_name = {job.job_name: load.slots_of(job.job_name) for job in candidates}
-    dealt: Counter[NextJob] = Counter()
+    jobs_to_claim: Counter[NextJob] = Counter()
     tenant_slots: Counter[int] = Counter()
-    for _ in range(slots):
+    for _ in range(free_slots):
         # Draw a tenant in proportion to its need, and then take its name with the fewest slots.
         (tenant,) = random.choices(list(needs), [max(need, 1e-9) for need in needs.values()])
         tenant_jobs = (job for job in candidates if job.tenant_id == tenant)
@@ -65,17 +66,17 @@ def share_slots(
         )
         # Unless the tenant has reached its cap, claim enough jobs of that name to fill the slot.
         if job.room is None or tenant_slots[tenant] < job.room:
-            max_jobs = max(1, min(room, job.room or room) // slots)
-            dealt[job] += min(round(load.jobs_per_slot(job.job_name)), max_jobs)
+            max_jobs = max(1, min(room, job.room or room) // free_slots)
+            jobs_to_claim[job] += min(round(load.jobs_per_slot(job.job_name)), max_jobs)
             slots_by_name[job.job_name] += 1
         tenant_slots[tenant] += 1
         needs[tenant] -= 1
     # Keep only the first pick of a capped tenant. The statement checks the cap for each pick
     # separately, so several picks together could exceed it.
-    first_picks = {job.tenant_id: job for job in reversed(dealt)}
+    first_picks = {job.tenant_id: job for job in reversed(jobs_to_claim)}
     return [
         Pick(job.tenant_id, [job.job_name], jobs, job.priority)
-        for job, jobs in dealt.items()
+        for job, jobs in jobs_to_claim.items()
         if job.room is None or job is first_picks[job.tenant_id]
     ]
 
@@ -85,8 +86,8 @@ def share_in_order(
 ) -> list[Pick]:
     """Divide ``room`` among the tenants. Each gets its most urgent jobs, whatever their names."""
     needs = _find_needs(next_jobs, in_flight, room, lambda name: 1)
-    quotas = Counter(random.choices(list(needs), list(needs.values()), k=room))
-    picks = {tenant: Pick(tenant, [], jobs) for tenant, jobs in quotas.items()}
+    jobs_by_tenant = Counter(random.choices(list(needs), list(needs.values()), k=room))
+    picks = {tenant: Pick(tenant, [], jobs) for tenant, jobs in jobs_by_tenant.items()}
     for job in next_jobs:
         if job.tenant_id in picks:
             picks[job.tenant_id].names.append(job.job_name)

@@ -101,8 +101,8 @@ class TenantWalk:
             self._weights += claim.mean_weight
             self._walks += 1
         if claim.is_truncated:
-            # More tenants follow. Carrying over the leftover fraction of a job rounds their
-            # shares as if a single claim had seen all of them.
+            # More tenants follow. ``reach`` is the sum of the shares so far. Adding its fraction
+            # to the offset rounds the next shares as if a single claim had seen all tenants.
             self.offset = (self.offset + max(0.0, claim.reach)) % 1.0
             distance = (self.after_tenant - start) % _TENANTS
             # A walk that ends where it started, without a carry, has gone all the way around.
@@ -133,10 +133,13 @@ class TenantWalker:
     lease: timedelta
     default_weight: int
     random: Random
+    #: Tells the claim statement how many slots each job needs, if that isn't one thread each.
     describe_slot_use: Callable[[], str | None] = lambda: None
+    #: Claims jobs without a tenant out of turn, if many tenants are waiting. See site_share.py.
     claim_for_site: Callable[[str, TenantWalk, int], list[ClaimedJob]] = lambda *_: []
     walks: dict[str, TenantWalk] = field(default_factory=dict)
-    #: ``Claim.next_due`` of the last single-tenant claim.
+    #: The time until the next delayed job is due. A single-tenant claim reads it if it empties its
+    #: queue.
     next_due: timedelta | None = None
 
     def claim(
@@ -161,13 +164,14 @@ class TenantWalker:
             if size <= 0 or (self.order.was_empty(queue) and needs_refill()):
                 continue
             if jobs := self._claim_from(connection, queue, size):
+                # Count the jobs against the queue's weight.
                 self.order.charge(queue, len(jobs))
                 walk = self.walks[queue]
-                is_exhausted = walk.sole_tenant is not None and len(jobs) < size
+                took_last_jobs = walk.sole_tenant is not None and len(jobs) < size
                 # Note the queue as empty, which saves the next claim a try, only if something will
                 # announce its next job: a wake-up, or the end of a capped job. A worker that found
                 # these jobs by polling gets no wake-up for the next ones.
-                if is_exhausted and (is_woken or walk.has_caps):
+                if took_last_jobs and (is_woken or walk.has_caps):
                     self.order.note_empty(queue)
                 return jobs
             self.order.note_empty(queue)
@@ -191,6 +195,7 @@ class TenantWalker:
         if lists_first:
             order.note_listed(list_queues(connection))
         tried = order.candidates(expects=expects)
+        # In this mode, the queue whose next job has the highest priority goes first.
         if order.compares_priorities and len(tried) > 1:
             priorities = read_next_priorities(connection, tried)
             tried = sorted(order.rank(tried), key=lambda queue: -priorities.get(queue, -inf))
@@ -211,20 +216,22 @@ class TenantWalker:
         if jobs := self.claim_for_site(queue, walk, limit):
             walk.is_drained = False
             return jobs
+        # In the second round, the first tenant may fill the whole claim.
         for takes_all in (False, True):
             distance = 0
-            has_room = False
+            some_tenant_may_start = False
             for _ in range(_MAX_WALKS):
                 start = walk.after_tenant
                 claim = self._claim_once(connection, queue, limit, first_takes_all=takes_all)
                 if claim.jobs:
                     return claim.jobs
-                has_room = has_room or claim.has_room
+                some_tenant_may_start = some_tenant_may_start or claim.has_room
                 distance += (walk.after_tenant - start) % _TENANTS or _TENANTS
+                # The round is over once the walks have passed every tenant.
                 if not claim.is_truncated or distance >= _TENANTS:
                     break
             # No tenant may start a job, so ignoring the weights wouldn't help.
-            if not has_room:
+            if not some_tenant_may_start:
                 break
         return []
 
@@ -257,6 +264,7 @@ class TenantWalker:
                 **arguments,
                 tenant_id=walk.sole_tenant,
                 worker_id=self.worker_id,
+                # With ``only_alone``, the statement takes nothing if another tenant has jobs.
                 only_alone=limit <= _SMALL_CLAIM,
             )
             walk.advance(claim, self.random)

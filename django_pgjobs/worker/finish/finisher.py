@@ -120,6 +120,7 @@ class Finisher(ServiceThread):
         self._backoff_base = backoff_base
         self._backoff_cap = backoff_cap
         self._unblocker = unblocker
+        # Turns rows that keep ending the connection into an error that isn't retried.
         self._poison_rows = PoisonRowDetector(
             session, lambda connection: complete_jobs(connection, [], worker_id=worker_id)
         )
@@ -135,6 +136,7 @@ class Finisher(ServiceThread):
         self._submitted: SimpleQueue[Submission | _Wake | None] = SimpleQueue()
         wake = partial(self._submitted.put, _Wake.FOR_OUTPUT)
         self.output = OutputWriter(session, worker_id, wake=wake)
+        # Decides how long an outcome may wait for others, so that they are written together.
         self._batcher = OutcomeBatcher(in_flight)
         #: The batches that are still to be written, in order. They stay here during an outage.
         self._batches: deque[Sequence[Submission]] = deque()
@@ -143,7 +145,7 @@ class Finisher(ServiceThread):
         self._retry_locked_at = 0.0
         self._stop_requested = False
         #: The connection that was opened at the start, until the first write has checked it.
-        self._reserved: psycopg.Connection[Any] | None = None
+        self._unchecked_connection: psycopg.Connection[Any] | None = None
         self.deaths = 0
 
     def start(self) -> None:
@@ -157,7 +159,8 @@ class Finisher(ServiceThread):
         self._submitted.put((attempt, outcome))
         self._batcher.note_outcome(attempt, outcome, queued=self._submitted.qsize())
         if isinstance(outcome, UnsuccessfulEnding) and outcome.exhausted_gate:
-            # The slot takes its next prefetched job before the outcome is written.
+            # The handler has raised LimitExhausted. Keep the prefetched jobs under that limit from
+            # starting now, because the slot takes its next one before the outcome is written.
             self._in_flight.withdraw({outcome.exhausted_gate})
 
     def stop(self, *, timeout: float) -> None:
@@ -175,7 +178,7 @@ class Finisher(ServiceThread):
     def _run(self) -> None:
         try:
             # Connect now, before handlers can take the last connections that the server allows.
-            self._reserved = self._session.connection
+            self._unchecked_connection = self._session.connection
         except psycopg.Error as error:
             logger.warning("Connecting for outcomes failed, will retry: %s", describe(error))
         with lending(self._session):
@@ -193,7 +196,7 @@ class Finisher(ServiceThread):
         while self._batches:
             self._note_progress()
             with self._session.lock:
-                self._check_reserved()
+                self._check_first_connection()
                 self._write_first()
 
     def _save_output(self) -> None:
@@ -205,10 +208,10 @@ class Finisher(ServiceThread):
             self._note_progress()
             self.output.save()
 
-    def _check_reserved(self) -> None:
+    def _check_first_connection(self) -> None:
         """Before the first outcome, drop the connection if it has broken since the start."""
-        reserved = self._reserved
-        self._reserved = None
+        reserved = self._unchecked_connection
+        self._unchecked_connection = None
         if reserved is not None:
             try:
                 reserved.execute("SELECT 1")
@@ -230,7 +233,7 @@ class Finisher(ServiceThread):
             if is_transient(error):
                 raise
             self._session.note_error(error)
-            replacements = self._reduce(batch, error)
+            replacements = self._replace_rejected_batch(batch, error)
         else:
             self._batches.popleft()
             self._hand_off([attempt for attempt, _ in batch])
@@ -358,7 +361,7 @@ class Finisher(ServiceThread):
             backoff_cap=self._backoff_cap,
         )
 
-    def _reduce(
+    def _replace_rejected_batch(
         self, batch: Sequence[Submission], error: psycopg.Error
     ) -> list[Sequence[Submission]]:
         """Return smaller batches to replace one that the server will never accept.

@@ -178,6 +178,7 @@ class Heartbeat(ServiceThread):
             self._queues() != self._recorded_queues
             # A backlog would be blamed on a worker that leaves its slots free.
             or not self._busy_pools() <= self._recorded_busy
+            # The reaper wouldn't know that the worker was stopping on request.
             or self._is_told_to_stop() != self._recorded_stop
         )
 
@@ -277,7 +278,8 @@ class Heartbeat(ServiceThread):
         """Interrupt the handlers of lost or cancelled attempts, and report on inspected ones."""
         by_token = {attempt.job.fence_token: attempt for attempt in attempts}
         answers = [(by_token[renewal.fence_token], renewal) for renewal in renewals]
-        # Attempts that already have an outcome are left to the finisher.
+        # Find the attempts that no longer own their job, unless that is known already. Those that
+        # have an outcome are left to the finisher.
         lost = [
             attempt
             for attempt, renewal in answers
@@ -318,6 +320,7 @@ class Heartbeat(ServiceThread):
                 continue
             # A prefetched job must not start, because another worker may have run it by now.
             attempt.is_withdrawn = True
+            # Tell the handler that its lease may be lost, and interrupt it.
             if is_isolated or attempt.is_exclusive:
                 cancel_lost(attempt, StopReason.ISOLATED)
                 self._on_unwanted(attempt)
@@ -326,6 +329,7 @@ class Heartbeat(ServiceThread):
         if is_isolated:
             self._on_isolation()
         elif tolerated and self._warned_at < self._renewed_at:
+            # This is the first warning since the last renewal, so there is one for each outage.
             self._warned_at = now
             message = "leases could not be renewed, but jobs go on for up to %.0f s: jobs=%s %s"
             seconds_left = self._renewed_at + self._patience - now

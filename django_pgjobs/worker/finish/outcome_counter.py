@@ -76,7 +76,7 @@ class _Count:
     #: When the first failure happened, on the monotonic clock.
     failed_at: float = 0.0
     #: For a key, the breaker it belongs to.
-    declared: Breaker | None = None
+    parent_breaker: Breaker | None = None
     #: The jobs to add to a breaker's streak.
     failed_jobs: set[JobId] = field(default_factory=set)
     #: Whether the breaker's service has asked for fewer requests.
@@ -98,7 +98,7 @@ class OutcomeCounter:
         self._worker_id = worker_id
         self._registry = registry
         self._read_registry()
-        self._declared_version: int | None = None
+        self._stored_breakers_version: int | None = None
         self._declare_at = 0.0
         self._counts: defaultdict[str, _Count] = defaultdict(_Count)
         self._totals: dict[str, Outcomes] = {}
@@ -118,7 +118,7 @@ class OutcomeCounter:
         self._periods = dict(_periods(self._definitions.values()))
         self._version = version
 
-    def _counted(self) -> Mapping[str, JobDefinition]:
+    def _counted_definitions(self) -> Mapping[str, JobDefinition]:
         """Return the definitions that have a breaker or a retry budget, by name."""
         if self._version != self._registry.version:
             self._read_registry()
@@ -131,7 +131,7 @@ class OutcomeCounter:
         """
         if job.breaker is not None:
             ending = replace(ending, breaker=None if ending.fault in OWN_FAULTS else job.breaker)
-        definition = self._counted().get(job.job_name)
+        definition = self._counted_definitions().get(job.job_name)
         if definition is None or definition.retry_budget is None or not _is_failure(ending):
             return ending
         budget = definition.retry_budget
@@ -141,11 +141,12 @@ class OutcomeCounter:
             shared = self._totals.get(subject, Outcomes(subject, 0, 0))
             successes = shared.successes + local.successes + ending.successful_calls
             retries = shared.failures + local.failures + 1
+        # ``spread`` is the maximum random delay that is added to the backoff.
         return replace(ending, spread=budget.spread(successes=successes, retries=retries))
 
     def note(self, recorded: Iterable[tuple[ClaimedJob, AttemptOutcome]]) -> None:
         """Count recorded outcomes."""
-        definitions = self._counted()
+        definitions = self._counted_definitions()
         for job, outcome in recorded:
             if job.job_name in definitions:
                 for has_failed in list_call_failures(outcome):
@@ -153,13 +154,13 @@ class OutcomeCounter:
 
     def note_call(self, job: ClaimedJob, *, has_failed: bool) -> None:
         """Count one call of a job for its breaker and its retry budget."""
-        if definition := self._counted().get(job.job_name):
+        if definition := self._counted_definitions().get(job.job_name):
             with self._lock:
                 self._note(definition, job, has_failed=has_failed)
 
     def note_call_of_key(self, job: ClaimedJob, name: str, *, has_failed: bool) -> None:
         """Count one call only for ``name``, which is another key of the job's breaker."""
-        definition = self._counted().get(job.job_name)
+        definition = self._counted_definitions().get(job.job_name)
         if definition and definition.breaker:
             with self._lock:
                 self._count_call(job, definition.breaker, name, has_failed=has_failed)
@@ -176,13 +177,14 @@ class OutcomeCounter:
         breaker = definition.breaker
         if breaker is None:
             return
-        # The job is a probe for the whole breaker, so it counts there as well as for its key.
+        # A job that tests the service for all keys counts for the breaker as well as for its key.
         if job.is_probing_all:
             self._count(f"{BREAKER}{breaker.name}", has_failed=has_failed)
         if not breaker.has_keys:
             self._count_call(job, breaker, breaker.name, has_failed=has_failed)
         elif job.breaker is not None and (has_failed or job.is_watched):
-            # A key is counted only from its first failure: most never fail, and cost nothing.
+            # ``job.breaker`` names the job's key. A key is counted only from its first failure:
+            # most never fail, and cost nothing.
             self._count_call(job, breaker, job.breaker, has_failed=has_failed)
 
     def _count_call(
@@ -195,7 +197,7 @@ class OutcomeCounter:
         if has_failed and job.attempt == 1:
             count.failed_jobs.add(job.id)
         if breaker.has_keys:
-            count.declared = breaker
+            count.parent_breaker = breaker
         if exceeds_failure_ratio(breaker, count.successes, count.failures):
             self._due_at = 0.0
 
@@ -231,7 +233,9 @@ class OutcomeCounter:
         # Collect the subjects that have new counts, or whose cached totals need a refresh. A key
         # has the period of its breaker.
         key_breakers = {
-            subject: count.declared for subject, count in counts.items() if count.declared
+            subject: count.parent_breaker
+            for subject, count in counts.items()
+            if count.parent_breaker
         }
         all_periods = self._periods | {
             subject: breaker.period for subject, breaker in key_breakers.items()
@@ -249,6 +253,7 @@ class OutcomeCounter:
                     {key: key_breakers[key] for key in key_breakers if counts[key].failures},
                 )
                 now = monotonic()
+                # How long ago each subject had its first failure since the last exchange.
                 ages = [
                     timedelta(seconds=now - counts[count.subject].failed_at)
                     for count in local_outcomes
@@ -279,12 +284,13 @@ class OutcomeCounter:
         """Store the declared breakers, after the registry has changed and at long intervals."""
         version = self._registry.version
         now = monotonic()
-        if self._declared_version == version and now < self._declare_at:
+        if self._stored_breakers_version == version and now < self._declare_at:
             return
         # Do this even with no breakers, because older code may have declared one for these jobs.
         breakers = self._registry.breakers()
+        # The statement returns the breakers that it couldn't write. If any, try again next time.
         if not declare_breakers(connection, breakers, known=self._registry.names):
-            self._declared_version = version
+            self._stored_breakers_version = version
             self._declare_at = now + _DECLARE_EVERY
 
     def _restore(self, counts: Mapping[str, _Count]) -> None:
@@ -295,7 +301,7 @@ class OutcomeCounter:
                 current.successes += count.successes
                 current.failures += count.failures
                 current.failed_at = count.failed_at or current.failed_at
-                current.declared = count.declared
+                current.parent_breaker = count.parent_breaker
                 current.failed_jobs |= count.failed_jobs
                 current.is_throttled |= count.is_throttled
 
@@ -303,10 +309,10 @@ class OutcomeCounter:
 def _watch(connection: psycopg.Connection[Any], failed: Mapping[str, Breaker]) -> None:
     """Make all workers count the outcomes of these keys from now on."""
     if failed:
-        declared = {
+        breaker_names = {
             subject.removeprefix(BREAKER): breaker.name for subject, breaker in failed.items()
         }
-        watch_breakers(connection, declared, most=_KEYS_AT_MOST)
+        watch_breakers(connection, breaker_names, most=_KEYS_AT_MOST)
 
 
 def _update_streaks(connection: psycopg.Connection[Any], counts: Mapping[str, _Count]) -> None:
@@ -316,6 +322,7 @@ def _update_streaks(connection: psycopg.Connection[Any], counts: Mapping[str, _C
         for subject, count in counts.items()
         if subject.startswith(BREAKER) and (count.successes or count.failed_jobs)
     }
+    # A subject with a success and no failed job is included, which ends its streak.
     if failed and get_settings().isolate_failures:
         update_streaks(connection, failed)
 
@@ -346,6 +353,7 @@ def list_call_failures(outcome: AttemptOutcome) -> list[bool]:
     # A service that refuses one call is working, so a refusal counts as a success.
     if not isinstance(outcome, UnsuccessfulEnding) or outcome.is_refusal:
         return [False]
+    # The project's own code or setup is at fault, which says nothing about the service.
     if outcome.fault in OWN_FAULTS:
         return []
     calls = [False] * outcome.successful_calls
@@ -355,7 +363,8 @@ def list_call_failures(outcome: AttemptOutcome) -> list[bool]:
 
 
 def _is_failure(ending: UnsuccessfulEnding) -> bool:
-    # A bug in the job, or a snooze, does not indicate an outage of the service it calls.
+    # A bug in the job, or a snooze, does not indicate an outage of the service it calls. With
+    # ``retries_call``, a step or a chunk's call has failed, although no attempt is counted.
     return (ending.outcome in _FAILURES and ending.may_retry) or ending.retries_call
 
 

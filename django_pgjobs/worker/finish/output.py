@@ -46,12 +46,14 @@ class _Stream:
     """The state of one attempt's stored output.
 
     Attributes:
-        size: How many characters are stored. It and ``closed`` start as in ``KeptOutput``.
-        closed: The positions of the steps after which the handler's own text is already stored.
+        size: How many characters are stored, including those kept from earlier attempts.
+        closed: The positions of the steps whose following section an earlier attempt has closed.
         number: The number of the last piece.
         is_rejected: The database has rejected some of the text, so the rest is dropped.
         sizes: The characters in each section, because discarding a section frees its room.
         cut: The sections that were truncated. Discarding one must not hide another's truncation.
+
+    A section's key is its step's position, and whether the text is in that step or after it.
     """
 
     size: int = 0
@@ -97,6 +99,7 @@ class OutputWriter:
         self._session = session
         self._worker_id = worker_id
         self._wake = wake
+        # Turns rows that keep ending the connection into an error that isn't retried.
         self._poison_rows = PoisonRowDetector(
             session, lambda connection: append_output(connection, [], worker_id=worker_id)
         )
@@ -104,7 +107,7 @@ class OutputWriter:
         self._queued: deque[tuple[Output, Section, str]] = deque()
         # One lock for each caller of flush(), which save() releases.
         self._waiting: deque[threading.Lock] = deque()
-        self._is_awake = False
+        self._finisher_is_notified = False
         self._due_at = 0.0
         self._streams: WeakKeyDictionary[Output, _Stream] = WeakKeyDictionary()
         # The writes that save() has taken from the queue, and the pieces built from them. After an
@@ -116,8 +119,8 @@ class OutputWriter:
     def add(self, output: Output, section: Section, text: str) -> None:
         """Queue text."""
         self._queued.append((output, section, text))
-        if not self._is_awake:
-            self._is_awake = True
+        if not self._finisher_is_notified:
+            self._finisher_is_notified = True
             self._wake()
 
     def flush(self) -> bool:
@@ -131,10 +134,10 @@ class OutputWriter:
     def due_in(self) -> float | None:
         """Return the seconds until ``save`` is due. After None, new text calls ``wake``."""
         # Cleared before the queue is checked, so that no text goes unnoticed.
-        self._is_awake = False
+        self._finisher_is_notified = False
         if not (self._queued or self._waiting or self._taken):
             return None
-        self._is_awake = True
+        self._finisher_is_notified = True
         return 0.0 if self._waiting or self._taken else max(0.0, self._due_at - monotonic())
 
     def save(self) -> None:
@@ -161,6 +164,7 @@ class OutputWriter:
 
     def _open_streams(self) -> None:
         """Create the state of each new attempt. A retry starts from what is already stored."""
+        # An output's key is its job ID and its fencing token.
         new_outputs = {
             output.key[1]: output for output in self._taken if output not in self._streams
         }

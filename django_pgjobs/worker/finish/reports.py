@@ -8,8 +8,8 @@ its traceback. So the pools start no handler while too many attempts wait for a 
 If none of them makes progress, a log handler is hung or a database is down. That must not stop
 all work, so the pools go on, and further reports are abridged: they hold none of the job's data.
 
-The memory is only estimated: each waiting attempt *counts for* a number of bytes, from ``expect``
-until ``stop_counting``. The attempts of a chunk share one handler call, and are counted together.
+``expect`` adds an estimate of an attempt's memory to a running total, and ``stop_counting`` takes
+it off again. The attempts of a chunk share one handler call, and so one estimate.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ from ..run.connections.cleanup import close_connections
 from ..run.outcomes.reporting import log, report, was_interrupted
 from ..watchdog import VitalThread
 
-#: The most bytes that a handler call counts for, and the guess for a traceback or a payload file.
+#: The largest estimate for a handler call, in bytes, and the one for a traceback or payload file.
 _LARGE: Final = 2**20
 
-#: The bytes that each report counts for. This also keeps the queue short enough for a shutdown.
+#: The estimate for each report itself. This also keeps the queue short enough for a shutdown.
 _SMALL: Final = 2**14
 
-#: The pools pause when the waiting attempts count for this many bytes.
+#: The pools pause when the total reaches this many bytes.
 _MAX_BYTES: Final = 16 * _LARGE
 
 #: They resume at this many bytes. If each report woke them, jobs would be written one by one.
@@ -60,7 +60,7 @@ _COLLECTION_SHARE: Final = 0.1
 
 @dataclass(slots=True)
 class _Call:
-    """The waiting attempts of one handler call, and the bytes that they count for."""
+    """The waiting attempts of one handler call, and their estimated size in bytes."""
 
     attempts: set[Attempt] = field(default_factory=set)
     size: int = 0
@@ -75,13 +75,15 @@ class ReportThread(VitalThread):
         self._queued: SimpleQueue[tuple[Callable[[], None], Attempt | None] | None] = SimpleQueue()
         self._resumed = threading.Event()
         self._lock = threading.Lock()
+        # The attempts that hold much memory or belong to a chunk, by the first of their call.
         self._calls: dict[Attempt, _Call] = {}
         # The attempts that hold little memory, which is most of them. They are counted without
         # the lock, for which all slots would otherwise contend.
         self._small: set[Attempt] = set()
-        self._calls_size = 0
-        self._made = 0
+        self._bytes_of_calls = 0
+        self._reports_made = 0
         self._dropped = 0
+        # The estimated bytes that finished jobs have left since the last garbage collection.
         self._garbage = 0
         #: When paused pools go on anyway, unless an attempt is reported first.
         self._stalls_at = 0.0
@@ -90,6 +92,7 @@ class ReportThread(VitalThread):
     def expect(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
         """Count a finished attempt's memory until it is reported, or the count is dropped."""
         size = _estimate_size(attempt, outcome)
+        # ``attempt.report`` is the function that makes the report, or None if there is none.
         if (attempt.report is None and size < _SMALL) or not self.is_alive():
             return
         self._collect_garbage(size)
@@ -108,14 +111,14 @@ class ReportThread(VitalThread):
             added = min(size + _SMALL, _LARGE - call.size)
             call.attempts.add(attempt)
             call.size += added
-            self._calls_size += added
+            self._bytes_of_calls += added
 
     def stop_counting(self, attempt: Attempt) -> None:
         """Stop counting an attempt."""
         if attempt in self._small:
             self._small.remove(attempt)
-        elif self._is_in_call(attempt):
-            was_last = self._leave_call(attempt)
+        elif self._is_counted_with_call(attempt):
+            was_last = self._remove_from_call(attempt)
             if not was_last:
                 return
         else:
@@ -144,15 +147,15 @@ class ReportThread(VitalThread):
             # The requeue has made the job dead, because its only attempt had started. A pool that
             # does its own reporting doesn't learn of that, so report it here.
             make_report = _abridged_report(attempt)
-        # Drop the attempt if there is nothing to report, and report it here if the thread isn't
-        # running. Otherwise queue the report. One that isn't counted is dropped if the queue is
-        # full.
+        # Forget the attempt if there is nothing to report, and report it here if the thread isn't
+        # running. Otherwise queue the report. If its memory isn't in the total, as for an abridged
+        # report, it is dropped when the queue is full.
         if make_report is None or stored is None:
             if self._small or self._calls:
                 self.stop_counting(attempt)
         elif not self.is_alive():
             make_report(stored)
-        elif attempt in self._small or self._is_in_call(attempt):
+        elif attempt in self._small or self._is_counted_with_call(attempt):
             self._queued.put((partial(make_report, stored), attempt))
         elif self._queued.qsize() < _MAX_QUEUED:
             self._queued.put((partial(make_report, stored), None))
@@ -163,22 +166,22 @@ class ReportThread(VitalThread):
         """Make the remaining reports and stop. Give up if one takes ``timeout`` seconds."""
         self._queued.put(None)
         made_before = None
-        while self.is_alive() and made_before != self._made:
-            made_before = self._made
+        while self.is_alive() and made_before != self._reports_made:
+            made_before = self._reports_made
             # Another shard may have used up the time.
             self.join(max(timeout, 1.0))
 
     def _size(self) -> int:
-        return self._calls_size + len(self._small) * _SMALL
+        return self._bytes_of_calls + len(self._small) * _SMALL
 
     def _has_room(self) -> bool:
         return self._size() < _MAX_BYTES or monotonic() >= self._stalls_at
 
-    def _is_in_call(self, attempt: Attempt) -> bool:
+    def _is_counted_with_call(self, attempt: Attempt) -> bool:
         call = self._calls.get(attempt.chunk_members[0])
         return call is not None and attempt in call.attempts
 
-    def _leave_call(self, attempt: Attempt) -> bool:
+    def _remove_from_call(self, attempt: Attempt) -> bool:
         """Remove an attempt from its call. Return True for the last, which frees the memory."""
         with self._lock:
             first = attempt.chunk_members[0]
@@ -186,7 +189,7 @@ class ReportThread(VitalThread):
             call.attempts.remove(attempt)
             if not call.attempts:
                 del self._calls[first]
-                self._calls_size -= call.size
+                self._bytes_of_calls -= call.size
             return not call.attempts
 
     def _collect_garbage(self, size: int) -> None:
@@ -211,7 +214,7 @@ class ReportThread(VitalThread):
                 self.stop_counting(attempt)
             # Otherwise these variables would keep the job's data in memory until the next report.
             del entry, make_report, attempt
-            self._made += 1
+            self._reports_made += 1
             if dropped := self._dropped - announced:
                 announced += dropped
                 message = "attempts were not logged because a log handler was blocked: count=%s"
@@ -225,6 +228,7 @@ def _estimate_size(attempt: Attempt, outcome: AttemptOutcome) -> int:
     if attempt.started_at is None:
         return 0
     payload = attempt.job.payload
+    # The payload only refers to a file, which holds arguments that are too large for the row.
     if FILE_MARK in payload:
         return _LARGE
     if isinstance(outcome, Success):

@@ -146,7 +146,8 @@ class Child:
         self._attempt: Attempt | None = None
         self._relay = OutputRelay(self._send)
         self._sending = threading.Lock()
-        self._extension_sent = 0.0
+        # By how much progress has extended the job's timeout, as far as the worker knows.
+        self._sent_extra_seconds = 0.0
         # The latest cancel command, by fencing token, in case it arrives before its job.
         self._last_stop: dict[int, StopReason] = {}
 
@@ -159,19 +160,21 @@ class Child:
     def serve(self, definitions: Registry, settings: PgJobsSettings) -> None:
         """Run jobs until the worker closes the socket."""
         watch = DeadlineWatch()
-        exhausted = threading.Event()
+        out_of_memory = threading.Event()
         # If a handler is overdue, the worker kills this process.
         execution = Execution(
             registry=definitions,
             chain=sync_chain(settings.whole_middleware, definitions),
-            on_exhaustion=exhausted.set,
+            on_exhaustion=out_of_memory.set,
             watch=watch,
             grace=settings.timeout_grace,
         )
         QueryMonitor(comments=settings.comment_queries).start()
+        # Reuse database sessions between jobs, if the settings allow it.
         start_reusing(watch)
         LogCapture.start(settings, definitions)
         threading.Thread(target=self._report_progress, name="pgjobs-progress", daemon=True).start()
+        # Celery's extension of the worker, if there is one, sends each task's time limits.
         if extension := find_extension(definitions):
             extension.child_starting(lambda soft, hard: self._send(TimeLimits(soft, hard)))
         if not prepare_process():
@@ -196,15 +199,19 @@ class Child:
             signal.setitimer(signal.ITIMER_REAL, 0)
             with self._sending:
                 self._attempt = None
-                self._extension_sent = 0.0
+                self._sent_extra_seconds = 0.0
             faulthandler.cancel_dump_traceback_later()
             # Send the last output, clean up, and then send the outcome.
             self._relay.send_queued(is_last=True)
             repair_slot(attempt)
+            # After a timeout or a stop, the handler may have left something that only ending this
+            # process can stop.
             has_leftovers = attempt.is_cut_short and needs_new_process(attempt.context, threads)
             outcome = attempt.outcome or requeued(attempt)
             memory = resident_bytes()
-            self._send(Done(outcome, attempt.seconds, memory, exhausted.is_set(), has_leftovers))
+            self._send(
+                Done(outcome, attempt.seconds, memory, out_of_memory.is_set(), has_leftovers)
+            )
             job = self._report_and_receive(attempt)
         stop_reusing()
         if extension:
@@ -215,7 +222,7 @@ class Child:
             self._jobs.send_bytes(encode(message))
 
     def _report_progress(self) -> None:
-        """Keep sending the worker the running job's output, progress and timeout extensions."""
+        """Keep sending the worker the running job's output, progress and longer timeout."""
         sent: tuple[Attempt | None, ProgressMessage | None] = None, None
         trimmer = MemoryTrimmer()
         while True:
@@ -238,14 +245,14 @@ class Child:
                     self._jobs.send_bytes(encode(message))
                     sent = attempt, message
                 if current is not None:
-                    self._report_extension(current.context)
+                    self._report_longer_timeout(current.context)
 
-    def _report_extension(self, job: JobContext) -> None:
+    def _report_longer_timeout(self, job: JobContext) -> None:
         """Put off the kill, and the stack dump before it, if progress has extended the timeout."""
-        timeout_extension = job._timeout_extension.seconds
+        extra_seconds = job._timeout_extension.seconds
         time_left = job.time_left
-        if timeout_extension > self._extension_sent and time_left is not None:
-            self._extension_sent = timeout_extension
+        if extra_seconds > self._sent_extra_seconds and time_left is not None:
+            self._sent_extra_seconds = extra_seconds
             if (seconds := (time_left + get_settings().timeout_grace).total_seconds()) > 0:
                 faulthandler.dump_traceback_later(seconds, file=self._crash_stack)
                 self._jobs.send_bytes(encode(Extended(seconds)))

@@ -154,7 +154,9 @@ class PoolGroup:
             # Cancelling a query needs the network, and the caller has leases to renew.
             run_in_thread(self._force_stop, attempt)
         elif all(member.context._stop_reason for member in attempt.chunk):
+            # This includes a job that runs alone, whose chunk is empty.
             self._pools[attempt.pool].interrupt(attempt.chunk_members[0])
+            # A process pool kills the handler itself after the grace period. The others don't.
             if attempt.is_lost and attempt.pool not in CHILD_POOLS:
                 self._watch.add(monotonic() + self._grace, Alarm(lambda: self._stop_lost(attempt)))
 

@@ -95,7 +95,7 @@ class ProcessRunner:
         self._is_cancelled = False
         self._is_stopped = False
         # The last job was a suspected poison pill but succeeded, so its process can be reused.
-        self._last_was_innocent = False
+        self._last_suspect_succeeded = False
         # The deadlines of the running attempt, and where it was at its hard time limit.
         self._alarms: list[Alarm] = []
         self._stack_at_limit = ""
@@ -145,10 +145,10 @@ class ProcessRunner:
         # A suspected poison pill needs a process that no other job can have damaged. But one crash
         # can make hundreds of suspects, so those that succeed pass their process on to the next.
         is_used = self._process is not None and self._process.jobs_run > 0
-        needs_unused = attempt.is_suspect and not self._last_was_innocent
+        needs_unused = attempt.is_suspect and not self._last_suspect_succeeded
         if is_used and (needs_unused or self.needs_fresh_process(attempt)):
             self.close()
-        self._last_was_innocent = False
+        self._last_suspect_succeeded = False
         process = self.prepare()
         if process is None:
             return
@@ -162,7 +162,7 @@ class ProcessRunner:
             elif attempt.advance(Phase.RUNNING):
                 self._run_in(process, attempt)
                 has_succeeded = not isinstance(attempt.outcome, UnsuccessfulEnding)
-                self._last_was_innocent = attempt.is_suspect and has_succeeded
+                self._last_suspect_succeeded = attempt.is_suspect and has_succeeded
         finally:
             with self._lock:
                 self._attempt = None
@@ -270,6 +270,7 @@ class ProcessRunner:
             # The progress timeout is tracked in the worker, because that renews the lease.
             start_timeouts(attempt.context, None, definition.progress_timeout)
             if attempt.acknowledges_early:
+                # The handler records its own start, as a Celery task may, and never runs again.
                 attempt.context.max_attempts = 1
         is_first = not process.jobs_run
         try:
@@ -294,6 +295,7 @@ class ProcessRunner:
         attempt.end_leftovers = process.end_leftovers
         attempt.seconds = done.seconds
         if done.seconds is None:
+            # The child has requeued the job without calling its handler.
             attempt.started_at = None
         decide(attempt, done.outcome)
         # Drop the signals, because the child has already sent them.
@@ -380,7 +382,9 @@ class ProcessRunner:
             )
             return True
         # A suspected poison pill failed, or the process was killed just after its handler ended.
-        return (attempt.is_suspect and not self._last_was_innocent) or process.killed is not None
+        return (
+            attempt.is_suspect and not self._last_suspect_succeeded
+        ) or process.killed is not None
 
     def _kill_after(self, seconds: float, attempt: Attempt, reason: Killed) -> Alarm:
         return self._after(seconds, lambda: self._kill_if_running(attempt, reason))

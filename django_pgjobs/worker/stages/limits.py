@@ -56,6 +56,7 @@ def check_groups_and_limits(claim: PendingClaim) -> None:
     # Collect the limits of refused jobs too. Such a job may have been unblocked to use a free
     # permit, which must then go to the next job in line.
     definitions = claim.declared.limited
+    # Only those definitions have limits, but a job's meta may also forbid overlapping runs.
     limited = [job for job in claim.jobs if job.meta or job.job_name in definitions]
     limits = [
         entry
@@ -185,6 +186,7 @@ def _pass_turn_to_next_tenant(claim: PendingClaim, limits: Sequence[Entry]) -> N
 
     Otherwise the limit's free permits would stay unused.
     """
+    # Find the limits that have neither admitted nor refused one of these jobs.
     decided = {refusal.gate for refusal in claim.refusals.values()}
     decided.update(entry.gate for entry in limits if entry.id not in claim.refusals)
     if unused := [(entry.id, entry.gate) for entry in limits if entry.gate not in decided]:

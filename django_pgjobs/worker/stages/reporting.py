@@ -25,9 +25,14 @@ def measure(finish_context: FinishContext, recorded: list[RecordedAttempt]) -> N
 
 
 def _measured_outcome(record: RecordedAttempt) -> str:
-    """Return the outcome for the metrics, which tell apart three endings stored as a snooze."""
+    """Return the outcome for the metrics.
+
+    A real snooze, the retry of a failed step and a workflow's suspension are all stored as a
+    snooze, but the metrics count them separately.
+    """
     if isinstance(record.outcome, UnsuccessfulEnding) and record.stored.outcome == Outcome.SNOOZED:
         if record.outcome.retries_call:
+            # A step has failed, and is retried without counting the attempt.
             return Outcome.FAILED
         if record.outcome.is_suspension:
             return SUSPENDED
