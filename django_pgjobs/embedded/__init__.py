@@ -62,7 +62,9 @@ def run_worker_here(
         raise OperationError(f"exclude_queues: {error}") from None
     if excluded and queues is not None:
         raise OperationError("exclude_queues can't be combined with queues.")
+    # Remember the calling module, so that child processes can load the project through it too.
     note_embedding(sys._getframe(1).f_globals)
+    # Turn off the warning under DEBUG that no worker is running.
     worker_check.acquire(blocking=False)
     settings = get_settings()
     # A chosen number of processes is a maximum, and the process pool takes one of them.

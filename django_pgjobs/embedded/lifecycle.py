@@ -85,11 +85,12 @@ class EmbeddedWorker:
     _stopping: threading.Event = field(default_factory=threading.Event)
     _starting: threading.Lock = field(default_factory=threading.Lock)
     _worker: Worker | None = None
-    _loops: list[Maintainer | Watcher] = field(default_factory=list)
+    _maintenance_and_alerts: list[Maintainer | Watcher] = field(default_factory=list)
     _threads: list[threading.Thread] = field(default_factory=list)
     #: Whether SIGTERM is blocked, and must be let through once the exit hook has drained.
     _holds_sigterm: bool = False
     _waiting_for_tables: threading.Lock = field(default_factory=threading.Lock)
+    #: Whether a request has arrived. The first one takes over the server's request limit.
     _has_served: bool = False
     _request_limit: RequestLimit | None = None
 
@@ -145,10 +146,11 @@ class EmbeddedWorker:
         isolate_forks()
         QueryMonitor(comments=self.options.settings.comment_queries).start()
         LogCapture.start(self.options.settings, registry)
-        served = self.options.served if self.maintains else []
-        maintainers = [Maintainer.from_settings(settings, registry) for settings in served]
+        # ``options.served`` has one copy of the settings for each database that the worker uses.
+        maintained = self.options.served if self.maintains else []
+        maintainers = [Maintainer.from_settings(settings, registry) for settings in maintained]
         watchers = create_watchers(self.options.served, maintains=self.maintains)
-        self._loops = [*maintainers, *watchers]
+        self._maintenance_and_alerts = [*maintainers, *watchers]
         work = partial(self._work, sends_alerts=bool(watchers))
         threads = [self._thread("pgjobs-embedded", work)]
         relayed = relayed_logging()
@@ -157,6 +159,7 @@ class EmbeddedWorker:
             for maintainer in maintainers
         ]
         threads += [self._thread("pgjobs-alerts", watcher.run) for watcher in watchers]
+        # Keep the threads from inheriting the current request's Sentry data.
         with empty_scope():
             for thread in threads:
                 thread.start()
@@ -300,11 +303,15 @@ class EmbeddedWorker:
         self._stopping.set()
         if self._worker is not None:
             self._worker.stop(timeout=timeout, spares_once_only=spares_once_only)
-        for loop in self._loops:
-            loop.stop()
+        for service in self._maintenance_and_alerts:
+            service.stop()
 
     def _drain(self, timeout: float | None = None, *, spares_once_only: bool = False) -> None:
-        """Stop the worker and maintenance, and wait for their threads. See ``Worker.stop``."""
+        """Stop the worker and maintenance, and wait for their threads.
+
+        Running jobs get ``timeout`` seconds. With ``spares_once_only``, those that can't run again
+        get the whole shutdown timeout.
+        """
         # A forked child inherits the exit hooks, but not the worker.
         if self._pid != os.getpid():
             return
