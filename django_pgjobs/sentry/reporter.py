@@ -103,6 +103,7 @@ class Reporter:
             span: Any = stack.enter_context(observed_by("Sentry", transaction))
             with observing("Sentry"):
                 for context in contexts:
+                    # Only the job's first claim opens the check-in, which its retries share.
                     if context.claims == 1:
                         check_in(context, "in_progress")
             yield
@@ -127,6 +128,7 @@ class Reporter:
         # A new scope, because a chunk has several jobs, and a killed process leaves no scope.
         with _sdk.isolation_scope() as scope:
             _describe(scope, context, is_new=running is None)
+            # An error that is marked as expected gets no event.
             if is_dead and error is not None and IS_EXPECTED not in vars(error):
                 scope.add_event_processor(_mark_unhandled)
                 if running is None:
