@@ -73,6 +73,7 @@ class QuotaAdmin(ConfigAdmin):
 
     def get_list_display(self, request: HttpRequest) -> Any:
         """Show ``subject`` in place of ``__str__``, which stays declared for subclasses."""
+        # ``list_display`` itself keeps ``__str__``, because subclasses may refer to it.
         return _with_subject(super().get_list_display(request))
 
     def get_list_display_links(self, request: HttpRequest, list_display: Any) -> Any:

@@ -1,7 +1,8 @@
 """Finding a tenant by name or id.
 
-We have no table of tenants. Unless the project names its model, a search collects the ids that
-have jobs, schedules or settings, and asks the project for their names.
+We have no table of tenants. Unless the setting TENANT_NAMES names the project's tenant model, a
+search collects the ids that have jobs, schedules or settings, and asks the project for their
+names.
 """
 
 from __future__ import annotations
@@ -39,10 +40,11 @@ def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     after = tenant_in(request.GET.get("after", ""))
     lacks_names = bool(text) and get_settings().tenant_names is None
     matches: list[int] = []
-    end = None
-    # Search by name. The first page also has the tenant whose id or string key is the text.
+    next_after = None
+    # Search by name, from the lowest possible id on the first page. That page also has the tenant
+    # whose id or string key is the text, if the user may see it.
     if not (lacks_names or text.isdecimal()):
-        matches, end = _search(request, text, BIGINT.start if after is None else after)
+        matches, next_after = _search(request, text, BIGINT.start if after is None else after)
     if after is None and (by_id := tenant_in(text)) is not None and is_own(request.user, by_id):
         matches = list(dict.fromkeys([by_id, *matches]))
     if after is None and (by_key := find_string_tenant(text, tenant_scope(request.user))):
@@ -51,7 +53,7 @@ def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         tenant: with_shard(tenant_url(request, tenant), shard_of_tenant(tenant))
         for tenant in matches
     }
-    if text and len(matches) == 1 and after is None and end is None:
+    if text and len(matches) == 1 and after is None and next_after is None:
         return HttpResponseRedirect(urls[matches[0]])
     return page.render(
         request,
@@ -60,7 +62,7 @@ def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         text=text,
         rows=list(urls.items()),
         tenant_names=names_or_keys(matches, shows_payloads=may_see_payloads(request)),
-        end=end,
+        end=next_after,
         is_full=len(matches) >= _PAGE_SIZE,
         lacks_names=lacks_names,
     )

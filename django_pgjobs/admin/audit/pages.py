@@ -84,7 +84,7 @@ def _search_filter(text: str) -> Q:
     """Return a filter that searches users, subjects and reasons and, for a number, job ids."""
     condition = Q(actor__iexact=text) | Q(subject__icontains=text) | Q(reason__icontains=text)
     if may_be_hash(tenant := tenant_in(text)):
-        # The log shows a tenant's UUID, but stores its id.
+        # The text may be a tenant's UUID. The log shows that, but stores the id hashed from it.
         condition |= Q(subject__contains=str(tenant))
     if (job_id := id_in(text)) is None:
         return condition
@@ -141,13 +141,13 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
         matching = entries.filter(form.condition(shows_origins=shows_origins))
     if "csv" in request.GET:
         return export_log(matching, shows_origins=shows_origins)
-    # Match every actor except the one that stands for application code. Unlike <>, two ranges can
-    # use the index on the actor when nearly all entries are by code.
+    # Match every actor except ``actor_name(None)``, which stands for application code. Unlike <>,
+    # two ranges can use the index on the actor when nearly all entries are by code.
     by_people = Q(actor__lt=actor_name(None)) | Q(actor__gt=actor_name(None))
     # Without any filter, leave out what application code did. "before" only selects the page.
-    is_of_people = request.GET.keys() <= {"before"}
+    hides_code_entries = request.GET.keys() <= {"before"}
     page_entries = list(
-        (matching.filter(by_people) if is_of_people else matching)[: _PAGE_SIZE + 1]
+        (matching.filter(by_people) if hides_code_entries else matching)[: _PAGE_SIZE + 1]
     )
     actors_and_actions = set(entries.filter(by_people).values_list("actor", "act")[:_CHOICES_FROM])
     actors_and_actions |= {(entry.actor, entry.act) for entry in page_entries}
@@ -158,7 +158,7 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
         title=_("Audit log"),
         parents=(),
         form=form,
-        is_of_people=is_of_people,
+        is_of_people=hides_code_entries,
         shows_origins=shows_origins,
         actors=sorted({actor for actor, _action in actors_and_actions} | {actor_name(None)}),
         actions=sorted({(action_label(action), action) for _actor, action in actors_and_actions}),
@@ -222,7 +222,7 @@ def _stop(page: ReadOnlyAdmin, request: HttpRequest, entry: AuditEntry) -> HttpR
 
 
 def _may_see_origins(request: HttpRequest) -> bool:
-    """Return whether the user may see hostnames and IP addresses. That requires all tenants."""
+    """Return whether the user may see hostnames and IPs. That requires access to all tenants."""
     return tenant_scope(request.user) is None
 
 

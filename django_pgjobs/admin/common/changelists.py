@@ -17,6 +17,7 @@ from .keysets import Keyset
 
 BEFORE_VAR: Final = "before"
 
+#: ``claim`` numbers a job's claims, including those that don't count as attempts.
 _NEWEST: Final = Keyset(("job_id", "claim"), descending=True)
 
 _POSITION: Final = re.compile(r"(\d{1,19})\.(\d{1,19})", re.ASCII)

@@ -35,7 +35,7 @@ Key: TypeAlias = list[Any]
 #: The maximum number of rows that a scan examines when no index covers all filters.
 EXAMINED_AT_MOST: Final = 100_000
 
-#: A short scan examines ``EXAMINED_AT_MOST`` divided by this many rows.
+#: A short scan examines this many times fewer rows than ``EXAMINED_AT_MOST``.
 _SHORTER: Final = 20
 
 
@@ -156,6 +156,7 @@ class Scan:
     def read(self, limit: int) -> ScanResult:
         """Read up to ``limit`` rows."""
         boundary = self._find_boundary(limit)
+        # Read one extra row, to find out whether another page follows.
         rows = self.shown(self._rest(self.rows))
         matches = list((self.keyset.until(rows, boundary) if boundary else rows)[: limit + 1])
         if len(matches) > limit:
@@ -176,6 +177,7 @@ class Scan:
             rows = self.keyset.with_horizon(self.rows)
             max_rows = limit + 1
         elif self.is_common or self.is_short:
+            # Examine few rows, either as a first try or because each is slow to examine.
             rows = self.keyset.with_horizon(self.examined)
             max_rows = EXAMINED_AT_MOST // _SHORTER + 1
         else:

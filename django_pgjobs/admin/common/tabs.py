@@ -75,7 +75,7 @@ def visible_tabs(request: HttpRequest) -> Iterator[ShownTab]:
     for tab in TABS:
         url = _tab_url(tab, request)
         if url and ("tenantconfig" not in tab.models or shows_tenants(request)):
-            current = _aria_current(request, url, tab.models, is_of_names=tab.page == "names")
+            current = _aria_current(request, url, tab.models, is_job_names_tab=tab.page == "names")
             if current or tab.models[0] not in unused:
                 yield ShownTab(tab.label, url, current)
 
@@ -85,6 +85,7 @@ def _find_unused() -> set[str]:
 
     If that can't be determined, return an empty set, so that every tab is shown.
     """
+    # Groups are shown on the Limits tab. ``JobPlace`` has the positions of their jobs.
     sources: list[Any] = [("limit", JobPlace.objects.filter(gate__startswith=GROUP))]
     sources += [
         ("limit", rows) for rows in (_notable_limits(), _notable_breakers(), Quota.objects)
@@ -105,6 +106,7 @@ def _notable_limits() -> QuerySet[Limit]:
     """Return the limits, except the default one of each scheduled command if it is unchanged."""
     return Limit.objects.exclude(
         name__in=[definition.name for definition in registry if definition.is_command],
+        # That default is a concurrency of 1.
         at_a_time=1,
         at_a_time_override=None,
         per_period_override=None,
@@ -144,16 +146,16 @@ def _may_see(request: HttpRequest, model: str) -> bool:
 
 
 def _aria_current(
-    request: HttpRequest, url: str, models: tuple[str, ...], *, is_of_names: bool = False
+    request: HttpRequest, url: str, models: tuple[str, ...], *, is_job_names_tab: bool = False
 ) -> str:
     """Return a tab's ``aria-current``: "page" on its own page, "true" below it, or else "".
 
-    The "Jobs" and "Job names" tabs have the same model, so ``is_of_names`` tells them apart.
+    The "Jobs" and "Job names" tabs have the same model, so ``is_job_names_tab`` tells them apart.
     """
     if request.path == url:
         return "page"
     match = request.resolver_match
     page = (match and match.url_name) or ""
-    if page.endswith(_JOB_NAME_PAGES) != is_of_names:
+    if page.endswith(_JOB_NAME_PAGES) != is_job_names_tab:
         return ""
     return "true" if page.startswith(tuple(f"django_pgjobs_{name}_" for name in models)) else ""

@@ -12,8 +12,8 @@ The page counts the matching jobs on each shard, and its form posts those counts
 ``counted``. If more jobs match by then, nothing is done, and the page asks again. It then offers
 the checkbox ``however_many``, which lets the action continue even if the number keeps growing.
 
-Some actions are also *direct*: a script may post the filter in the request body, and gets no
-confirmation page. A *batch* here is the jobs that a bulk action processes at a time.
+For some actions, a script may also post the filter in the request body, and gets no confirmation
+page. A *batch* here is the jobs that a bulk action processes at a time.
 """
 
 from __future__ import annotations
@@ -102,6 +102,7 @@ class Selection:
         confirmed = {alias: id_in(count) or 0 for alias, _colon, count in pairs}
         if not confirmed:
             return False
+        # The checkbox covers only the shards that were counted when the user confirmed.
         allows_more = "however_many" in posted
         return any(
             count > confirmed.get(alias, 0) and not (allows_more and alias in confirmed)
@@ -185,6 +186,7 @@ class BulkConfirmation(Confirmation[Selection]):
                 )
             ]
         )
+        # On a site that shows no tenants, don't say how many are affected.
         explained = summary if shows_tenants(request) else replace(summary, tenants=0)
         return {
             "paragraphs": [text for alias in effects for text in effects[alias]],
@@ -194,6 +196,7 @@ class BulkConfirmation(Confirmation[Selection]):
             "address": f"{request.path}?{selection.query.urlencode()}",
             "blocked_url": _blocked_url(request, selection.wanted),
             "seen": summary,
+            # Whether every retry would only raise a step's recorded failure again.
             "is_futile": 0 < summary.affected <= summary.notes[REPEATS_FAILURE],
             "explanation": self.explain(explained),
             "warning": self.warn(samples) if self.warn else None,
@@ -216,16 +219,17 @@ class BulkConfirmation(Confirmation[Selection]):
         def start() -> int:
             wanted = _restrict(page, request, selection.wanted)
             total = counts[get_settings().database]
+            # Store the bulk action, which the maintenance process then works through.
             action = bulk.ask(request.user, self.name, wanted, total=total, **arguments)
             # Process the first batch in this request: it is often the only one.
             bulk.work_on(action.pk)
             self.report(request, action.pk, form)
             return int(action.pk)
 
-        started = ask_each(start, counts)
+        action_ids = ask_each(start, counts)
         audit_admin = page.admin_site._registry.get(AuditEntry)
         if audit_admin is not None and audit_admin.has_view_permission(request):
-            return _redirect_to_progress(request, started, counts)
+            return _redirect_to_progress(request, action_ids, counts)
         summary = Preview.sum(selection.previews.values())
         button = texts.button_text(self.name, summary.affected)
         text = _("Started: %(action)s.") % {"action": button}
@@ -294,12 +298,12 @@ def _report_shards(request: HttpRequest, counts: dict[str, int], unreachable: li
 
 
 def _redirect_to_progress(
-    request: HttpRequest, started: dict[str, int], counts: dict[str, int]
+    request: HttpRequest, action_ids: dict[str, int], counts: dict[str, int]
 ) -> HttpResponse:
     """Redirect to the progress page of the shard with the most jobs, and link to the others."""
     urls = {
         alias: with_shard(admin_url(request, "auditentry", "change", entry_id), alias)
-        for alias, entry_id in started.items()
+        for alias, entry_id in action_ids.items()
     }
     largest_shard = max(counts, key=lambda alias: counts[alias])
     progress_url = urls.pop(largest_shard)

@@ -40,24 +40,26 @@ def button_text(action: str, jobs: int) -> str:
 
 def explain_cancel(preview: Preview) -> str:
     """Describe the effects of cancelling the matching jobs."""
-    waiting = max(0, preview.affected - preview.exceptions)
+    # For unfinished jobs, a preview's ``exceptions`` is the number of those that are running.
+    not_running = max(0, preview.affected - preview.exceptions)
     running = preview.exceptions
     immediate = ngettext(
         "%(count)s job is not running and will be cancelled immediately.",
         "%(count)s jobs are not running and will be cancelled immediately.",
-        waiting,
+        not_running,
     )
     requested = ngettext(
         "%(count)s job is running. It will be asked to stop, but may still finish.",
         "%(count)s jobs are running. They will be asked to stop, but may still finish.",
         running,
     )
-    return _explain(preview, (waiting, immediate), (running, requested))
+    return _explain(preview, (not_running, immediate), (running, requested))
 
 
 def explain_redrive(preview: Preview) -> str:
     """Describe the effects of redriving the matching jobs."""
     effect = _("Each job will run again with a full set of attempts.")
+    # Leave that sentence out if some of the jobs would be cancelled again instead of running.
     return _explain(preview, (0 if preview.notes[CANCELLED_AGAIN] else preview.affected, effect))
 
 
@@ -132,6 +134,7 @@ def _explain(preview: Preview, *effects: tuple[int, str]) -> str:
         sentences.append((jobs, text + " " + _(reason)))
     for note, jobs in preview.notes.items():
         text = ngettext("Note on %(count)s job:", "Note on each of %(count)s jobs:", jobs)
+        # Keep the placeholder for the last line, and add "+" if not every job was checked.
         count = "%(count)s" if preview.is_checked and preview.is_complete else "%(count)s+"
         sentences.append((jobs, text % {"count": count} + " " + _(note)))
     if not preview.is_checked:

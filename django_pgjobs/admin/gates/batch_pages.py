@@ -94,11 +94,12 @@ class BatchLine:
         """The time left at the average rate so far, or None if it cannot be estimated."""
         row = self.row
         now = timezone.now()
+        # ``last_at`` is when a job of the batch last finished.
         if not self.finished or row.last_at is None or row.paused or not row.unfinished:
             return None
-        pace = (row.last_at - row.created_at) / self.finished
-        is_stalled = now - row.last_at > max(_QUIET_AT_MOST, 5 * pace)
-        return None if is_stalled else pace * row.unfinished
+        time_per_job = (row.last_at - row.created_at) / self.finished
+        is_stalled = now - row.last_at > max(_QUIET_AT_MOST, 5 * time_per_job)
+        return None if is_stalled else time_per_job * row.unfinished
 
     @property
     def took(self) -> timedelta | None:
@@ -119,6 +120,7 @@ class BatchLine:
             "failure": _("%(job)s, if any job fails"),
         }
         row = self.row
+        # The ``then_`` lists have one item for each callback. ``then_wants`` is its condition.
         jobs = zip(row.then_ids, row.then_statuses, row.then_names, row.then_wants, strict=True)
         return [
             (job_id, JobStatus(status), conditions.get(wants, "%(job)s") % {"job": name})

@@ -73,6 +73,7 @@ class NewOverrideForm(OverrideForm):
         fields: dict[str, forms.Field] = {}
         if declaration.per_tenant:
             tenant = TenantField(label=_("Tenant"), help_text=_("Its name, id or UUID."))
+            # Any tenant can be found by name.
             tenant.among = None
             fields["tenant"] = tenant
         help_text = _("Text, an id or a UUID.")
@@ -87,6 +88,7 @@ class NewOverrideForm(OverrideForm):
 
     def read_key(self) -> str:
         """Return the stored key of what was entered, or raise OperationError."""
+        # Without a tenant field, pass ``...``, which stands for "no tenant was given".
         tenant = self.cleaned_data.get("tenant", ...)
         values = tuple(self.cleaned_data[f"arg-{name}"] for name in self._declaration.by)
         if not any(values):
@@ -212,6 +214,7 @@ def _describe(request: HttpRequest, limit: Limit, key: str) -> list[str]:
         scope = _("This changes the limit only for %(key)s.") % {"key": read_label(request, key)}
     else:
         scope = _("This changes the limit only for the jobs that you specify below.")
+    # ``seats`` and ``uses`` are the limit's concurrency and its starts per period.
     others = _("Default concurrency: %(concurrency)s. Default rate: %(rate)s per %(period)s.") % {
         "concurrency": _("unlimited") if limit.seats is None else limit.seats,
         "rate": _("unlimited") if limit.uses is None else limit.uses,

@@ -148,6 +148,7 @@ def read_tenant_limits(request: HttpRequest, tenant: int) -> Paged[LimitLine]:
 
 def _read_breakers(request: HttpRequest, text: str) -> Paged[BreakerLine]:
     """Return the declared breakers and their keys that are not closed. Closed ones come last."""
+    # A breaker can have a separate row for each key. Such a row names its parent in ``keyed_by``.
     is_closed = Q(state=Breaker.State.CLOSED)
     declared = Breaker.objects.filter(keyed_by=None).values("pk")
     matches = Q(name__icontains=text)
@@ -188,9 +189,11 @@ def _read_groups(
     blocked = jobs.filter(held_by__startswith=GROUP, held_by__icontains=text).order_by("held_by")
     counts = Counter(blocked.values_list("held_by", flat=True)[:COUNT_AT_MOST])
     groups = Pager(request, _GROUPS, "groups").read(counts.most_common())
-    parts = {gate: gate.removeprefix(GROUP).partition("/") for gate, _count in groups}
+    # A group's gate is named TENANT/KEY, after the prefix GROUP.
+    tenant_and_key = {gate: gate.removeprefix(GROUP).partition("/") for gate, _count in groups}
     return groups.with_rows(
-        (gate, int(parts[gate][0]), parts[gate][2], jobs) for gate, jobs in groups
+        (gate, int(tenant_and_key[gate][0]), tenant_and_key[gate][2], jobs)
+        for gate, jobs in groups
     )
 
 
@@ -211,6 +214,7 @@ def _search_limits(request: HttpRequest, text: str) -> Paged[LimitRow]:
     names = Limit.objects.values_list("pk", flat=True) if text else ()
     prefixes = [text, *(prefix for name in names for prefix in find_prefixes(name, text))]
     ranges = [_starting_with(prefix) for prefix in prefixes]
+    # The text may be a tenant's string key, or else contain its id or UUID.
     if text:
         ranges += _tenant_ranges(tenant_of_text(text))
     if (tenant := tenant_in(text)) is not None:
@@ -261,6 +265,7 @@ def is_in_use(name: str, key: str) -> bool:
     rows = list_limits(
         get_connection(), ranges, walked=_SCANNED, counted=1, limit=_SCANNED, skipped=0
     )
+    # These count the permits in use, the starts in the current period, and the blocked jobs.
     return any(row.inside or row.used or row.waiting for row in rows)
 
 
@@ -293,12 +298,13 @@ def label_key(key: str, names: dict[int, str]) -> str:
 def _limit_line(row: LimitRow, key_label: str) -> LimitLine:
     """Return a limit's table row. The text lists all its bounds; the bar shows the fullest."""
     period = duration(row.period)
+    # The concurrency limit and the rate limit, each as its usage, its maximum and its text.
     bounds = [
         (row.inside, row.at_a_time, _("%(used)d of %(most)d running")),
         (row.used, row.per_period, _("%(used)d of %(most)d in %(period)s")),
     ]
     # For each bound that the limit has: the fraction in use, and its text. A bound of 0 is full.
-    parts = [
+    usages = [
         (
             min(1.0, used / most) if most else 1.0,
             text % {"used": used, "most": most, "period": period},
@@ -306,9 +312,10 @@ def _limit_line(row: LimitRow, key_label: str) -> LimitLine:
         for used, most, text in bounds
         if used is not None and most is not None
     ]
+    # A job can report that the limit is used up for some time, whatever the counts say.
     if row.exhausted_for:
         until = f"{local_time(timezone.now() + row.exhausted_for):%H:%M:%S}"
-        parts.append((1.0, _("reported as exhausted until %(time)s") % {"time": until}))
-    fullest = max((part for part, _text in parts), default=0.0)
-    usage = ", ".join(text for _part, text in parts) or _("unlimited")
+        usages.append((1.0, _("reported as exhausted until %(time)s") % {"time": until}))
+    fullest = max((fraction for fraction, _text in usages), default=0.0)
+    usage = ", ".join(text for _fraction, text in usages) or _("unlimited")
     return LimitLine(row, fullest, usage, key_label)

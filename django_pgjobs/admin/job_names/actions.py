@@ -124,6 +124,7 @@ class _Enqueue(Confirmation[ArgumentsForm]):
 
     def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         if not request.GET.get("job"):
+            # Celery tasks (``is_foreign``) can't be enqueued here.
             names = sorted(job.name for job in registry if not job.is_foreign)
             return page.render(
                 request, self.template, title=_("Enqueue a job"), parents=(), names=names
@@ -158,6 +159,8 @@ class _Enqueue(Confirmation[ArgumentsForm]):
         job = registry.get(request.GET["job"])
         values = arguments.cleaned_data["arguments"]
         user_tenants = tenant_scope(request.user) or ()
+        # If the tenant was entered as a UUID or a number, keep that text as its key. Without a
+        # tenant, use the user's only one, unless the job takes its tenant from an argument.
         if "tenant" in options:
             options["tenant"] = with_entered_key(options["tenant"], form["tenant"].data)
         elif len(user_tenants) == 1 and job.tenant_by is None:

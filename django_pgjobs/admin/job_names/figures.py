@@ -45,8 +45,8 @@ class Span:
     def read_start(self) -> datetime:
         """Return the start of the first period, aligned as in store/sql/fragments/periods.sql."""
         now = read_now(get_connection()).astimezone(UTC)
-        running = (now - datetime(2020, 1, 1, tzinfo=UTC)) % self.period
-        return now - running - (self.periods - 1) * self.period
+        elapsed_in_period = (now - datetime(2020, 1, 1, tzinfo=UTC)) % self.period
+        return now - elapsed_in_period - (self.periods - 1) * self.period
 
     def end_of(self, since: datetime) -> datetime:
         """Return the end of the last period."""
@@ -59,8 +59,10 @@ class Span:
 
 HOUR: Final = Span(timedelta(minutes=1), 60)
 
-#: The period is that of the statement add_statistics.
+#: Must match the 30-minute period in which the statement add_statistics stores the counts.
 DAY: Final = Span(timedelta(minutes=30), 48)
+
+#: Older half hours are merged into periods of the length ``MERGED_PERIOD``.
 WEEK: Final = Span(MERGED_PERIOD, PERIODS_KEPT // MERGED_PERIOD)
 
 
@@ -170,6 +172,7 @@ def count_unfinished(
     newest = jobs.filter(pk__gt=too_old, **({} if name is None else {"job_name": name}))
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
     # A suspended workflow is stored as snoozed, but is counted under the state of its own tab.
+    # ``part`` is the condition that tells that tab's jobs from other snoozed ones.
     suspended = (
         When(Q(status=JobStatus.RETRYABLE) & BY_STATUS[suspension].part, Value(suspension.value))
         for suspension in Suspension

@@ -130,7 +130,8 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         changes = _changes(request, sources, [row["name"] for row in page_rows])
     for row in page_rows:
         row["change"] = (changes or {}).get(row["name"])
-        # Some jobs are loaded on demand, and only workers declare Celery's hook.
+        # Some jobs are loaded on demand. SETTLE, the internal job that tells Celery of a task's
+        # end, is declared only in workers.
         row["is_registered"] = row["name"] == SETTLE or registry.load(row["name"]) is not None
     return page.render(
         request,
@@ -160,7 +161,7 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     counts = sources.unfinished_counts(name)
     pause = sources.pauses.get(name)
     now = timezone.now()
-    is_cut = sources.unfinished and sources.unfinished[1]
+    has_uncounted_jobs = sources.unfinished and sources.unfinished[1]
     return page.render(
         request,
         "pgjobs/job_name.html",
@@ -175,11 +176,12 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         paused_until=pause and pause.resumes_in is not None and now + pause.resumes_in,
         resume=RESUME_JOB.is_allowed(request) and _url(request, "resume-job", name),
         buttons=list(_buttons(request, name, is_paused=pause is not None)),
+        # Link to running and pending, and to each other unfinished state that may have jobs.
         states=[
             (status.label, counts[status], _url(request, "changelist", name, status=status.value))
             for status in (*JobStatus, *Suspension)
             if status not in FINAL
-            and (counts[status] or is_cut or status in {"running", "pending"})
+            and (counts[status] or has_uncounted_jobs or status in {"running", "pending"})
         ],
         completed=_url(request, "changelist", name, status=JobStatus.COMPLETED.value),
         dead=_url(request, "changelist", name, status=JobStatus.DEAD.value),
@@ -236,6 +238,7 @@ def _read_sources(
 
 def _retries(name: str) -> dict[str, Any]:
     definition = registry.find(name)
+    # A Celery task (``is_foreign``) has its own retry options.
     if definition is None or definition.is_foreign:
         return {}
     attempts = definition.max_attempts or get_settings().default_max_attempts

@@ -3,9 +3,6 @@
 ``JobAction`` is the confirmation page of all of them. The actions themselves are the constants at
 the end of this module, and the class compares itself with those where one needs special treatment.
 The pages call a redrive "Retry".
-
-A job's work was *restarted* if its unique key was enqueued again while the job was being
-cancelled. A retry is *futile* if it would only raise a step's recorded failure again.
 """
 
 from __future__ import annotations
@@ -129,6 +126,7 @@ class JobAction(Confirmation[BaseJob]):
 
     def respond(self, page: LinkedAdmin, request: HttpRequest, object_id: int) -> HttpResponse:
         job = find_visible_job(page.admin_site, request, object_id)
+        # A Celery task, which has a task id, can't be cloned.
         if job is None or (self.form is CloneForm and task_id_of(job.meta)):
             raise Http404
         return self.confirm(page, request, job)
@@ -161,6 +159,7 @@ class JobAction(Confirmation[BaseJob]):
             if job.status == JobStatus.RUNNING and RUN_AGAIN.is_allowed(request):
                 url = admin_url(request, "activejob", "act-run-again", job.pk)
                 alternative = {"label": RUN_AGAIN.label, "url": url}
+        # Whether a retry would only raise a step's recorded failure again.
         is_futile = False
         if self is REDRIVE:
             order = warn_of_order(is_grouped=job.group_key is not None)
@@ -222,6 +221,7 @@ def actions_for_job(
     the retry of a job whose work was restarted.
     """
     for action in (find() for find in JOB_ACTIONS.values()):
+        # The actions on steps have their own buttons, and a Celery task can't be cloned.
         if action.is_for_steps or (action is CLONE and task_id_of(job.meta)):
             continue
         # A wait keeps its deadline, so the job would only be suspended again.
@@ -235,6 +235,8 @@ def actions_for_job(
             # A retry and "Run now" usually post at once. In these cases they ask for confirmation.
             url = admin_url(request, job._meta.model_name, f"act-{action.name}", job.pk)
             if action is REDRIVE and is_restarted:
+                # The job's unique key was enqueued again while the job was being cancelled, so a
+                # retry may duplicate the newer job's work.
                 yield replace(action, is_asking=True), url
             elif action is REDRIVE and has_steps:
                 yield replace(action, is_asking=True, is_main=not repeats_failure), url

@@ -45,6 +45,8 @@ class ArgumentsForm(forms.Form):
         self.definition = definition
         self.original = dict(original or {})
         signature = definition.signature if definition else inspect.Signature()
+        # One of Django's tasks stores its call as "args" and "kwargs". If possible, show a field
+        # for each parameter of its function instead.
         if (
             isinstance(definition, DjangoTaskDefinition)
             and definition.is_editable_by_name(self.original)
@@ -52,6 +54,7 @@ class ArgumentsForm(forms.Form):
         ):
             self.original = definition.by_name(self.original)
             signature = definition.call_signature
+        # The arguments as they are shown, with ``REDACTED`` in place of secrets.
         self._masked = mask_arguments(definition.name if definition else "", self.original)
         for name in dict.fromkeys([*_parameter_names(signature), *self.original]):
             if name not in self.in_files:
@@ -92,22 +95,23 @@ class ArgumentsForm(forms.Form):
     def _read(self, definition: JobDefinition, name: str) -> dict[str, Any]:
         """Return the field's argument, or nothing if the handler's default applies."""
         text = self.cleaned_data[name].replace("\r\n", "\n")
-        current = self.original.get(name)
-        initial = self.fields[name].initial.replace("\r\n", "\n")
-        if name in self.original and text == initial:
-            if not (isinstance(current, str) and current):
+        stored_value = self.original.get(name)
+        shown_text = self.fields[name].initial.replace("\r\n", "\n")
+        if name in self.original and text == shown_text:
+            if not (isinstance(stored_value, str) and stored_value):
                 # Keep the original value: its text loses details, such as a time zone's name.
-                return {name: current}
+                return {name: stored_value}
             # Parse an unchanged string too, which corrects one that was enqueued for an int.
-            text = current
-        elif REDACTED in text and self._masked.get(name) != current:
+            text = stored_value
+        elif REDACTED in text and self._masked.get(name) != stored_value:
             raise forms.ValidationError(
                 _("To change this argument, replace %(mask)s with the real value.")
                 % {"mask": REDACTED}
             )
         if not text:
-            return {name: ""} if isinstance(current, str) else {}
-        return {name: read_argument(definition.receiver_of(name), name, text, current)}
+            return {name: ""} if isinstance(stored_value, str) else {}
+        # ``receiver_of`` returns the function or schema that has this argument's annotation.
+        return {name: read_argument(definition.receiver_of(name), name, text, stored_value)}
 
 
 class CloneForm(ArgumentsForm):

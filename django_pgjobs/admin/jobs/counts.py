@@ -37,7 +37,8 @@ def count_jobs(
     With ``roughly``, stop ten times sooner.
     """
     max_count = COUNTED_AT_MOST // 10 if roughly else COUNTED_AT_MOST
-    # With a condition, examine extra rows so that a common state still reaches the round number.
+    # With a condition, examine extra rows, so that a state that most rows have still shows
+    # "10,000+" instead of "9,873+".
     limit = max_count + 1 + (max_count // 5 if condition else 0)
     if rows.query.distinct:
         # Compare ids instead of whole rows.

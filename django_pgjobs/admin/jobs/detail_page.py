@@ -140,6 +140,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     with read_only(connection):
         history = _newest_attempts(job, shows_payloads=shows_payloads)
         attempt_page = Pager(request, ATTEMPTS_SHOWN, "attempts").read(history)
+        # The headline needs the newest attempts, even if the user has paged back to older ones.
         newest = list(history[:ATTEMPTS_SHOWN]) if attempt_page.previous else attempt_page
         saved_cursor = JobCursor.objects.filter(pk=job.pk).first() if shows_payloads else None
         output = show_output(job) if shows_payloads and job.claims else None
@@ -150,16 +151,17 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     status = JobStatus(job.status)
     tenants = tenant_scope(request.user)
     is_running = status == JobStatus.RUNNING
-    is_waiting = status not in FINAL and not is_running
+    awaits_attempt = status not in FINAL and not is_running
     # Collect the reasons why the job isn't running or, if it is, why it may be stuck.
     diagnosis = (
-        diagnose_row(job, shows_errors=shows_payloads, tenants=tenants) if is_waiting else None
+        diagnose_row(job, shows_errors=shows_payloads, tenants=tenants) if awaits_attempt else None
     )
+    # Not empty if the job's unique key was enqueued again while the job was being cancelled.
     restart_warning = warn_of_restart(job)
     reasons = diagnosis.reasons if diagnosis else [*describe_predecessor(job), *restart_warning]
     if is_running:
-        holder = find_lock_holder(connection, job.pk)
-        reasons = explain_lock_wait(job.pk, holder, is_limited=tenants is not None)
+        lock_holder = find_lock_holder(connection, job.pk)
+        reasons = explain_lock_wait(job.pk, lock_holder, is_limited=tenants is not None)
     if (
         is_running
         and workers_with_liveness().filter(pk=job.locked_by, is_unresponsive=True).exists()
@@ -175,7 +177,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     add_links = link_jobs(page.admin_site, request, job, texts)
     reasons = [add_links(reason) for reason in reasons]
     # Typical run times are based on the jobs of all tenants.
-    usual = _read_usual(job) if tenants is None else None
+    usual_run_time = _read_usual(job) if tenants is None else None
     actions = actions_for_job(
         job,
         request,
@@ -208,7 +210,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         or job_headline(
             job,
             attempts,
-            usual,
+            usual_run_time,
             reasons,
             shows_payloads=shows_payloads,
             fatal_step=workflow.find_fatal_step(),
@@ -316,8 +318,8 @@ def _past_events(
             values["outcome"] = _("failed in a step")
         elif outcome == "snoozed" and any(row.waits_at(attempt.finished_at) for row in steps):
             values["outcome"] = _("suspended")
-        is_end = is_newest and job.status == JobStatus.DEAD and attempt is attempts[-1]
-        color = "dead" if is_end else _COLORS.get(outcome, "failed")
+        has_killed_job = is_newest and job.status == JobStatus.DEAD and attempt is attempts[-1]
+        color = "dead" if has_killed_job else _COLORS.get(outcome, "failed")
         yield Event(
             attempt.started_at,
             _("the task asked for a retry")
@@ -343,6 +345,7 @@ def _last_events(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> Iter
             text = _("attempt %(attempt)d running") % values
             yield Event(job.locked_at, text, "running", worker=worker)
         case CompletedJob() if completed_by(job):
+            # Another job has done this job's work.
             yield Event(job.completed_at, _("completed without running"), "completed")
         case CompletedJob(status=JobStatus.COMPLETED):
             text = _("attempt %(attempt)d completed") % values
@@ -403,6 +406,7 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     }
     if isinstance(job, CompletedJob):
         context["message"] = display_message(job.error_message)
+        # Why the result wasn't stored, or None if it was.
         context["unkept"] = unkept_reason(job.result)
         context["result"] = show_result(job)
     try:
@@ -413,6 +417,7 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     files = referenced_files(job.payload)
     masked = show_arguments(job.job_name, arguments)
     if context["task_id"]:
+        # A Celery task's payload is its message. Show the call that it contains.
         call = read_call(arguments)
         pairs = (show_call(call) if call else masked).items()
         return context | {
@@ -445,24 +450,24 @@ def _enqueue_code(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> s
 
 def explain_missing_log(job: ActiveJob | CompletedJob, attempts: Sequence[JobAttempt]) -> str:
     """Return a note if the last attempt that ended has no log. ``attempts`` are oldest first."""
-    completed = (
+    completed_job = (
         job if isinstance(job, CompletedJob) and job.status == JobStatus.COMPLETED else None
     )
-    last = completed or (attempts[-1] if attempts else None)
+    last = completed_job or (attempts[-1] if attempts else None)
     if last is None or last.log or job.status == JobStatus.RUNNING:
         return ""
     definition = registry.load(job.job_name)
     job_setting = definition and definition.keep_logs
-    kept = job_setting or get_settings().keep_logs
+    keep_logs = job_setting or get_settings().keep_logs
     setting = '@job(keep_logs="{}")' if job_setting else 'PGJOBS["KEEP_LOGS"] = "{}"'
-    if kept == "none" or (kept == "failed" and completed):
+    if keep_logs == "none" or (keep_logs == "failed" and completed_job):
         text = _("No log was stored. To keep the log of every attempt, set %(setting)s.")
         return text % {"setting": setting.format("all")}
     text = _(
         "No log was stored. %(setting)s keeps what a handler logs at or above the level in "
         "LOGGING, which defaults to WARNING."
     )
-    return text % {"setting": setting.format(kept)}
+    return text % {"setting": setting.format(keep_logs)}
 
 
 def show_result(job: CompletedJob) -> str | None:

@@ -118,12 +118,12 @@ class JobFilter:
 
     def values(self) -> dict[str, Any] | None:
         """Return the filter as bulk action parameters, or None if they can't express it."""
-        exact = self.columns | self.search.columns
+        column_values = self.columns | self.search.columns
         # The list adds its own state.
-        exact.pop("status", None)
-        if not (self.search.is_exact and exact.keys() <= _BULK_PARAMETERS.keys()):
+        column_values.pop("status", None)
+        if not (self.search.is_exact and column_values.keys() <= _BULK_PARAMETERS.keys()):
             return None
-        values = {_BULK_PARAMETERS[name]: value for name, value in exact.items()}
+        values = {_BULK_PARAMETERS[name]: value for name, value in column_values.items()}
         if self.period is not None:
             values["since"] = (timezone.now() - self.period).isoformat()
         return values
@@ -163,6 +163,7 @@ class JobFilterForm(forms.Form):
         super().__init__(data)
         self.shows_payloads = shows_payloads
         fields: dict[str, Any] = self.fields
+        # Only the user's own tenants can be found by name. None means all.
         fields["tenant"].among = self._tenants = tenant_scope(user)
         fields["job"].offer(_("Any job"), sorted(registry.names), data.get("job"))
         for bound in self:
@@ -180,6 +181,8 @@ class JobFilterForm(forms.Form):
             raise forms.ValidationError(str(error)) from None
         if self.shows_payloads or not search.is_private:
             return search
+        # The search needs payloads, which the user may not see. But if the text also mentions job
+        # ids (``by_id``), and finding those needs no payloads, search only for them.
         if search.by_id and search.by_id.is_exact and "idempotency_key" not in search.columns:
             return search.by_id
         raise forms.ValidationError(
@@ -190,8 +193,11 @@ class JobFilterForm(forms.Form):
         """Reject a search that contradicts a field, since a bulk action could use only one."""
         if self.errors:
             return
-        typed = self.wanted.search.columns
-        if any(typed.get(name, value) != value for name, value in self.wanted.columns.items()):
+        searched_columns = self.wanted.search.columns
+        if any(
+            searched_columns.get(name, value) != value
+            for name, value in self.wanted.columns.items()
+        ):
             raise forms.ValidationError(_("The filter has two different values for one field."))
 
     @property

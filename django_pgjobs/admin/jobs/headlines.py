@@ -125,12 +125,13 @@ def _running(
 
 def _time_left(job: ActiveJob, progress: JobProgress, running: timedelta) -> timedelta | None:
     """Estimate from this attempt's speed, since a resumed job starts with work already done."""
-    start = job.baseline
-    since = job.baseline_at
+    # The baseline is the progress from which to measure the speed, and when it was reported.
+    baseline = job.baseline
+    baseline_at = job.baseline_at
     # Workers of older releases store no baseline, so the row may have an earlier attempt's.
-    if start is not None and since and job.locked_at and since >= job.locked_at:
-        work_done = progress.current - start
-        time = running - (since - job.locked_at)
+    if baseline is not None and baseline_at and job.locked_at and baseline_at >= job.locked_at:
+        work_done = progress.current - baseline
+        time = running - (baseline_at - job.locked_at)
     elif job.claims <= 1:
         work_done = progress.current
         time = running
@@ -229,6 +230,7 @@ def _finished(
     if job.status == JobStatus.CANCELLED:
         return Headline(_("Cancelled %(ago)s ago.") % values, [*reasons, _at(job.completed_at)])
     if completed_by(job):
+        # Another job has done this job's work, so it has no run time.
         return Headline(_("Completed %(ago)s ago.") % values, [*reasons, _at(job.completed_at)])
     text = _("Completed %(ago)s ago. Took %(time)s.") % values
     return Headline(text, [_at(job.completed_at), *_describe_usual_time(usual)])

@@ -1,13 +1,10 @@
 """The job list, across both tables: tabs with counts, filters, search, pagination and CSV.
 
-Each tab lists one *state*: a job status, or one of the two kinds of suspended workflow. Both of
-those are stored with the status of a snoozed job, so three tabs share that status. ``BY_STATUS``
-has the ``JobList`` of each state, which says how to query it. Its ``part`` is the extra condition
-that tells the three apart.
+Each tab lists one *state*. Most states are a value of the column ``status``. But snoozed jobs,
+waiting workflows and workflows that retry a step are three states that share one status.
+Despite its name, ``BY_STATUS`` is keyed by state. It has the ``JobList`` that queries each tab.
 
-Throughout, ``jobs`` maps each of the two job models to the rows that the user may see, and
-``wanted`` is the filter that the user has entered. A search is *exact* if it only compares columns
-with values.
+Throughout, ``jobs`` maps each of the two job models to the rows that the user may see.
 """
 
 from __future__ import annotations
@@ -102,64 +99,81 @@ class Tab:
     meaning: Any = ""
 
 
-def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | StreamingHttpResponse:
+def show_jobs(
+    model_admin: LinkedAdmin, request: HttpRequest
+) -> HttpResponse | StreamingHttpResponse:
     """Show the job list, or export it as CSV.
 
     Raises:
         PermissionDenied: The user may not view either table.
     """
-    jobs = visible_jobs(page.admin_site, request)
+    jobs = visible_jobs(model_admin.admin_site, request)
     if not jobs:
         raise PermissionDenied
     shows_payloads = may_see_payloads(request)
-    is_limited = tenant_scope(request.user) is not None
+    is_tenant_restricted = tenant_scope(request.user) is not None
     form = JobFilterForm(request.GET, shows_payloads=shows_payloads, user=request.user)
-    problem = _error_text(form)
-    status = None if problem else form.state
-    wanted = None if problem else form.wanted
-    if wanted and "csv" in request.GET:
-        pages = partial(_pages, jobs, status, wanted)
-        return export_jobs(pages, shows_payloads=shows_payloads, shows_workers=not is_limited)
+    error_message = _error_text(form)
+    state = None if error_message else form.state
+    job_filter = None if error_message else form.wanted
+    if job_filter and "csv" in request.GET:
+        pages = partial(_pages, jobs, state, job_filter)
+        return export_jobs(
+            pages, shows_payloads=shows_payloads, shows_workers=not is_tenant_restricted
+        )
     # Read the page. If it is empty, explain what was searched.
     result = None
     position = request.GET.get("after")
     notes = []
-    if wanted:
-        result = read_page_in_time(jobs, status, wanted, position, PAGE)
+    if job_filter:
+        result = read_page_in_time(jobs, state, job_filter, position, PAGE)
         if result is None:
-            problem = _("The search timed out. Narrow it down by queue, job or time.")
+            error_message = _("The search timed out. Narrow it down by queue, job or time.")
         elif not result.jobs and any(request.GET.get(name) for name in _FILTERS):
-            problem = wanted.search.hint
-            notes = explain_empty(request, form, jobs, partial(_find_some, jobs))
-    # Count the jobs for the tabs. ``is_all`` means that this page holds every match in any state.
-    is_all = status is None and result is not None and result.next is None and not position
-    counts = _count_by_state(request, jobs, wanted, result, is_all=is_all) if wanted else {}
-    tabs = list(_tabs(request, jobs, counts, status))
+            error_message = job_filter.search.hint
+            notes = explain_empty(request, form, jobs, partial(_find_first_match, jobs))
+    # Count the jobs for the tabs.
+    page_has_all_matches = (
+        state is None and result is not None and result.next is None and not position
+    )
+    counts = (
+        _count_by_state(
+            request, jobs, job_filter, result, page_has_all_matches=page_has_all_matches
+        )
+        if job_filter
+        else {}
+    )
+    tabs = list(_tabs(request, jobs, counts, state))
     count = next((tab.count for tab in tabs if tab.is_current), None)
     shown_page = result or Page([], None, is_cut=False)
-    facts = with_timeout(
-        lambda: read_facts(shown_page.jobs, shows_payloads=shows_payloads, is_limited=is_limited)
+    # What the cells show besides a job's own row, such as its last error.
+    row_details = with_timeout(
+        lambda: read_facts(
+            shown_page.jobs, shows_payloads=shows_payloads, is_limited=is_tenant_restricted
+        )
     )
-    form.offer_queues(facts.queues if facts else ())
-    return page.render(
+    form.offer_queues(row_details.queues if row_details else ())
+    return model_admin.render(
         request,
         "pgjobs/jobs.html",
-        title=_title(form, status, result),
+        title=_title(form, state, result),
         parents=(),
         form=form,
-        problem=problem,
+        problem=error_message,
         notes=notes,
         tabs=tabs,
-        blocked_url=_blocked_url(request, counts) if status == JobStatus.FAILED else None,
-        state=status and status.label,
-        order_label=_order_label(request, status),
+        blocked_url=_blocked_url(request, counts) if state == JobStatus.FAILED else None,
+        state=state and state.label,
+        order_label=_order_label(request, state),
+        # The bulk buttons. There are none on the "All" tab, or on a tab that has no matches.
         acts=list(
-            bulk_buttons_for(request, status, wanted, count, _can_act_on_all(status, counts))
+            bulk_buttons_for(request, state, job_filter, count, _can_act_on_all(state, counts))
         )
-        if status and wanted and wanted.allows(BY_STATUS[status].status) and count != "0"
+        if state and job_filter and job_filter.allows(BY_STATUS[state].status) and count != "0"
         else [],
-        is_filter_inexact=wanted and wanted.values() is None,
-        **_rows_context(request, shown_page, status, facts),
+        # True if a bulk action can't express the filter, so that it can't apply to all matches.
+        is_filter_inexact=job_filter and job_filter.values() is None,
+        **_rows_context(request, shown_page, state, row_details),
     )
 
 
@@ -175,38 +189,40 @@ def _can_act_on_all(state: State, counts: dict[str, Count]) -> bool:
 
     A bulk action selects by status. If other tabs share this one's status, they must be empty.
     """
+    # Only a tab that shares its status has a ``part``: the condition that selects its own jobs.
     if not BY_STATUS[state].part:
         return True
     others = {JobStatus.RETRYABLE, *Suspension} - {state}
     if all(counts.get(other) == Count(0) for other in others):
         return True
+    # Without stored steps there are no workflows, so all jobs with this status are snoozed.
     return state == JobStatus.RETRYABLE and not JobStep.objects.exists()
 
 
 def read_page_in_time(
     jobs: dict[Any, models.QuerySet[Any]],
-    status: State | JobList | None,
-    wanted: JobFilter,
+    state: State | JobList | None,
+    job_filter: JobFilter,
     position: str | None,
     size: int,
 ) -> Page | None:
     """Read a page. If that times out, examine fewer rows, so that the user can still continue."""
-    read = partial(read_page, jobs, status, wanted, position=position, size=size)
+    read = partial(read_page, jobs, state, job_filter, position=position, size=size)
     return with_timeout(read) or with_timeout(partial(read, is_short=True))
 
 
-def _find_some(jobs: dict[Any, models.QuerySet[Any]], wanted: JobFilter) -> list[Any]:
-    page = with_timeout(lambda: read_page(jobs, None, wanted, position=None, size=1))
+def _find_first_match(jobs: dict[Any, models.QuerySet[Any]], job_filter: JobFilter) -> list[Any]:
+    page = with_timeout(lambda: read_page(jobs, None, job_filter, position=None, size=1))
     return page.jobs if page else []
 
 
 def _pages(
-    jobs: dict[Any, models.QuerySet[Any]], status: State | None, wanted: JobFilter
+    jobs: dict[Any, models.QuerySet[Any]], state: State | None, job_filter: JobFilter
 ) -> Iterator[list[Any]]:
     """Yield the jobs of each page."""
     position: str | None = None
     while True:
-        page = read_page(jobs, status, wanted, position=position, size=1_000)
+        page = read_page(jobs, state, job_filter, position=position, size=1_000)
         yield page.jobs
         position = page.next
         if position is None:
@@ -220,10 +236,10 @@ def _error_text(form: JobFilterForm) -> str:
 def _count_by_state(
     request: HttpRequest,
     jobs: dict[Any, models.QuerySet[Any]],
-    wanted: JobFilter,
+    job_filter: JobFilter,
     page: Page | None,
     *,
-    is_all: bool,
+    page_has_all_matches: bool,
 ) -> dict[str, Count]:
     """Return the number of jobs in each state, or {} if counting would be too expensive."""
     lists = {
@@ -232,39 +248,47 @@ def _count_by_state(
 
     def count_tabs() -> dict[str, Count]:
         return {
-            name: _count_tab(job_list, jobs[job_list.model], wanted)
+            name: _count_tab(job_list, jobs[job_list.model], job_filter)
             for name, job_list in lists.items()
         }
 
-    if wanted.search.is_exact:
+    compares_only_columns = job_filter.search.is_exact
+    if compares_only_columns:
         # Cached per user, because a project's get_queryset() can differ for each one.
         key = (request.user.pk, request.build_absolute_uri())
         return cached(request, count_tabs, "counts", key) or {}
-    if not (is_all and page):
+    if not (page_has_all_matches and page):
         return {}
     # The page already holds every job that matches the search.
     states = Counter(map(str, find_states(page.jobs)))
     return {name: Count(states[name]) for name in lists}
 
 
-def _count_tab(job_list: JobList, jobs: models.QuerySet[Any], wanted: JobFilter) -> Count:
+def _count_tab(
+    job_list: JobList, visible_rows: models.QuerySet[Any], job_filter: JobFilter
+) -> Count:
     """Count the matching jobs in one state, among a limited number of rows from an index."""
-    exact = wanted.exact(job_list.model)
-    matching = wanted.narrow(job_list.of(jobs))
-    if matching.query.is_empty() or not wanted.allows(job_list.status):
+    column_filters = job_filter.exact(job_list.model)
+    matching = job_filter.narrow(job_list.of(visible_rows))
+    if matching.query.is_empty() or not job_filter.allows(job_list.status):
         return Count(0)
-    if job_list.status in FINAL and not exact:
-        # Limiting the matches is enough here. Dead and cancelled jobs have an index, and nearly
-        # all other rows are completed. A sample could land on a run of dead jobs instead.
+    if job_list.status in FINAL and not column_filters:
+        # Stop after enough matches, which is cheap: dead and cancelled jobs have an index, and
+        # nearly all other rows are completed. Counting within a fixed number of rows, as below,
+        # would find no completed jobs if those rows happened to be all dead.
         return count_jobs(matching.order_by(), roughly=True)
-    # If no index covers the whole filter, count the matches among the first rows that one finds.
-    examined = job_list.examined(jobs, exact, is_all=True)
-    if examined is None:
+    # Get the rows that the best index finds, or None if counting the matches directly is cheap.
+    # ``is_all`` says that ``column_filters`` is the whole filter: there is no text to search for.
+    rows_from_index = job_list.examined(visible_rows, column_filters, is_all=True)
+    if rows_from_index is None:
         return count_jobs(matching.order_by())
+    # The index may also find jobs that don't match. Read a limited number of its rows, and count
+    # those that pass the filter and belong to this tab.
     # Order by the first column only. Breaking ties would sort all jobs that are due at one time.
     first_column = replace(job_list.keyset, columns=job_list.keyset.columns[:1])
     return count_jobs(
-        first_column.order(examined), Q(**exact | {"status": job_list.status}) & job_list.part
+        first_column.order(rows_from_index),
+        Q(**column_filters | {"status": job_list.status}) & job_list.part,
     )
 
 
@@ -275,15 +299,15 @@ def _tabs(
     current: State | None,
 ) -> Iterator[Tab]:
     yield Tab(_("All"), _query_string(request, status=None), None, current is None)
-    for status, job_list in BY_STATUS.items():
-        is_unused = status not in {current, *ALWAYS_SHOWN} and counts.get(str(status)) == Count(0)
-        if job_list.model in jobs and status is not None and not is_unused:
+    for state, job_list in BY_STATUS.items():
+        is_unused = state not in {current, *ALWAYS_SHOWN} and counts.get(str(state)) == Count(0)
+        if job_list.model in jobs and state is not None and not is_unused:
             yield Tab(
-                status.label.capitalize(),
-                _query_string(request, status=status.value),
-                str(counts[str(status)]) if counts else None,
-                status == current,
-                MEANINGS[status],
+                state.label.capitalize(),
+                _query_string(request, status=state.value),
+                str(counts[str(state)]) if counts else None,
+                state == current,
+                MEANINGS[state],
             )
 
 
@@ -298,10 +322,10 @@ def _query_string(request: HttpRequest, **changes: str | None) -> str:
     return f"?{query.urlencode()}"
 
 
-def _title(form: JobFilterForm, status: State | None, page: Page | None) -> str:
+def _title(form: JobFilterForm, state: State | None, page: Page | None) -> str:
     typed = Truncator(str(form.data.get("q", "")).strip()).chars(80)
-    if status is not None or not typed:
-        return str(TITLES[status])
+    if state is not None or not typed:
+        return str(TITLES[state])
     if page is None or page.next is not None:
         return _("Jobs matching %(text)s") % {"text": typed}
     count = len(page.jobs)
@@ -339,14 +363,14 @@ def offers_retry(request: HttpRequest, jobs: list[Any]) -> bool:
 
 
 def _rows_context(
-    request: HttpRequest, page: Page, status: State | None, facts: Facts | None
+    request: HttpRequest, page: Page, state: State | None, row_details: Facts | None
 ) -> dict[str, Any]:
     """Return the template context for the rows and the pagination links."""
     names = names_of_jobs(page.jobs, shows_payloads=may_see_payloads(request))
-    facts = facts and replace(facts, tenant_names=names)
+    row_details = row_details and replace(row_details, tenant_names=names)
     return {
-        "columns": COLUMNS[status],
-        "rows": job_rows(request, page.jobs, COLUMNS[status], facts),
+        "columns": COLUMNS[state],
+        "rows": job_rows(request, page.jobs, COLUMNS[state], row_details),
         "tenant_names": names,
         "offers_retry": offers_retry(request, page.jobs),
         "next": _query_string(request, after=page.next) if page.next else None,
@@ -356,10 +380,10 @@ def _rows_context(
     }
 
 
-def _order_label(request: HttpRequest, status: State | None) -> str:
-    if status == JobStatus.PENDING and not shows_tenants(request):
+def _order_label(request: HttpRequest, state: State | None) -> str:
+    if state == JobStatus.PENDING and not shows_tenants(request):
         return str(_("in claim order for each queue"))
-    return str((BY_STATUS[status] if status else ALL[0]).order_label)
+    return str((BY_STATUS[state] if state else ALL[0]).order_label)
 
 
 @dataclass(frozen=True, slots=True)
@@ -378,39 +402,40 @@ class BulkButtons:
 
 
 def bulk_buttons_for(
-    request: HttpRequest, status: State, wanted: JobFilter, count: str | None, offers_all: bool
+    request: HttpRequest, state: State, job_filter: JobFilter, count: str | None, offers_all: bool
 ) -> Iterator[BulkButtons]:
     """Yield the bulk actions that the user may take on jobs in a status, most likely first.
 
     ``count`` is the formatted number of matching jobs, or None if they were not counted.
     """
-    values = wanted.values()
-    stored_status = str(BY_STATUS[status].status)
-    model = "completedjob" if status in FINAL else "activejob"
-    for action in _actions_for(status):
+    # The filter as URL parameters of a bulk action, or None if they can't express it.
+    bulk_filter = job_filter.values()
+    stored_status = str(BY_STATUS[state].status)
+    model = "completedjob" if state in FINAL else "activejob"
+    for action in _actions_for(state):
         if action.is_allowed(request) and is_on_site(request, model):
-            is_retry = action is RESCHEDULE and status in _RETRYING
+            is_retry = action is RESCHEDULE and state in _RETRYING
             label, label_of_all = _LABELS["retry" if is_retry else action.name]
             yield BulkButtons(
                 str(label),
                 admin_url(request, model, action.name),
                 label_of_all % {"count": count or ""},
                 None
-                if values is None or not offers_all
-                else admin_url(request, model, action.name, status=stored_status, **values),
+                if bulk_filter is None or not offers_all
+                else admin_url(request, model, action.name, status=stored_status, **bulk_filter),
                 is_primary=is_retry or action is REDRIVE,
             )
 
 
-def _actions_for(status: State) -> tuple[BulkConfirmation, ...]:
-    if status == JobStatus.COMPLETED:
+def _actions_for(state: State) -> tuple[BulkConfirmation, ...]:
+    if state == JobStatus.COMPLETED:
         return ()
-    if status in FINAL:
+    if state in FINAL:
         return REDRIVE, PURGE_FINISHED
-    if status == JobStatus.RUNNING:
+    if state == JobStatus.RUNNING:
         return (CANCEL,)
-    if status == Suspension.WAITING:
+    if state == Suspension.WAITING:
         return CANCEL, MOVE, PURGE_UNFINISHED
-    if status in _RETRYING:
+    if state in _RETRYING:
         return RESCHEDULE, CANCEL, MOVE, PURGE_UNFINISHED
     return CANCEL, RESCHEDULE, MOVE, PURGE_UNFINISHED

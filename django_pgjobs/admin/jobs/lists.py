@@ -135,6 +135,7 @@ class JobList:
             exact: The filter's conditions on columns.
             is_all: The filter has no other conditions.
         """
+        # A list of running jobs, or a lookup by ids, has few rows.
         if self.is_short or IDS in exact:
             return None
         conditions = {**exact, **self._status}
@@ -163,6 +164,7 @@ def _best_history_condition(conditions: Mapping[str, Any]) -> dict[str, Any]:
     return {}
 
 
+#: The arguments of each list are its model, order, order in words, status and ``condition``.
 UNFINISHED: Final = (
     JobList(
         ActiveJob,
@@ -209,7 +211,8 @@ FINISHED: Final = tuple(
     for status in (JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED)
 )
 
-#: The list of each state, in the order of the tabs.
+#: The list of each state, in the order of the tabs. Three states share the status RETRYABLE, and
+#: differ in ``part``: snoozed jobs, workflows that retry a step, and waiting workflows.
 BY_STATUS: Final[dict[State | None, JobList]] = {
     job_list.status: job_list for job_list in UNFINISHED
 }

@@ -59,7 +59,8 @@ def read_page(
         size: Jobs per page.
         is_short: Examine fewer rows than usual.
     """
-    # Jobs that the search may name by id are read separately, and lead the first page.
+    # If the search text could also be job ids, read those jobs separately. They lead the first
+    # page.
     jobs_by_id = []
     if by_id := wanted.search.by_id:
         jobs_by_id = read_page(
@@ -103,24 +104,29 @@ def read_page(
     return Page(unique, write_position(ends), any(result.is_cut for result in results.values()))
 
 
-def _lists_to_read(status: State | JobList | None) -> tuple[JobList, ...]:
-    if isinstance(status, JobList):
-        return (status,)
-    return (BY_STATUS[status],) if status else ALL
+def _lists_to_read(state_or_list: State | JobList | None) -> tuple[JobList, ...]:
+    if isinstance(state_or_list, JobList):
+        return (state_or_list,)
+    return (BY_STATUS[state_or_list],) if state_or_list else ALL
 
 
 def _build_scan(
-    job_list: JobList, jobs: models.QuerySet[Any], wanted: JobFilter, after: Key | None
+    job_list: JobList, jobs: models.QuerySet[Any], job_filter: JobFilter, after: Key | None
 ) -> Scan:
     """Return the query for one table's part of the page."""
-    exact = wanted.exact(job_list.model)
+    column_filters = job_filter.exact(job_list.model)
     return Scan(
-        wanted.narrow(job_list.of(jobs)),
+        job_filter.narrow(job_list.of(jobs)),
         job_list.keyset,
         after,
-        examined=job_list.examined(jobs, exact, is_all=wanted.search.is_exact),
-        is_common=wanted.search.is_exact and not exact,
-        shown=partial(_without_large_columns, shows_payloads=wanted.shows_payloads),
+        # The rows that the best index finds, of which the scan looks at a limited number.
+        # If the search only compares columns (``is_exact``), ``column_filters`` is the whole
+        # filter (``is_all``).
+        examined=job_list.examined(jobs, column_filters, is_all=job_filter.search.is_exact),
+        # Without any filter, many of those rows are likely to match, so try a short scan first.
+        is_common=job_filter.search.is_exact and not column_filters,
+        # Selects the columns to read.
+        shown=partial(_without_large_columns, shows_payloads=job_filter.shows_payloads),
     )
 
 
@@ -137,6 +143,7 @@ def _next_start(
     if from_table:
         return job_list.keyset.key_of(from_table[-1])
     # None of the table's rows were shown, so continue from just before the first one.
+    # This happens only when both tables are merged, and then the key is the id, descending.
     return start if start is not None else [result.rows[0].pk + 1]
 
 
@@ -149,6 +156,7 @@ def _without_large_columns(
     if not shows_payloads:
         return jobs
     size = Func(F("payload"), function="pg_column_size", output_field=IntegerField())
+    # For a large outbox event or email, drop the body, so that the list can show the rest.
     without_data = Func(F("payload"), template="%(expressions)s - 'data'")
     without_content = Func(F("payload"), template="%(expressions)s - 'content'")
     small = Case(

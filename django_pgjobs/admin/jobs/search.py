@@ -9,7 +9,7 @@ an error, or the text of an alert. Any other text is split into terms, of three 
 - A plain word or a time is looked for in several places.
 
 Some texts can be read in two ways: in ``timeout 123``, the number may be part of an error or a
-job's id. The search then has a second *reading*, ``by_id``, and the list shows the jobs of both.
+job's id. The search then carries a second search, ``by_id``, and the list shows the jobs of both.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ from ...translation import gettext as _
 from ..common.base import BIGINT, is_storable
 from .search_terms import Argument, Error, ScheduleName, Tag, Term, Text, Time
 
+#: The lookup that selects jobs by a tuple of ids.
 IDS: Final = "id__in"
 
 #: The lookup that each search prefix filters by.
@@ -51,6 +52,7 @@ _PREFIXES: Final = (
     *("id", "job", "queue", "tenant", "batch", "key", "fingerprint", "tag"),
     *("error", "text", "status", "group", "gate", "schedule"),
 )
+#: The prefixes that stand for no column, with the class of their condition.
 _TERMS: Final[dict[str, Callable[[str], Term]]] = {
     "tag": Tag,
     "error": Error,
@@ -58,7 +60,7 @@ _TERMS: Final[dict[str, Callable[[str], Term]]] = {
     "schedule": ScheduleName,
 }
 #: Other names for the prefixes, including the names of their columns.
-_ALIASES: Final = {column: word for word, column in WORDS.items()} | {
+_ALIASES: Final = {column: prefix for prefix, column in WORDS.items()} | {
     "ids": "id",
     "job_id": "id",
     "pk": "id",
@@ -191,18 +193,18 @@ def parse(text: str, tenants: Collection[int] | None = ()) -> Search:
     """
     if len(text) > _LONGEST or "\x00" in text:
         raise SearchError(_("“%(text)s” is not a valid search.") % {"text": f"{text[:50]}…"})
-    typed = text
+    original_text = text
     text = text.translate(_TYPOGRAPHY).strip()
     if ids := _read_ids(text):
         return Search({IDS: ids})
-    if page := _PAGE.search(text):
-        return _read_url(page, text, tenants)
-    if logged := _LOG_LINE.findall(text):
-        return Search({IDS: _parse_ids(logged)})
+    if admin_url_match := _PAGE.search(text):
+        return _read_url(admin_url_match, text, tenants)
+    if logged_ids := _LOG_LINE.findall(text):
+        return Search({IDS: _parse_ids(logged_ids)})
     if task := _CELERY_LOG_LINE.search(text):
         return Search(terms=(Text(task[1]),), phrase=Text(text))
     mentioned = _parse_ids([first or second for first, second in _MENTION.findall(text)])
-    if error := _read_error(typed.strip()):
+    if error := _read_error(original_text.strip()):
         return Search(terms=(error,), by_id=Search({IDS: mentioned}) if mentioned else None)
     return _read_problem(text) or _read_terms(_WITHOUT_COLON.sub(r"\1:", text), mentioned, tenants)
 
@@ -251,6 +253,7 @@ def _read_ids(text: str) -> tuple[int, ...]:
 
 def _read_url(page: re.Match[str], text: str, tenants: Collection[int] | None) -> Search:
     """Return the search for the job, batch or list that an admin URL shows."""
+    # The groups of ``_PAGE`` are the model's name and, if the URL has one, the id.
     if page[2]:
         column = "batch_id" if page[1] == "jobbatch" else IDS
         return Search({column: _parse_value(column, page[2])})
@@ -263,6 +266,7 @@ def _read_error(text: str) -> Error | None:
     """Return the error if the text is ``Class: message``, or a traceback that ends in one."""
     _frames, is_traceback, end = text.rpartition('File "')
     match = _EXCEPTION.search(end) if is_traceback else _EXCEPTION.match(end)
+    # "Queue: email" looks like an exception, but is a prefix with its value.
     if match is None or (not is_traceback and _canonical_prefix(match[1]) in _PREFIXES):
         return None
     # Without the module, because a traceback doesn't always print the one that is stored.
@@ -290,12 +294,17 @@ class _Reading:
 
     tenants: Collection[int] | None
     columns: dict[str, Any] = field(default_factory=dict)
+    #: The terms without a prefix: arguments, times and plain words.
     terms: list[Term] = field(default_factory=list)
+    #: The terms whose prefix stands for no column, such as ``tag:x``.
     prefixed: list[Term] = field(default_factory=list)
-    #: The text of ``terms``, which have no prefix, and the plain words among them.
+    #: Each of ``terms`` as it was typed.
     loose: list[str] = field(default_factory=list)
+    #: The plain words among ``terms``.
     words: list[str] = field(default_factory=list)
+    #: Whether a term needs the permission to view payloads.
     is_private: bool = False
+    #: The message about a ``name:value`` whose name is no prefix. Empty if there is no such term.
     hint: str = ""
 
     def add(self, term: re.Match[str]) -> None:
@@ -304,11 +313,11 @@ class _Reading:
         value = next(term[kind] for kind in kinds if term[kind] is not None)
         name = term["name"] or ""
         text = term[0].strip()
-        word = _canonical_prefix(name)
+        prefix = _canonical_prefix(name)
         # In a sentence, "the key: …" is no prefix. In JSON, "name": is an argument.
         is_prose = term["quote"] or (term["space"] and len(self.words) > 1)
-        if term["sign"] == ":" and word in _PREFIXES and value.strip() and not is_prose:
-            self._add_prefixed(word, value)
+        if term["sign"] == ":" and prefix in _PREFIXES and value.strip() and not is_prose:
+            self._add_prefixed(prefix, value)
             return
         self.loose.append(text)
         if name:
@@ -319,24 +328,24 @@ class _Reading:
             self.words.append(value)
             self.terms.append(Text(value))
 
-    def _add_prefixed(self, word: str, value: str) -> None:
+    def _add_prefixed(self, prefix: str, value: str) -> None:
         """Add a term such as ``queue:email`` as a column's value, or ``tag:x`` as a condition."""
-        self.is_private |= word in {"tag", "key"}
-        if word in WORDS:
-            parsed = _parse_value(WORDS[word], value, self.tenants)
-            if self.columns.setdefault(WORDS[word], parsed) != parsed:
+        self.is_private |= prefix in {"tag", "key"}
+        if prefix in WORDS:
+            parsed = _parse_value(WORDS[prefix], value, self.tenants)
+            if self.columns.setdefault(WORDS[prefix], parsed) != parsed:
                 raise SearchError(_("The filter has two different values for one field."))
         else:
-            self.prefixed.append(_TERMS[word](value))
+            self.prefixed.append(_TERMS[prefix](value))
 
     def _add_argument(self, term: re.Match[str], value: str) -> None:
         """Add a term such as ``order_id=7``. A name like ``queue`` may also mean that column."""
         name = term["name"]
-        word = _canonical_prefix(name)
+        column_prefix = _canonical_prefix(name)
         column = None
-        if word in _LOGGED:
+        if column_prefix in _LOGGED:
             with suppress(SearchError):
-                column = WORDS[word], _parse_value(WORDS[word], value)
+                column = WORDS[column_prefix], _parse_value(WORDS[column_prefix], value)
         # The name may be a mistyped prefix. Say so if the search finds nothing.
         if term["sign"] == ":":
             self.hint = _(
@@ -355,23 +364,28 @@ def _read_terms(text: str, mentioned: tuple[int, ...], tenants: Collection[int] 
 
     ``mentioned`` has the job ids that ``_MENTION`` has found in the text.
     """
-    reading = _Reading(tenants)
+    collected = _Reading(tenants)
     position = 0
     while term := _TERM.match(text, position):
-        reading.add(term)
+        collected.add(term)
         position = term.end()
-    columns = reading.columns
-    terms = tuple(reading.terms)
-    words = reading.words
-    prefixed = tuple(reading.prefixed)
-    whole = Text(" ".join(reading.loose))
-    search = Search(columns, prefixed + terms, is_private=reading.is_private, hint=reading.hint)
+    columns = collected.columns
+    terms = tuple(collected.terms)
+    words = collected.words
+    prefixed_terms = tuple(collected.prefixed)
+    unprefixed_text = Text(" ".join(collected.loose))
+    search = Search(
+        columns, prefixed_terms + terms, is_private=collected.is_private, hint=collected.hint
+    )
     if len(words) > _WORDS_AT_MOST:
         # A sentence: search for it as a whole, instead of for each word.
-        search = Search(columns, (*prefixed, whole), is_private="idempotency_key" in columns)
-    elif not prefixed and (reading.hint or (words and len(terms) > 1)):
-        # It may be separate terms or one pasted text, so accept either.
-        search = replace(search, phrase=whole)
+        search = Search(
+            columns, (*prefixed_terms, unprefixed_text), is_private="idempotency_key" in columns
+        )
+    elif not prefixed_terms and (collected.hint or (words and len(terms) > 1)):
+        # The text has an unknown prefix, or a plain word among several terms. It may be separate
+        # terms or one pasted text, so accept either.
+        search = replace(search, phrase=unprefixed_text)
     elif text and not (columns or search.terms):
         # No term was recognized, so search for the text as it is.
         search = Search(terms=(Text(text),))
@@ -381,14 +395,18 @@ def _read_terms(text: str, mentioned: tuple[int, ...], tenants: Collection[int] 
 
 
 def _with_ids(search: Search, words: list[str], mentioned: tuple[int, ...]) -> Search:
-    """Add the reading in which the numbers among the terms are job ids."""
+    """Add ``by_id``, the second search, in which the numbers in the text are job ids.
+
+    ``words`` are the text's plain words, and ``mentioned`` the ids written like ``job_id=17``.
+    """
     numbers = [word for word in words if re.fullmatch(_NUMBER, word)]
     if mentioned and (words != numbers or search.hint):
-        # A message or log line about a job. The rest of it need not match anything.
+        # The text has a word that isn't a number, or an unknown prefix. So it is a message or log
+        # line about a job, and the rest of it need not match anything.
         return replace(search, by_id=Search(search.columns | {IDS: mentioned}))
     if not (ids := mentioned or _parse_ids(numbers)):
         return search
-    # In the second reading, the numbers are ids, and the other terms must still match.
+    # In the second search, the numbers are ids, and the other terms must still match.
     as_text: list[Term] = [Text(number) for number in numbers]
     rest = tuple(term for term in search.terms if term not in as_text)
     return replace(search, by_id=Search(search.columns | {IDS: ids}, rest))

@@ -1,8 +1,8 @@
 """The search terms that no index covers, each with its condition on a job's row.
 
 Arguments are searched in two ways. A job's payload is jsonb, and is searched with an SQL/JSON
-path. A value that JSON lacks is stored there under a *tag*, as in ``{"$uuid": "…"}``, so the path
-tries the tagged forms too. This has nothing to do with a job's tags, which ``Tag`` searches.
+path. A value of a type that JSON lacks is stored there under a type marker, as in
+``{"$uuid": "…"}``, so the path also looks below those markers.
 
 A Celery task's payload has its arguments as JSON inside a string, the *body*, which is searched
 with a regular expression. The body is ``[args, kwargs, embed]``.
@@ -42,7 +42,7 @@ from ..common.columns import local_time
 _COMPARED: Final = 200
 
 #: The types that a payload stores as text, such as ``{"$uuid": "…"}``.
-_TAGS: Final = ("uuid", "decimal", "date", "datetime", "time")
+_TYPES_STORED_AS_TEXT: Final = ("uuid", "decimal", "date", "datetime", "time")
 
 _CONSTANTS: Final = {"true": True, "false": False, "none": None, "null": None}
 
@@ -206,16 +206,16 @@ def _has_value(names: Sequence[str], text: str) -> Q:
     If ``names`` is empty, any argument may have the value.
     """
     values = _possible_values(text)
-    starts = list(_instant_prefixes(text))
-    condition = has_task_argument(names, values, starts)
-    # Try each place where the argument may be stored. ``jobs`` selects the jobs that store it
-    # there.
-    for path, jobs in [*((path, Q()) for path in _paths(names)), *_task_paths(names)]:
-        tests = " || ".join(dict.fromkeys(_tests(values, starts, path)))
+    datetime_prefixes = list(_instant_prefixes(text))
+    condition = has_task_argument(names, values, datetime_prefixes)
+    # Try each place where the argument may be stored. The second item of each pair selects the
+    # jobs that store it there, and is empty if any job may.
+    for path, is_stored_there in [*((path, Q()) for path in _paths(names)), *_task_paths(names)]:
+        tests = " || ".join(dict.fromkeys(_filter_comparisons(values, datetime_prefixes, path)))
         if names:
-            # Also look among the items of a tuple or a set, which are stored under a tag.
-            tests += "".join(f' || exists(@."{tag}" ? ({tests}))' for tag in ARRAY_TAGS)
-        condition |= jobs & _matches(f"{path} ? ({tests})")
+            # Also look among the items of a tuple or a set, which are stored under a type marker.
+            tests += "".join(f' || exists(@."{marker}" ? ({tests}))' for marker in ARRAY_TAGS)
+        condition |= is_stored_there & _matches(f"{path} ? ({tests})")
     return condition
 
 
@@ -243,6 +243,7 @@ def _find_positions(name: str, *, is_celery: bool) -> dict[int, Q]:
     """Map each position at which tasks have this parameter to the condition for those tasks."""
     positions: dict[int, Q] = {}
     for job in registry:
+        # ``is_foreign`` marks the definition of a Celery task.
         if job.is_foreign == is_celery and name in (parameters := job.task_parameters):
             position = parameters.index(name)
             # A Django task that was sent to another backend has that alias in its job's name.
@@ -255,12 +256,21 @@ def _paths(names: Sequence[str]) -> list[str]:
     """Return the SQL/JSON paths at which the argument ``names`` may be stored.
 
     A number among the names may be a key of a dict with integer keys, and the argument may be an
-    object. Both are stored under tags, which the path has to pass through.
+    object. Both are stored under type markers, which the path has to pass through: ``INT_KEYS``
+    for the dict, and ``TYPED``, perhaps followed by ``NOTED``, for the object.
     """
     if not names:
+        # Every value in the payload, at any depth.
         return ["strict $.**"]
-    tagged = [key for name in names for key in ([INT_KEYS, name] if name.isdecimal() else [name])]
-    paths = (names, tagged, [names[0], TYPED, *names[1:]], [names[0], TYPED, NOTED, *names[1:]])
+    through_int_keys = [
+        key for name in names for key in ([INT_KEYS, name] if name.isdecimal() else [name])
+    ]
+    paths = (
+        names,
+        through_int_keys,
+        [names[0], TYPED, *names[1:]],
+        [names[0], TYPED, NOTED, *names[1:]],
+    )
     return sorted({".".join(["$", *map(json.dumps, keys)]) for keys in paths})
 
 
@@ -288,18 +298,23 @@ def _possible_values(text: str) -> list[Any]:
     return [*values, *_dates(text)]
 
 
-def _tests(values: list[Any], starts: list[str], path: str) -> Iterator[str]:
-    """Yield the tests of an SQL/JSON filter.
+def _filter_comparisons(values: list[Any], starts: list[str], path: str) -> Iterator[str]:
+    """Yield the comparisons of an SQL/JSON filter, in which ``@`` is the value at ``path``.
 
     Each compares with one of ``values``, or checks for one of the prefixes in ``starts``. They are
     written as JSON literals, which are valid there.
     """
     numbers = [value for value in values if type(value) in {int, float}]
     # The recursive path reaches the text inside {"$uuid": …} by itself.
-    operands = ["@"] if path.endswith("**") else ["@", *(f'@."${tag}"' for tag in _TAGS)]
+    operands = (
+        ["@"]
+        if path.endswith("**")
+        else ["@", *(f'@."${name}"' for name in _TYPES_STORED_AS_TEXT)]
+    )
     for operand in operands:
         yield from (f"{operand} == {json.dumps(value)}" for value in values)
         yield from (f"{operand} starts with {json.dumps(start)}" for start in starts)
+    # A decimal is stored as text, so also compare it as a number: 1.5 must find "1.50".
     if len(operands) > 1:
         yield from (f'@."$decimal".double() == {json.dumps(number)}' for number in numbers)
 

@@ -1,12 +1,11 @@
 """The button next to each problem on the overview.
 
-A ``Problem`` comes from the health check. Its *subject* is the kind of thing that it is about,
+A ``Problem`` comes from the health check. Its ``subject`` is the kind of thing that it is about,
 such as a queue, and its ``name`` says which one. For dead jobs, the name is the error's
-fingerprint. Its *remedies* are the things to do about it: the first is the one to try, and the
-others are alternatives. Its *consequences*, or symptoms, are the problems that it causes.
+fingerprint, and for expired jobs, their queue. Its ``remedies`` are the things to do about it: the
+first is the one to try, and the others are alternatives.
 
-A ``Fix`` is a problem's main button, and also carries its other buttons. *Lost* jobs here are dead
-or expired ones, and have nothing to do with the outcome ``lost``.
+A ``Fix`` is a problem's main button, and also carries its other buttons.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ _DYING_FOR: Final = timedelta(minutes=5)
 
 #: The model that a user must be allowed to view to see a problem. For other subjects, it is the
 #: model of their page in ``_PAGES``, if they have one.
-_GUARDS: Final[Mapping[Subject, str]] = {
+_VIEW_PERMISSION_MODELS: Final[Mapping[Subject, str]] = {
     Subject.PAUSED_QUEUE: "activejob",
     Subject.QUEUE: "activejob",
     Subject.CAPPED_QUEUE: "activejob",
@@ -167,7 +166,7 @@ class Fix:
 def is_visible(problem: Problem, request: HttpRequest) -> bool:
     """Return whether the user may see a problem."""
     page = _PAGES.get(problem.subject)
-    model = _GUARDS.get(problem.subject, page and page[1])
+    model = _VIEW_PERMISSION_MODELS.get(problem.subject, page and page[1])
     return model is None or may(request.user, f"django_pgjobs.view_{model}")
 
 
@@ -204,12 +203,10 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
 def _url_to_retry(problem: Problem, request: HttpRequest) -> str:
     """Return the URL that retries the jobs that have the problem's error but aren't dead yet.
 
-    Those jobs are reported as a consequence with the same key. Return "" if there are none, or the
-    user may not reschedule jobs.
+    Those jobs are reported as a second problem with the same ``key``, which is listed among this
+    one's ``consequences``. Return "" if there are none, or the user may not reschedule jobs.
     """
-    failing = next(
-        (symptom for symptom in problem.consequences if symptom.key == problem.key), None
-    )
+    failing = next((caused for caused in problem.consequences if caused.key == problem.key), None)
     if not (problem.job_name and failing and may(request.user, RESCHEDULE_JOB)):
         return ""
     status = JobStatus.RETRYABLE if _is_in_steps(failing) else JobStatus.FAILED
@@ -218,6 +215,7 @@ def _url_to_retry(problem: Problem, request: HttpRequest) -> str:
 
 def _is_in_steps(problem: Problem) -> bool:
     """Return whether most of a problem's failing jobs are retried by their steps."""
+    # A workflow that retries a step has the status RETRYABLE, which the remedy then selects.
     return any(
         remedy.arguments.get("status") == JobStatus.RETRYABLE for remedy in problem.remedies
     )
@@ -225,6 +223,7 @@ def _is_in_steps(problem: Problem) -> bool:
 
 def name_to_pause(problem: Problem, request: HttpRequest) -> str:
     """Return the name of a problem's jobs if they are dying now and the user may pause them."""
+    # ``last_age`` is the time since the latest of its jobs died.
     is_dying = problem.last_age is not None and problem.last_age < _DYING_FOR
     return problem.job_name if is_dying and PAUSE_JOB.is_allowed(request) else ""
 
@@ -242,11 +241,14 @@ def fix_for_job(job: ActiveJob | CompletedJob, request: HttpRequest) -> Fix | No
 
 
 def _redrive_button(problem: Problem, request: HttpRequest) -> Fix | None:
-    """Return the button that redrives the jobs that a problem counts, if it is about lost jobs."""
-    is_loss = problem.subject in {Subject.DEAD_JOBS, Subject.EXPIRED_JOBS}
-    if problem.is_final or not (is_loss and problem.name and may(request.user, REDRIVE_JOB)):
+    """Return the button that redrives a problem's jobs, if they are dead or expired."""
+    is_dead_or_expired = problem.subject in {Subject.DEAD_JOBS, Subject.EXPIRED_JOBS}
+    # ``is_final`` means that a redrive is certain to fail again.
+    if problem.is_final or not (
+        is_dead_or_expired and problem.name and may(request.user, REDRIVE_JOB)
+    ):
         return None
-    query = _filter_of_lost_jobs(problem, request)
+    query = _filter_of_dead_or_expired(problem, request)
     return Fix(_("Retry…"), admin_url(request, "completedjob", "redrive", **query))
 
 
@@ -256,12 +258,12 @@ def _delete_button(problem: Problem, request: HttpRequest) -> Fix | None:
     if not (is_dead and problem.name and may(request.user, PURGE_JOB)):
         return None
     # Jobs with another name can have the same fingerprint.
-    query = _filter_of_lost_jobs(problem, request) | {"job": problem.job_name}
+    query = _filter_of_dead_or_expired(problem, request) | {"job": problem.job_name}
     url = optional_url(request, "completedjob", "purge", **query)
     return Fix(_("Delete jobs") + "…", url) if url else None
 
 
-def _filter_of_lost_jobs(problem: Problem, request: HttpRequest) -> dict[str, str]:
+def _filter_of_dead_or_expired(problem: Problem, request: HttpRequest) -> dict[str, str]:
     """Return the bulk action's filter for the dead or expired jobs that a problem counts."""
     since = (timezone.now() - DEAD_WITHIN).isoformat(timespec="minutes")
     query = {"status": "dead", "fingerprint": problem.name, "since": since}

@@ -92,20 +92,29 @@ def read_with_holds(
 ) -> HealthDataWithHolds:
     """Return what ``read_health_data`` does, and the holds."""
     health = read_health_data(connection, settings, mode)
-    blocked = [jobs for jobs in health.backlog.blocked if jobs.gate.startswith(LIMIT)]
-    waiting = [queue for queue in health.queues if queue.pending]
+    blocked_by_limits = [jobs for jobs in health.backlog.blocked if jobs.gate.startswith(LIMIT)]
+    queues_with_pending = [queue for queue in health.queues if queue.pending]
     # The health check reads the occupancy of workers only for queues that are late.
-    late = [queue for queue in waiting if queue.queue_name in health.occupancy]
+    late_queues = [queue for queue in queues_with_pending if queue.queue_name in health.occupancy]
+    # ``walked``, ``counted`` and ``most`` bound the gates that are scanned, the pending jobs that
+    # are counted, and the holds of each kind.
     holds = list_holds(
         connection,
-        waiting_gates={gate for jobs in blocked for gate in _applicable_overrides(jobs.gate)},
+        waiting_gates={
+            gate for jobs in blocked_by_limits for gate in _applicable_overrides(jobs.gate)
+        },
         late_gates={
-            gate for jobs in filter(is_late, blocked) for gate in _applicable_overrides(jobs.gate)
+            gate
+            for jobs in filter(is_late, blocked_by_limits)
+            for gate in _applicable_overrides(jobs.gate)
         },
         # A queue's tenants don't include 0.
-        waiting_tenants={0, *(tenant for queue in waiting for tenant in queue.tenants)},
-        late_tenants={tenant for queue in late for tenant in queue.tenants},
-        queues=[queue.queue_name for queue in waiting],
+        waiting_tenants={
+            0,
+            *(tenant for queue in queues_with_pending for tenant in queue.tenants),
+        },
+        late_tenants={tenant for queue in late_queues for tenant in queue.tenants},
+        queues=[queue.queue_name for queue in queues_with_pending],
         walked=GATES_EACH,
         counted=_COUNTED_AT_MOST,
         most=_READ_AT_MOST,
@@ -145,14 +154,18 @@ def describe_holds(
             request, health, {(problem.kind, problem.name) for problem in problems}
         )
     holds = visible_holds(request, health)
-    paused = {LIMIT + hold.subject for hold in holds if hold.is_pause and "/" in hold.subject}
+    # A limit's hold has the ``subject`` NAME, or NAME/KEY if it is for a tenant or a key. With the
+    # prefix LIMIT, that is the name of its gate. Only a tenant's cap has a ``tenant_id``.
+    paused_key_gates = {
+        LIMIT + hold.subject for hold in holds if hold.is_pause and "/" in hold.subject
+    }
     for hold in holds:
         gate = LIMIT + hold.subject
         if hold.tenant_id is not None:
             notices.append(_tenant_notice(request, hold, format_tenant(hold.tenant_id, names)))
         # Leave out a key whose tenant is paused. The key inherits that pause, which only the
         # tenant's button ends.
-        elif paused.isdisjoint(_applicable_overrides(gate) - {gate}):
+        elif paused_key_gates.isdisjoint(_applicable_overrides(gate) - {gate}):
             notices.append(_limit_notice(request, hold, health.backlog.blocked, names))
     return sorted(notices, key=lambda notice: -notice.jobs)
 

@@ -1,7 +1,6 @@
 """The overview: problems and their fixes, queues, errors, workers and schedules.
 
-A problem's *symptoms* are the problems that it causes. A *fix* is its buttons, and a *hold* is a
-pause or a cap that an operator has set.
+A problem's *fix* is its buttons. A *hold* is a pause or a cap that an operator has set.
 """
 
 from __future__ import annotations
@@ -165,6 +164,7 @@ def _overview_of_shards(request: HttpRequest, page_shard: str | None) -> dict[st
     )
     redrives = [redrive for page in pages.values() for redrive in page["redrives"]]
     webhooks = [notice for page in pages.values() for notice in page["webhooks"]]
+    # Notices of workflows that completed without reaching an unfinished step.
     unreached = [notice for page in pages.values() for notice in page["unreached"]]
     notices = {"redrives": redrives, "webhooks": webhooks, "unreached": unreached}
     from_all_shards = {"problems": problems, "title": title, **notices}
@@ -178,23 +178,23 @@ def _label_with_shard(alias: str, problem: Problem, fix: Fix | None) -> ProblemW
 def _only_problems(request: HttpRequest) -> dict[str, Any]:
     """Return the part of the context that has the current shard's problems, notices and title."""
     tenants = tenant_scope(request.user)
-    # ``refusal`` is set if the database accepts no writes. Below, a user who is limited to some
-    # tenants gets only those tenants' problems, and ``problems`` is None after a timeout.
-    refusal = find_write_problem(get_connection())
-    is_standby = refusal is not None and refusal.kind is Kind.STANDBY
+    # ``write_problem`` is set if the database accepts no writes. A user who is limited to some
+    # tenants gets only those tenants' problems. ``problems`` is None after a timeout.
+    write_problem = find_write_problem(get_connection())
+    is_standby = write_problem is not None and write_problem.kind is Kind.STANDBY
     problems: list[Problem] | None
-    if refusal and (is_standby or tenants is not None):
+    if write_problem and (is_standby or tenants is not None):
         health = None
-        problems = [refusal]
+        problems = [write_problem]
     elif tenants is None:
-        health = cached(request, lambda: _read_health(refusal), "health")
+        health = cached(request, lambda: _read_health(write_problem), "health")
         problems = health.problems if health else None
     else:
         health = None
         key = (sorted(tenants), get_language())
         problems = cached(request, lambda: _read_own_problems(tenants), "own", key)
-    can_run = refusal is None and problems is not None
-    redrives = (with_timeout(lambda: read_redrives(request)) if can_run else None) or []
+    may_query_more = write_problem is None and problems is not None
+    redrives = (with_timeout(lambda: read_redrives(request)) if may_query_more else None) or []
     with_fixes = list(_with_fixes(list(_visible(problems or (), request)), redrives, request))
     if problems is None and tenants is None:
         # The health check timed out, perhaps because of a lock, so report locks. They get no
@@ -210,7 +210,7 @@ def _only_problems(request: HttpRequest) -> dict[str, Any]:
         "problems": with_fixes,
         "redrives": redrives,
         "webhooks": read_dead_webhooks(request) if health else [],
-        "unreached": read_unreached_steps(request) if can_run else [],
+        "unreached": read_unreached_steps(request) if may_query_more else [],
         "timed_out": problems is None,
         "is_healthy": is_healthy,
         "title": _title(len(with_fixes), timed_out=problems is None, is_healthy=is_healthy),
@@ -221,10 +221,12 @@ def _with_fixes(
     problems: list[Problem], redrives: list[Redrive], request: HttpRequest
 ) -> Iterator[ProblemWithFix]:
     """Yield each problem with its buttons, leaving out what has already been done."""
-    names = [name_to_pause(problem, request) for problem in problems]
-    pauses = with_timeout(lambda: read_job_pauses(get_connection())) if any(names) else None
+    names_to_pause = [name_to_pause(problem, request) for problem in problems]
+    pauses = (
+        with_timeout(lambda: read_job_pauses(get_connection())) if any(names_to_pause) else None
+    )
     paused = {name for pause in pauses or () for name in pause.job_names}
-    for problem, name in zip(problems, names, strict=True):
+    for problem, name in zip(problems, names_to_pause, strict=True):
         fix = fix_for(problem, request)
         if fix and name and name not in paused:
             fix = replace(fix, pause=admin_url(request, "activejob", "pause-job", job=name))
@@ -239,14 +241,14 @@ def _with_fixes(
 
 
 def _visible(problems: Iterable[Problem], request: HttpRequest) -> Iterator[Problem]:
-    """Yield the problems that the user may see. A hidden cause is replaced by its symptoms."""
+    """Yield the problems that the user may see. Replace a hidden one by those that it causes."""
     for problem in problems:
-        symptoms = list(_visible(problem.consequences, request))
+        consequences = list(_visible(problem.consequences, request))
         if not is_visible(problem, request):
-            yield from symptoms
+            yield from consequences
             continue
         message = problem.message.partition("\n")[0] if may_see_payloads(request) else ""
-        yield replace(problem, consequences=tuple(symptoms), message=message)
+        yield replace(problem, consequences=tuple(consequences), message=message)
 
 
 def _overview(request: HttpRequest) -> dict[str, Any]:
@@ -327,8 +329,8 @@ def _chart_week(request: HttpRequest, since: datetime) -> list[Chart] | None:
     return [chart_of_counts(since, WEEK.period, completed, failed)]
 
 
-def _read_health(refusal: Problem | None) -> HealthDataWithHolds:
-    mode: ServerMode = "writable" if refusal is None else "read_only"
+def _read_health(write_problem: Problem | None) -> HealthDataWithHolds:
+    mode: ServerMode = "writable" if write_problem is None else "read_only"
     wrapper = get_connection()
     with wrapper.wrap_database_errors:
         return read_with_holds(wrapper.connection, get_settings(), mode)
@@ -389,13 +391,13 @@ def read_next_schedules(user: Actor) -> list[NextSchedule]:
         visible.annotate(stored_key=_TENANT_KEY).order_by("next_run_at")[:_SCHEDULES_AT_MOST]
     )
     fired = [schedule for schedule in schedules if schedule.last_job_id]
-    keys = [schedule.last_job_id for schedule in fired]
+    job_ids = [schedule.last_job_id for schedule in fired]
     history = CompletedJob.objects.only("status", "locked_at", "completed_at", "error_class")
     if fired:
         since = min(schedule.last_run_at or schedule.created_at for schedule in fired)
         history = history.filter(completed_at__gt=since - CLOCK_SKEW)
     tables = (ActiveJob.objects.only("status"), history)
-    jobs = {job.pk: job for table in tables for job in table.filter(pk__in=keys)}
+    jobs = {job.pk: job for table in tables for job in table.filter(pk__in=job_ids)}
     deleted = _read_deleted_runs(
         [schedule for schedule in fired if schedule.last_job_id not in jobs]
     )
@@ -447,6 +449,8 @@ class Redrive:
         """Return whether it is certain to reach all the dead jobs of a problem."""
         job_filter = requested_filter(self.action)
         asked_at = aware(self.action.asked_at)
+        # Only a problem of dead jobs has ``advice`` to redrive. ``age`` and ``last_age`` are the
+        # times since the first and the latest of them died.
         if not problem.advice or problem.age is None or problem.last_age is None:
             return False
         return (
@@ -457,7 +461,10 @@ class Redrive:
             and job_filter.job in {None, problem.job_name}
             and job_filter.fingerprint in {None, problem.name}
             and job_filter.error_classes in {None, problem.error_classes}
+            # A filter with ``fault`` skips webhooks that failed at a customer's endpoint. So do
+            # problems, except those of a user who is limited to some tenants.
             and (job_filter.fault is None or self.action.tenants is None)
+            # The redrive's time range must include the first death and the latest one.
             and (job_filter.since is None or aware(job_filter.since) <= self.now - problem.age)
             and self.now - problem.last_age < min(asked_at, aware(job_filter.until or asked_at))
         )

@@ -58,6 +58,7 @@ def _notice(request: HttpRequest, text: str, reason: str, url: str) -> PauseNoti
 
 def read_redrive_pauses(request: HttpRequest, action: BulkAct) -> list[PauseNotice]:
     """Return the pauses that hold back the jobs that a bulk action has redriven most recently."""
+    # ``watched`` has the ids of those jobs.
     jobs = ActiveJob.objects.filter(pk__in=action.watched).values_list("job_name", "queue_name")
     names = {job_name for job_name, _queue in jobs}
     queues = {queue for _job_name, queue in jobs}

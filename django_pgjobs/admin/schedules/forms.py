@@ -74,7 +74,7 @@ _OPTIONS = {
 _DATES: Final = ("start_at", "end_at")
 
 #: The choice of ``overlap`` that is the same as leaving the option out in code.
-_UNDECLARED: Final = "undeclared"
+_ONE_AT_A_TIME_CHOICE: Final = "undeclared"
 ONE_AT_A_TIME: Final = gettext_lazy("run, but one at a time")
 
 
@@ -154,11 +154,13 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         self._zone: str | None = None
         if "enabled" in self.fields:
             # Compare with the checkbox as it was shown, so that saving doesn't undo a later pause.
-            is_known = not self.is_bound or self.add_initial_prefix("enabled") in self.data
-            self.fields["enabled"].show_hidden_initial = is_known
+            has_hidden_initial = (
+                not self.is_bound or self.add_initial_prefix("enabled") in self.data
+            )
+            self.fields["enabled"].show_hidden_initial = has_hidden_initial
         for name, value in zip(_DATES, local_dates(self.instance), strict=True):
             self.initial[name] = f"{value:%Y-%m-%d %H:%M:%S}" if value else ""
-        self._offer_undeclared_overlap()
+        self._offer_one_at_a_time()
         stored = self.instance.payload
         self._encrypted = encrypted_names(stored) if isinstance(stored, dict) else set()
         # The stored arguments in their current form, and the error if they can't all be read.
@@ -172,23 +174,25 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             for name in self.fields.keys() & {"job_name", "tenant_id"}:
                 self.fields[name].disabled = True
 
-    def _offer_undeclared_overlap(self) -> None:
+    def _offer_one_at_a_time(self) -> None:
         """Add the ``overlap`` choice "run, but one at a time", if it is in use.
 
         It isn't a value of the column ``overlap``. It is stored as "allow" with ``one_at_a_time``.
         """
         field: Any = self.fields.get("overlap")
+        # Offer it if this schedule has it, or if it is the default for a schedule that doesn't
+        # set ``overlap``, which is what the function ``one_at_a_time`` returns here.
         if field and (self.instance.one_at_a_time or one_at_a_time(declares_overlap=False)):
-            field.choices = [(_UNDECLARED, ONE_AT_A_TIME), *field.choices]
+            field.choices = [(_ONE_AT_A_TIME_CHOICE, ONE_AT_A_TIME), *field.choices]
             if self.instance.one_at_a_time:
-                self.initial["overlap"] = _UNDECLARED
+                self.initial["overlap"] = _ONE_AT_A_TIME_CHOICE
             elif not self.instance.pk:
-                self.initial.setdefault("overlap", _UNDECLARED)
+                self.initial.setdefault("overlap", _ONE_AT_A_TIME_CHOICE)
 
     def clean_overlap(self) -> str:
         choice: str = self.cleaned_data["overlap"]
-        self.instance.one_at_a_time = True if choice == _UNDECLARED else None
-        return Overlap.ALLOW.value if choice == _UNDECLARED else choice
+        self.instance.one_at_a_time = True if choice == _ONE_AT_A_TIME_CHOICE else None
+        return Overlap.ALLOW.value if choice == _ONE_AT_A_TIME_CHOICE else choice
 
     def clean_name(self) -> str:
         return _validate_name(self.cleaned_data["name"])
@@ -225,6 +229,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
     def clean_queue_name(self) -> str:
         name: str = self.cleaned_data["queue_name"]
         if name:
+            # Any valid expression will do, because only the queue is being checked.
             _validate_options(cron="@daily", queue=name)
         return name
 
@@ -288,65 +293,78 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         """
         # A user who may not view the payload has no field for it, but can still change the job.
         payload = values.get("payload", self._payload)
+        # If the stored arguments couldn't be read, report that error, unless they were replaced.
         if self._problem and payload == self._payload:
             raise ValidationError(self._problem)
         definition = registry.find(values["job_name"])
         if definition is None:
             # Without a job definition to say what to encrypt, keep the same arguments encrypted.
-            if names := self._encrypted - encrypted_names(payload):
+            if names_to_encrypt := self._encrypted - encrypted_names(payload):
                 owner = {name: values[name] for name in ("job_name", "tenant_id")}
-                payload = encrypt_arguments(payload, names, **owner)
+                payload = encrypt_arguments(payload, names_to_encrypt, **owner)
             warn_of_arguments(values["job_name"], payload)
             self._set_payload(payload, values)
             return
         try:
             arguments = decode_payload(json.dumps(payload))
             if "payload" in self.changed_data:
-                # Start from the payload, because the JSON above has lost the digits of decimals.
-                typed = {name: decode_stored(payload[name]) for name in arguments}
-                arguments = read_arguments(definition.receiver, typed)
+                # Start again from the payload, because the JSON round trip above has lost digits
+                # of decimals. Here and below, ``receiver`` has the arguments' annotations.
+                entered = {name: decode_stored(payload[name]) for name in arguments}
+                arguments = read_arguments(definition.receiver, entered)
             is_same_job = self.instance.job_name == definition.name and not self._problem
-            stored = decode_payload(json.dumps(self._payload)) if is_same_job else {}
-            # Check for generated values, which every run would share. Then convert the arguments
-            # to the handler's types, validate them, and turn them into the form that is stored.
+            previous_arguments = decode_payload(json.dumps(self._payload)) if is_same_job else {}
+            # Refuse, or warn of, values that are meant to be generated for each job, because every
+            # run would get the same one.
             check_scheduled(definition.receiver, arguments)
-            arguments = from_person(definition.receiver, arguments, stored)
+            # Convert what the user entered to the handler's types.
+            arguments = from_person(definition.receiver, arguments, previous_arguments)
+            # ``bind_again`` validates the arguments, without converting the unedited ones a second
+            # time. ``from_schedule`` turns them into the form that a schedule stores.
             arguments = from_schedule(
-                definition.receiver, definition.bind_again(arguments, stored)
+                definition.receiver, definition.bind_again(arguments, previous_arguments)
             )
-            self._require_own_argument(definition, arguments, stored)
-            values["tenant_id"] = self._choose_tenant(definition, arguments, stored)
+            self._check_tenant_access(definition, arguments, previous_arguments)
+            values["tenant_id"] = self._choose_tenant(definition, arguments, previous_arguments)
             limit = get_settings().max_payload_bytes
-            # bind() may have converted the arguments according to the job's schema.
+            # bind_again() may have converted the arguments according to the job's schema.
             encoded = json.loads(encode_payload(arguments, max_bytes=limit))
             columns = {"job_name": definition.name, "payload": encoded}
-            written = encrypted_columns(columns, values["tenant_id"])["payload"]
+            payload_to_store = encrypted_columns(columns, values["tenant_id"])["payload"]
         except ParseError as error:
             raise ValidationError({"payload": error.translated}) from None
         except (InvalidPayload, InvalidSchedule, UndecodablePayload) as error:
             raise ValidationError(str(error)) from None
-        self._set_payload(written, values)
+        self._set_payload(payload_to_store, values)
         self.instance.payload_version = definition.payload_version
 
-    def _require_own_argument(
-        self, definition: JobDefinition, arguments: dict[str, Any], stored: dict[str, Any]
+    def _check_tenant_access(
+        self,
+        definition: JobDefinition,
+        arguments: dict[str, Any],
+        previous_arguments: dict[str, Any],
     ) -> None:
-        """Refuse a new value of the ``tenant_by`` argument that names another user's tenant."""
+        """Refuse a new value of the ``tenant_by`` argument if the user can't access its tenant."""
         name = definition.tenant_by
-        if name is None or (name in stored and stored[name] == arguments.get(name)):
+        if name is None or (
+            name in previous_arguments and previous_arguments[name] == arguments.get(name)
+        ):
             return
         if find_foreign_tenant(self.actor, definition, arguments) is not None:
             raise PermissionDenied(_("You don't have access to this tenant."))
 
     def _choose_tenant(
-        self, definition: JobDefinition, arguments: dict[str, Any], stored: dict[str, Any]
+        self,
+        definition: JobDefinition,
+        arguments: dict[str, Any],
+        previous_arguments: dict[str, Any],
     ) -> int:
         """Return the tenant that was entered, or else that of the job's ``tenant_by``."""
         entered: int = self.cleaned_data["tenant_id"]
         if definition.tenant_by is None or "tenant_id" in self.changed_data:
             return entered
         if self.instance.pk:
-            tenant = tenant_after_edit(definition, entered, stored, arguments)
+            tenant = tenant_after_edit(definition, entered, previous_arguments, arguments)
         else:
             tenant = entered or tenant_of_arguments(definition, arguments)
         if tenant != entered:

@@ -79,6 +79,7 @@ class Row:
         """Return whether this step finished after ``instant``, or is a wait that began later."""
         if self.color == "completed" and self.took is not None:
             return self.at + self.took > instant
+        # ``kind`` is empty for an ordinary step, so a step that has one is a wait.
         return self.is_step and bool(self.kind) and self.at > instant
 
 
@@ -169,6 +170,7 @@ def _format_value(job: BaseJob, name: str, stored: str | None, kind: str = "mess
         return ""
     if not stored:
         return _("Too large to show here. Use manage.py pgjobs_show.")
+    # Values are encrypted for their job and its tenant.
     owner = Owner(job.pk, job.tenant_id)
     try:
         value = owner.decrypt(name, stored)
