@@ -50,7 +50,7 @@ def job_progress(
         # The script polls through the outage.
         handle = job
         progress = ShownProgress("waiting")
-    values = _for_scripts(context, handle, is_live=not progress.has_ended)
+    values = _script_context(context, handle, is_live=not progress.has_ended)
     query = values["reload_query"] if reload else "?reload=0"
     return {"progress": progress, "url": progress_url(handle) + query, **values}
 
@@ -72,25 +72,30 @@ def job_output(
     except (SynchronousOnlyOperation, ShardUnavailable):
         # An async view renders in the event loop. In both cases, the script loads the text.
         output = None
-    values = _for_scripts(context, job, is_live=not (output and output.is_finished))
+    values = _script_context(context, job, is_live=not (output and output.is_finished))
     return {"output": output, "url": output_url(job), **values}
 
 
-def _for_scripts(context: template.Context, job: object, *, is_live: bool) -> dict[str, Any]:
+def _script_context(context: template.Context, job: object, *, is_live: bool) -> dict[str, Any]:
+    """Return the context that tells a tag's script, or a <meta> refresh, how to update the page.
+
+    A reload runs the view again, so it must not repeat a POST or an enqueue. ``is_live`` says that
+    the job has not finished.
+    """
     request = getattr(context, "request", None) or context.get("request")
-    shows_own_job = _note_shown(request, job)
-    query = _reload_query(request, shows_own_job=shows_own_job)
-    if is_live and not query and hasattr(request, "_cache_update_cache"):
+    shows_job_enqueued_here = _note_shown(request, job)
+    reload_restriction = _reload_query(request, shows_own_job=shows_job_enqueued_here)
+    if is_live and not reload_restriction and hasattr(request, "_cache_update_cache"):
         # Django's page cache would answer every reload with the unfinished job.
         vars(request)["_cache_update_cache"] = False
     # A later tag may show a job that this request has enqueued, which must stop reloads. By then a
     # <meta> refresh couldn't be taken back, so render none if the request has enqueued anything.
-    may_refresh = not query and not find_request_record(request).job_ids
+    may_refresh = not reload_restriction and not find_request_record(request).job_ids
     return {
-        "reload_query": query,
+        "reload_query": reload_restriction,
         "is_page_load": may_refresh and _is_page_load(request),
         # For the bars above this one, which have already been rendered.
-        "stops_reloads": shows_own_job and _is_page_load(request),
+        "stops_reloads": shows_job_enqueued_here and _is_page_load(request),
         "refresh_every": REFRESH_EVERY,
         # Set by Django 6's Content Security Policy context processor.
         "csp_nonce": context.get("csp_nonce"),
@@ -106,11 +111,17 @@ def _note_shown(request: object, job: object) -> bool:
     shown_id = parse_id(id_in(job))
     if record.has_enqueued(shown_id, is_batch=isinstance(job, Batch)):
         record.shows_own_job = True
+    # A handle's ``created`` is true if it comes from the enqueue that inserted the job.
     return record.shows_own_job or bool(getattr(job, "created", False))
 
 
 def _reload_query(request: object, *, shows_own_job: bool) -> str:
-    """Return the parameter of a bar's URL that keeps a reload from repeating a side effect."""
+    """Return the parameter of a bar's URL that keeps a reload from repeating a side effect.
+
+    It is empty if reloading is safe. ``reload=0`` forbids it, and ``reload=user`` allows it only
+    if the user has interacted with the page. ``shows_own_job`` says that this request has enqueued
+    a job that the page shows.
+    """
     if getattr(request, "method", None) in {"GET", "HEAD", None}:
         return "?reload=0" if shows_own_job else ""
     # Reloading doesn't repeat a script's POST, unless the page sends it without a user's action.
