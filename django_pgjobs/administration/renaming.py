@@ -68,9 +68,10 @@ def plan_renames(
     ``taken`` has the tenant and unique key of each job in earlier batches. This adds those of
     these jobs.
     """
-    places = JobPlace.objects.filter(job_id__in=[job.pk for job in jobs])
-    shared = places.filter(Q(gate__startswith=KEY) | Q(gate__startswith=DEBOUNCE))
-    sharing = set(shared.values_list("job_id", flat=True))
+    # Find the jobs with a shared key: each has a position at its key's gate.
+    positions = JobPlace.objects.filter(job_id__in=[job.pk for job in jobs])
+    at_key_gates = positions.filter(Q(gate__startswith=KEY) | Q(gate__startswith=DEBOUNCE))
+    ids_with_shared_key = set(at_key_gates.values_list("job_id", flat=True))
     rows = []
     refused = {}
     for job in jobs:
@@ -78,7 +79,9 @@ def plan_renames(
             # A job is blocked at a key's gate once a newer job has superseded it.
             if (job.held_by or "").startswith(KEY):
                 raise _Refused(SUPERSEDED)
-            rows.append(_renamed(job, target, shares_key=job.pk in sharing, is_trial=is_trial))
+            rows.append(
+                _renamed(job, target, shares_key=job.pk in ids_with_shared_key, is_trial=is_trial)
+            )
         except _Refused as refusal:
             refused[JobId(job.pk)] = str(refusal)
     # Refuse the jobs whose new unique key is held by a stored job, or by an earlier one of these.
@@ -99,15 +102,18 @@ def _renamed(
     job: ActiveJob, target: JobDefinition, *, shares_key: bool, is_trial: bool
 ) -> RenamedJob:
     """Return a job's row as ``target`` would have enqueued it, or raise ``_Refused``."""
+    # ``held_by`` is the gate at which the job is blocked, if any.
     has_parents = (job.held_by or "").startswith((JOB, BATCH))
     # A debounced job has no row in job_places after a redrive.
     shares_key |= (job.meta or {}).get(KEY_GATE, "").startswith(DEBOUNCE)
+    # Under the new name, its key would be shared if that job has a key policy (as with unique_for
+    # or debounce), or is unique while this job waits for parents.
     if shares_key or target.key_policy or (has_parents and target.unique_by is not None):
         raise _Refused(SHARED_KEY)
     source = registry.load(job.job_name)
     arguments, secret_names = _read_arguments(job, source, target)
-    encrypts = names_to_encrypt(target, secret_names, by_default=get_settings().encrypt)
-    if (secret_names & arguments.keys()) - set(encrypts):
+    encrypted_by_target = names_to_encrypt(target, secret_names, by_default=get_settings().encrypt)
+    if (secret_names & arguments.keys()) - set(encrypted_by_target):
         raise _Refused(UNENCRYPTED)
     key = job.idempotency_key
     try:
@@ -119,21 +125,25 @@ def _renamed(
         # If both jobs have the same schema, it must not convert the arguments a second time.
         is_converted = source is not None and source.schema is target.schema
         bound = target.bind_again(arguments, arguments if is_converted else {})
-        plain = encode_value(bound, "arguments")
-        if target.group_of(plain) not in {None, job.group_key}:
+        encoded_arguments = encode_value(bound, "arguments")
+        if target.group_of(encoded_arguments) not in {None, job.group_key}:
             raise _Refused(OTHER_GROUP)
         if is_trial and referenced_files(job.payload):
             # Return only the key. Building the row would write its large arguments to the storage.
             return RenamedJob(
-                JobId(job.pk), job.tenant_id, "", None, key or target.unique_key_of(plain)
+                JobId(job.pk),
+                job.tenant_id,
+                "",
+                None,
+                key or target.unique_key_of(encoded_arguments),
             )
         row = new_job(target, options, bound)
     except (EnqueueError, ImproperlyConfigured):
         raise _Refused(MISFIT) from None
     # Keep the job's meta, but update its record of the order of the arguments' dict keys.
     meta = with_order(job.meta, order_in(row.meta))
-    stored = None if meta is None else encode(meta)
-    return RenamedJob(JobId(job.pk), job.tenant_id, row.payload, stored, row.idempotency_key)
+    encoded_meta = None if meta is None else encode(meta)
+    return RenamedJob(JobId(job.pk), job.tenant_id, row.payload, encoded_meta, row.idempotency_key)
 
 
 def _read_arguments(

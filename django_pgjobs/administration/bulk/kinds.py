@@ -1,7 +1,8 @@
 """The kinds of action on many jobs, and how the admin, commands and bulk actions perform them.
 
-To *foresee* an action is to predict, without changing anything, which jobs it would skip and why.
-*Notes* are warnings about the jobs that it would change.
+Each kind has a dry run, ``foresee``, which says which jobs the action would skip and why. It may
+also return *notes*: warnings about the jobs that it would change. Both are iterators of a job id
+and a sentence, so both have the type ``Skips``.
 """
 
 from __future__ import annotations

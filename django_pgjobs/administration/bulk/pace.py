@@ -15,8 +15,8 @@ from ...parsing import make_plain
 from ...store.redrives import OutcomeCounts
 from ..operations.selection import BATCH
 
-#: A batch catches up on at most this many seconds. Maintenance may have been down for an hour.
-_BURST: Final = 2.0
+#: A batch has at most this many seconds' worth of jobs, even if maintenance was down for an hour.
+_MAX_BURST_SECONDS: Final = 2.0
 
 #: The minimum number of outcomes from which a failure rate is meaningful.
 _MIN_OUTCOMES: Final = 10
@@ -100,7 +100,8 @@ def next_batch(pace: Pace, counts: OutcomeCounts, *, done: int, elapsed: timedel
 
 def _throttled(rate: float | None, elapsed: timedelta) -> Batch:
     """Token bucket: allow one job for each token accumulated since the last batch."""
+    # ``BATCH`` is the maximum size of a batch.
     if rate is None:
         return Batch(BATCH)
-    tokens = min(elapsed.total_seconds() * rate, max(1.0, _BURST * rate), BATCH)
+    tokens = min(elapsed.total_seconds() * rate, max(1.0, _MAX_BURST_SECONDS * rate), BATCH)
     return Batch(int(tokens), credit=timedelta(seconds=(tokens - int(tokens)) / rate))

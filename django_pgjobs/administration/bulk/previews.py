@@ -101,14 +101,17 @@ def preview_shard(
     summary = count_jobs(actor, wanted)
     if not summary.count:
         return summary
+    # A cancellation needs a dry run only to warn of the on_failure jobs that it would enqueue.
     depends_on_status = action in {"purge", "move"} or (
         action == "cancel" and not names_with_hooks()
     )
     if depends_on_status and not (options or isinstance(wanted, ChosenJobs)):
         # Whether a job is skipped depends only on its status, and the count already says how many
         # are running. So don't read the jobs again.
-        if summary.exceptions and action != "cancel":
-            return replace(summary, skipped=Counter({RUNNING: summary.exceptions}))
+        running = summary.exceptions
+        # A running job can be cancelled, but not purged or moved.
+        if running and action != "cancel":
+            return replace(summary, skipped=Counter({RUNNING: running}))
         return summary
     deadline = monotonic() + _SECONDS
     checked = 0
@@ -125,6 +128,7 @@ def preview_shard(
                     return
         checked = summary.count
 
+    # The dry run returns the skipped jobs and the notes, both as pairs of a job id and a sentence.
     forecast = KINDS[action].forecast(filter(None, batches()), **options)
     skipped, notes = (Counter(why for _, why in jobs) for jobs in forecast)
     summary = replace(summary, skipped=skipped, notes=notes, is_checked=checked >= summary.count)
@@ -136,10 +140,10 @@ def count_jobs(actor: Actor, wanted: JobFilter) -> Preview:
     if not isinstance(wanted, UnfinishedFilter):
         return _count_in_batches(actor, wanted)
     values = filter_parameters(wanted, tenant_scope(actor))
-    count = partial(
+    count_at_once = partial(
         count_unfinished_jobs, get_connection(), limit=COUNT_AT_MOST, samples=_SAMPLES, **values
     )
-    counts = read_in_time(get_connection(), count, timeout=_AT_ONCE, may_scan=True)
+    counts = read_in_time(get_connection(), count_at_once, timeout=_AT_ONCE, may_scan=True)
     if counts is None:
         return _count_in_batches(actor, wanted)
     return Preview(
@@ -154,7 +158,7 @@ def count_jobs(actor: Actor, wanted: JobFilter) -> Preview:
 def _count_in_batches(actor: Actor, wanted: JobFilter) -> Preview:
     """Count batch by batch, like the action itself, so that stopping early still gives a count."""
     count = 0
-    exceptions = 0
+    running = 0
     tenants: set[int] = set()
     samples: list[JobId] = []
     is_complete = True
@@ -165,13 +169,13 @@ def _count_in_batches(actor: Actor, wanted: JobFilter) -> Preview:
             is_complete = False
             break
         count += len(batch.ids)
-        exceptions += batch.running
+        running += batch.running
         tenants.update(batch.tenants)
         samples = [*samples, *batch.ids[-_SAMPLES:]][-_SAMPLES:]
     return Preview(
         count=count,
         is_complete=is_complete,
         tenants=len(tenants),
-        exceptions=exceptions,
+        exceptions=running,
         samples=samples,
     )

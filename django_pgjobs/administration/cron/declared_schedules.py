@@ -122,6 +122,7 @@ class _Synchronization:
         self._writes = writes
         self._registry = registry
         self._declared = {schedule.key: schedule for schedule in registry.schedules}
+        # The tenants that are being moved to another shard.
         self._held_tenants = list_held_tenants(connections[alias]) if get_settings().shards else {}
         self._rows = CronSchedule.objects.using(alias)
         self._alias = alias
@@ -141,7 +142,9 @@ class _Synchronization:
         for key, schedule in sorted(on_this_shard.items()):
             columns = _columns(schedule) | self._inherited_columns(schedule, rows)
             tenant = schedule.options.tenant
-            if key not in rows and (former := self._find_former(schedule, rows, tenant)):
+            if key not in rows and (
+                former := self._find_key_before_rename(schedule, rows, tenant)
+            ):
                 self._update(rows.pop(former), columns | {"name": schedule.name})
             elif key not in rows:
                 self._create(key, columns)
@@ -149,7 +152,7 @@ class _Synchronization:
                 self._changes.taken.append(schedule.name)
             else:
                 self._update(rows[key], columns)
-            self._keep_tenant_key(schedule)
+            self._store_tenant_string(schedule)
         # Remove our rows that are no longer declared, or now belong on another shard.
         for key, row in rows.items():
             if key not in on_this_shard and row.owner == self._owner and row.removed_at is None:
@@ -168,7 +171,7 @@ class _Synchronization:
             concerned = concerned.select_for_update()
         return {(row.name, row.tenant_id): row for row in concerned.order_by("id")}
 
-    def _find_former(
+    def _find_key_before_rename(
         self, schedule: Schedule, rows: dict[tuple[str, int], CronSchedule], tenant: int
     ) -> tuple[str, int] | None:
         """Return the schedule's former key, if it is named after a job that has been renamed.
@@ -194,13 +197,14 @@ class _Synchronization:
         job = self._registry.find(schedule.job_name)
         if job is None or job.tenant_by is None:
             return {}
-        former = self._find_former(schedule, rows, schedule.options.tenant)
+        former = self._find_key_before_rename(schedule, rows, schedule.options.tenant)
         tenant_row = rows.get(schedule.key, rows[former] if former else None)
         # Copy nothing if the tenant's row is already in use. After a deploy was rolled back, that
         # row exists but is marked as removed, and so counts as new.
         if tenant_row and tenant_row.removed_at is None:
             return {}
-        for key in ((schedule.name, 0), self._find_former(schedule, rows, 0)):
+        # Look for a row without a tenant (0), under the schedule's name or else its former one.
+        for key in ((schedule.name, 0), self._find_key_before_rename(schedule, rows, 0)):
             row = rows.get(key) if key and key not in self._declared else None
             if row and row.owner == self._owner and row.removed_at is None:
                 return {"enabled": row.enabled}
@@ -214,10 +218,10 @@ class _Synchronization:
         never be importable here, and must not prevent removals.
         """
         failures = self._registry.failed_imports
-        is_visible = (
+        is_job_code_loaded = (
             row.job_name in self._registry or row.job_name.rpartition(".")[0] in sys.modules
         )
-        return any(failure.may_declare or not is_visible for failure in failures)
+        return any(failure.may_declare or not is_job_code_loaded for failure in failures)
 
     def _belongs_here(self, schedule: Schedule) -> bool:
         """Return whether a schedule's row should be on this shard."""
@@ -254,7 +258,7 @@ class _Synchronization:
         else:
             self._changes.changed.append(row.name)
 
-    def _keep_tenant_key(self, schedule: Schedule) -> None:
+    def _store_tenant_string(self, schedule: Schedule) -> None:
         """Store the string or UUID that the schedule's tenant id stands for, for its jobs."""
         if self._writes:
             keep_schedule_key(self._alias, *schedule.key, schedule.job_name)

@@ -207,9 +207,11 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
         if texts and may_override_keys(connection):
             for text in texts:
                 erase_overrides(connection, text)
+        # Batches and dependents may keep an encrypted copy of a deleted job's result.
         copies = search.find_encrypted_copies() if texts else ()
         for copy in copies:
             copy.update(result=ERASED_RESULT)
+        # These are Celery results whose job no longer exists.
         results = search.find_other_results()
         for start in range(0, len(results), BATCH):
             search.tasks.erase_results(results[start : start + BATCH])
@@ -279,6 +281,7 @@ def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId],
                 running.update(_unfinished(unfinished))
         # Look for hooks only after noting which jobs are still running. A job that finishes in
         # between is then reported as running, so its hook is never missed.
+        # ``scrub`` clears the meta of Celery's hooks, which are left to run.
         ids = hooks = find_erasable_hooks(new_ids, scrub=True)
         parents |= hooks
     # Leave the running jobs for the next erasure, and the parents of running hooks too. A hook has
@@ -299,15 +302,16 @@ def _erase_finished(actor: Actor, ids: list[JobId], reason: str, erasure: Erasur
     connection = get_connection()
     tenants = dict(CompletedJob.objects.filter(pk__in=ids).values_list("pk", "tenant_id"))
     if finished := [job_id for job_id in ids if job_id in tenants]:
-        _hold_successors(finished)
+        _prevent_result_copies(finished)
         erasure.jobs += erase_jobs(connection, finished)
         erasure.attempts += erase_attempts(connection, finished)
         record(actor, "erase jobs", ids=finished, tenants={*tenants.values()}, reason=reason)
 
 
-def _hold_successors(ids: list[JobId]) -> None:
+def _prevent_result_copies(ids: list[JobId]) -> None:
     """Keep waiting jobs from copying the results of these jobs before the erasure commits."""
-    # ``hold_cancellations`` takes a lock that delays every fallback job, and the caller's
+    # A job that is waiting to replace one of these is stored as its fallback, and copies its
+    # result. ``hold_cancellations`` takes a lock that delays every fallback job, and the caller's
     # transaction may be long. So take it only if one of these jobs has an unfinished fallback.
     fallbacks = JobDependency.objects.filter(parent_id__in=ids, wants="failure", status=None)
     if ActiveJob.objects.filter(pk__in=fallbacks.values("job_id")).exists():
@@ -320,19 +324,19 @@ def _delete_files(ids: list[JobId], *, all_files: bool) -> list[str]:
     jobs = CompletedJob.objects.filter(pk__in=ids, payload={ERASED: True})
     metas: Any = dict(jobs.filter(meta__has_key=KEPT_FILES).values_list("pk", "meta"))
     names = {name for meta in metas.values() for name in meta[KEPT_FILES]}
-    kept = set() if all_files else select_foreign(names)
+    foreign_files = set() if all_files else select_foreign(names)
 
     def delete() -> None:
         try:
-            delete_files(names - kept)
+            delete_files(names - foreign_files)
         except StorageUnavailable as error:
             raise OperationError(f"{error} Run the erasure again to delete it.") from error
         for job_id, meta in metas.items():
-            if kept.isdisjoint(meta.pop(KEPT_FILES)):
+            if foreign_files.isdisjoint(meta.pop(KEPT_FILES)):
                 jobs.filter(pk=job_id).update(meta=meta or None)
 
     transaction.on_commit(delete, using=get_connection().alias)
-    return sorted(kept)
+    return sorted(foreign_files)
 
 
 def _delete_schedules(ids: list[int], erasure: Erasure) -> None:

@@ -97,18 +97,20 @@ def plan_cancel(batches: Batches) -> tuple[Skips, Skips]:
     for ids in batches:
         finished = {pk for pk, why in _not_waiting(ids) if why == FINISHED}
         # A job that was cancelled because of its parents can still be cancelled manually, which
-        # keeps it from coming back when they are redriven.
+        # keeps it from coming back when they are redriven. ``find_contended`` returns such jobs.
         too_late += sorted(finished - find_contended(get_connection(), finished).keys())
         jobs = ActiveJob.objects.filter(pk__in=ids, job_name__in=names)
         hooked_ids = set(map(JobId, jobs.values_list("pk", flat=True)))
         outgoing = read_outgoing(get_connection(), hooked_ids)
-        # A successor runs no hook if it ends before its predecessor.
+        # A job is on standby while it waits for a job with its key that is being cancelled. If it
+        # ends before that job, it runs no hook.
         with_hook += sorted(pk for pk in hooked_ids if outgoing.get(pk) is not Outgoing.STANDBY)
     return ((pk, FINISHED) for pk in too_late), ((pk, STARTS_HOOK) for pk in with_hook)
 
 
 def names_with_hooks() -> list[str]:
     """Return the names of the jobs that declare ``on_failure``."""
+    # Leave out SETTLE, our own hook, which tells Celery that a task has ended.
     return list(JobHook.objects.exclude(hook_name=SETTLE).values_list("pk", flat=True))
 
 
@@ -156,21 +158,29 @@ def plan_redrive(batches: Batches) -> tuple[Skips, Skips]:
         selected.update(batch)
         ids = [pk for pk in batch if pk not in returning]
         # Jobs with a failed parent are skipped, unless they come back with that parent below.
-        unmet = dict.fromkeys(find_unmet(get_connection(), ids), UNMET)
-        parents, refused = _check_redrivable([pk for pk in ids if pk not in unmet], returning)
-        returning |= parents
+        with_failed_parent = dict.fromkeys(find_unmet(get_connection(), ids), UNMET)
+        redriven, refused = _check_redrivable(
+            [pk for pk in ids if pk not in with_failed_parent], returning
+        )
+        returning |= redriven
         # Add the dependents. If one can't come back, search again without it, because its own
         # dependents can't come back either.
-        missed: dict[JobId, str] = {}
+        unrestorable: dict[JobId, str] = {}
         while dependent_ids := find_dependents(
-            get_connection(), [*parents], without={*missed, *returning}, limit=MAX_DEPENDENTS
+            get_connection(),
+            [*redriven],
+            without={*unrestorable, *returning},
+            limit=MAX_DEPENDENTS,
         ):
             dependents, refused_dependents = _check_redrivable(dependent_ids, returning)
             if not refused_dependents:
                 returning |= dependents
                 break
-            missed |= refused_dependents
-        skipped |= {pk: missed.get(pk, why) for pk, why in (unmet | refused).items()}
+            unrestorable |= refused_dependents
+        # If a selected job was also refused as a dependent, report that reason.
+        skipped |= {
+            pk: unrestorable.get(pk, why) for pk, why in (with_failed_parent | refused).items()
+        }
     skips = ((pk, why) for pk, why in skipped.items() if pk not in returning)
     return skips, _notes(set(returning), selected)
 
@@ -198,6 +208,7 @@ def find_lost_chord_members(ids: list[JobId]) -> list[JobId]:
     """Return the Celery tasks that lead to a chord which our result backend doesn't have."""
     groups: dict[JobId, str] = {}
     for job in CompletedJob.objects.filter(pk__in=ids, meta__has_key=TASK_ID).defer("log"):
+        # The outline has the task's id, and its chain and chord without arguments.
         task = task_outline(job) or {}
         # The task itself may be in a chord, or a later task in its chain may be.
         for step in (task, *(link["options"] for link in task.get("chain") or ())):
@@ -255,6 +266,7 @@ def _check_redrivable(
             refused[job.id] = ERASED
         elif job.id in busy:
             refused[job.id] = BUSY_FALLBACK
+        # Its key is taken by a stored job, or by one that this redrive would bring back first.
         elif job.holder_id or (job.key and job.key in taken_keys):
             refused[job.id] = SUPERSEDED if job.is_superseded else KEY_HELD
         else:

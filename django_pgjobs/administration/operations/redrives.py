@@ -133,13 +133,15 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
         chosen = within_reach(actor, job_ids)
         # Skip the jobs that have a failed parent, because they would only be cancelled again. They
         # can still come back below, as dependents of a redriven job.
-        unmet = find_unmet(get_connection(), chosen)
-        results = _redrive_unlocked([job_id for job_id in chosen if job_id not in unmet])
+        with_failed_parent = find_unmet(get_connection(), chosen)
+        results = _redrive_those_available(
+            [job_id for job_id in chosen if job_id not in with_failed_parent]
+        )
         redriven = [job for job in results if job.is_redriven]
         # Before the dependents come back, block the redriven jobs that have parents and have not
-        # run. Those may never run, so they must not hold a unique key that a dependent needs.
+        # run. Those may never run, so they must not take a unique key that a dependent needs.
         gates = hold_jobs(get_connection(), [job.id for job in redriven if not job.has_run])
-        dependents, conflicting, missed = _redrive_dependents([job.id for job in redriven])
+        dependents, conflicting, unrestored_ids = _redrive_dependents([job.id for job in redriven])
         restored_ids = [job.id for job in redriven + dependents]
         # Put the jobs at the end of their groups.
         delete_positions(get_connection(), restored_ids)
@@ -150,18 +152,22 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
         gates += hold_jobs(get_connection(), restored_ids)
         # Undo the cancellation of the batches of the jobs that the caller selected. If a member
         # merely comes back with its parent, its batch stays cancelled.
-        resume_batches(redriven + [job for job in dependents if job.id in unmet])
+        selected_dependents = [job for job in dependents if job.id in with_failed_parent]
+        resume_batches(redriven + selected_dependents)
         unblock_after_commit(gates)
         wake_queues(get_connection(), Counter(job.queue_name for job in redriven))
         record_jobs(actor, "redrive jobs", redriven + dependents, reason)
     conflicting += [job.id for job in results if not job.is_redriven]
     reported = {*restored_ids, *conflicting}
     return Redrive(
-        redriven=[job.id for job in redriven] + [job.id for job in dependents if job.id in unmet],
-        dependents=[job.id for job in dependents if job.id not in unmet],
+        redriven=[job.id for job in redriven]
+        + [job.id for job in dependents if job.id in with_failed_parent],
+        dependents=[job.id for job in dependents if job.id not in with_failed_parent],
         conflicting=sorted(set(conflicting)),
         skipped=[
-            job_id for job_id in dict.fromkeys([*job_ids, *missed]) if job_id not in reported
+            job_id
+            for job_id in dict.fromkeys([*job_ids, *unrestored_ids])
+            if job_id not in reported
         ],
     )
 
@@ -190,18 +196,24 @@ class KeyLocked(Exception):
     """Another transaction is enqueueing a job with the same idempotency key."""
 
 
-def _redrive_unlocked(ids: list[JobId]) -> list[RedrivenJob]:
-    """Redrive jobs; one by one if an open transaction holds one of their idempotency keys."""
+def _redrive_those_available(ids: list[JobId]) -> list[RedrivenJob]:
+    """Redrive jobs, except those with a fallback under way, or whose key is being enqueued.
+
+    If an open transaction is enqueueing one of the idempotency keys, the statement fails. The jobs
+    are then redriven one by one. A returned job isn't ``is_redriven`` if its key is taken.
+    """
     caller = running_job()
-    busy = lock_fallbacks(get_connection(), ids, caller=caller.id if caller else None)
+    with_busy_fallback = lock_fallbacks(
+        get_connection(), ids, caller=caller.id if caller else None
+    )
     try:
         with keys_unlocked():
-            free = [job_id for job_id in ids if job_id not in busy]
-            return redrive_jobs(get_connection(), free, all_aliases())
+            available = [job_id for job_id in ids if job_id not in with_busy_fallback]
+            return redrive_jobs(get_connection(), available, all_aliases())
     except KeyLocked:
         pass
     if len(ids) > 1:
-        return [job for job_id in ids for job in _redrive_unlocked([job_id])]
+        return [job for job_id in ids for job in _redrive_those_available([job_id])]
     return []
 
 
@@ -212,21 +224,23 @@ def _redrive_dependents(ids: list[JobId]) -> tuple[list[RedrivenJob], list[JobId
     If one can't come back, this starts over without it, because its own dependents must not come
     back either.
     """
-    missed: set[JobId] = set()
+    unrestored_ids: set[JobId] = set()
     conflicting: list[JobId] = []
     while dependent_ids := find_dependents(
-        get_connection(), ids, without=missed, limit=MAX_DEPENDENTS
+        get_connection(), ids, without=unrestored_ids, limit=MAX_DEPENDENTS
     ):
         with transaction.atomic(using=get_connection().alias):
             # A job may have been cancelled manually since the search.
-            dependents = [job for job in _redrive_unlocked(dependent_ids) if job.is_dependent]
+            dependents = [
+                job for job in _redrive_those_available(dependent_ids) if job.is_dependent
+            ]
             not_redriven = set(dependent_ids) - {job.id for job in dependents if job.is_redriven}
             if not not_redriven:
-                return dependents, conflicting, sorted(missed)
+                return dependents, conflicting, sorted(unrestored_ids)
             transaction.set_rollback(True, using=get_connection().alias)
-        missed |= not_redriven
+        unrestored_ids |= not_redriven
         conflicting += [job.id for job in dependents if not job.is_redriven]
-    return [], conflicting, sorted(missed)
+    return [], conflicting, sorted(unrestored_ids)
 
 
 @overload

@@ -43,16 +43,20 @@ def find_restarts(ids: Collection[int]) -> dict[JobId, Restart]:
     restarts: dict[JobId, Restart] = {}
     # For each given job, the job to examine next. That starts as the job itself, and then follows
     # the causes of its cancellation back, until one has a successor.
-    origins = {JobId(job_id): job_id for job_id in ids}
+    next_to_examine = {JobId(job_id): job_id for job_id in ids}
     for _ in range(_MAX_LINKS):
-        if not origins:
+        if not next_to_examine:
             break
-        successors = _find_live_successors(set(origins.values()))
-        for job_id, origin_id in origins.items():
-            if origin_id in successors:
-                restarts[job_id] = Restart(origin_id, successors[origin_id])
-        causes = _find_causes(set(origins.values()) - successors.keys())
-        origins = {job_id: causes[old] for job_id, old in origins.items() if old in causes}
+        successors = _find_live_successors(set(next_to_examine.values()))
+        for job_id, examined_id in next_to_examine.items():
+            if examined_id in successors:
+                restarts[job_id] = Restart(examined_id, successors[examined_id])
+        causes = _find_causes(set(next_to_examine.values()) - successors.keys())
+        next_to_examine = {
+            job_id: causes[examined]
+            for job_id, examined in next_to_examine.items()
+            if examined in causes
+        }
     return restarts
 
 
@@ -61,17 +65,21 @@ def _find_causes(ids: set[int]) -> dict[int, int]:
     cancelled = CompletedJob.objects.filter(pk__in=ids, status=JobStatus.CANCELLED)
     rows = cancelled.values_list("pk", "end_reason", "cause_id", _PREDECESSOR_FIELD)
     causes: dict[int, int] = {}
-    blocked_ids = []
+    with_failed_parent = []
     for job_id, end_reason, cause_id, predecessor in rows:
         if cause_id and end_reason in {EndReason.PARENT_FAILED, EndReason.CANCELLED}:
             causes[job_id] = cause_id
         elif predecessor:
             causes[job_id] = int(predecessor)
         if end_reason == EndReason.PARENT_FAILED:
-            blocked_ids.append(job_id)
+            with_failed_parent.append(job_id)
     # Where the cause is a batch, this names the member that failed.
-    unmet = find_unmet(get_connection(), blocked_ids, manual=True) if blocked_ids else {}
-    return causes | {job_id: failed_id for job_id, failed_id in unmet.items() if failed_id}
+    failed_parents = (
+        find_unmet(get_connection(), with_failed_parent, manual=True) if with_failed_parent else {}
+    )
+    return causes | {
+        job_id: failed_id for job_id, failed_id in failed_parents.items() if failed_id
+    }
 
 
 def _find_live_successors(ids: set[int]) -> dict[int, int]:
@@ -79,24 +87,26 @@ def _find_live_successors(ids: set[int]) -> dict[int, int]:
 
     If a successor is dead or cancelled, this goes on to that one's successors.
     """
-    live: dict[int, int] = {}
+    live_successors: dict[int, int] = {}
     # For each job whose successors are read next, the given jobs that lead to it.
-    origins = {job_id: {job_id} for job_id in ids}
+    given_ids_by_job = {job_id: {job_id} for job_id in ids}
     for _ in range(_MAX_LINKS):
-        if not origins:
+        if not given_ids_by_job:
             break
-        failed: defaultdict[int, set[int]] = defaultdict(set)
-        for successor_id, status, predecessor_id in _list_successors(origins):
+        unsuccessful: defaultdict[int, set[int]] = defaultdict(set)
+        for successor_id, status, predecessor_id in _list_successors(given_ids_by_job):
             if status in _UNSUCCESSFUL:
-                failed[successor_id] |= origins[predecessor_id]
+                unsuccessful[successor_id] |= given_ids_by_job[predecessor_id]
             else:
-                live |= dict.fromkeys(origins[predecessor_id], successor_id)
-        origins = failed
-    return live
+                live_successors |= dict.fromkeys(given_ids_by_job[predecessor_id], successor_id)
+        given_ids_by_job = unsuccessful
+    return live_successors
 
 
 def _list_successors(ids: Collection[int]) -> Iterable[tuple[int, str, int]]:
     """Return the id, status and predecessor of each successor of these jobs, oldest first."""
+    # A successor depends on its predecessor's failure, like a fallback. Only its meta, which names
+    # the predecessor, tells it from other fallbacks.
     edges = JobDependency.objects.filter(parent_id__in=ids, wants="failure")
     waiting_ids = list(edges.values_list("job_id", flat=True)[:MAX_DEPENDENTS])
     return sorted(

@@ -211,6 +211,7 @@ def put_schedule(
     definition, defaults = _find_job(job, arguments)
     options = defaults | options
     given_options = ScheduleOptions(**options)
+    # Despite its name, ``declared`` only validates and builds a ``Schedule``. It registers none.
     schedule = declared(
         definition,
         given_options,
@@ -229,17 +230,17 @@ def put_schedule(
     columns = _schedule_columns(schedule, given_options)
     key = {"name": schedule.name, "tenant_id": schedule.options.tenant}
     # ``columns`` keeps the plaintext, to compare with an existing row.
-    written = encrypted_columns(columns, schedule.options.tenant)
-    route = (schedule.options.tenant, columns["queue_name"], columns["job_name"])
+    encrypted = encrypted_columns(columns, schedule.options.tenant)
+    routing_values = (schedule.options.tenant, columns["queue_name"], columns["job_name"])
     with (
-        on_shard(route_schedule(schedule.name, *route)),
+        on_shard(route_schedule(schedule.name, *routing_values)),
         transaction.atomic(using=get_settings().database),
         bound_on_server(get_connection()),
     ):
         row, is_new = CronSchedule.objects.select_for_update().get_or_create(
-            **key, defaults=written
+            **key, defaults=encrypted
         )
-        if is_new and get_settings().database != shard_of_schedule(*route):
+        if is_new and get_settings().database != shard_of_schedule(*routing_values):
             raise OperationError(f"Schedule {name!r} was just moved to another shard. Try again.")
         if row.owner:
             raise OperationError(
@@ -251,7 +252,7 @@ def put_schedule(
         if is_new or "cron_expression" in changed:
             warn_of_passed_start(schedule)
         if not is_new and changed:
-            CronSchedule.objects.filter(pk=row.pk).update(**columns_to_update(written, changed))
+            CronSchedule.objects.filter(pk=row.pk).update(**columns_to_update(encrypted, changed))
             row.refresh_from_db(using=get_settings().database)
         if is_new or changed:
             _record(actor, "write schedule", row, reason, details={"changed": sorted(changed)})

@@ -134,7 +134,7 @@ class TenantMove:
                 f"A move needs two-phase commit, which is disabled on the server of "
                 f"{self.source!r}. Set max_prepared_transactions = 2 there and restart it."
             )
-        self._refuse_if_stops_are_lifted()
+        self._refuse_if_paused_jobs_would_run()
         for alias in self._both_shards:
             self._hold_on(alias)
         jobs = ActiveJob.objects.using(self.source).filter(tenant_id=self.tenant)
@@ -189,7 +189,7 @@ class TenantMove:
         """
         return f"{moves.MOVE} {self.tenant} to "
 
-    def _refuse_if_stops_are_lifted(self) -> None:
+    def _refuse_if_paused_jobs_would_run(self) -> None:
         """Reject a move of jobs that an operator has stopped to a shard where they would run."""
         jobs = ActiveJob.objects.using(self.source).filter(tenant_id=self.tenant)
         jobs = jobs.exclude(queue_name__in=_pinned_queues())

@@ -101,6 +101,7 @@ def _visit_wait(row: Any, visit: Visit) -> dict[str, Any]:
 
     The step stores them in one list, which may be encrypted as a whole too.
     """
+    # The owner encrypts and decrypts values for this job alone.
     owner = Owner(row.job_id, row.tenant_id)
     before = owner.decrypt(row.name, row.result) or []
     after = [
@@ -110,8 +111,8 @@ def _visit_wait(row: Any, visit: Visit) -> dict[str, Any]:
     if after == before:
         return {}
     text = json.dumps(after, ensure_ascii=False)
-    encrypts = is_ciphertext(unguard_value(row.result))
-    return {"result": owner.encrypt(row.name, text, encrypts=encrypts)}
+    was_encrypted = is_ciphertext(unguard_value(row.result))
+    return {"result": owner.encrypt(row.name, text, encrypts=was_encrypted)}
 
 
 def _visit_dependency(row: Any, visit: Visit) -> dict[str, Any]:
@@ -158,7 +159,7 @@ _HAS_RESULT: Final = Q(result__isnull=False)
 _HAS_LOG: Final = Q(log__isnull=False)
 _IS_WAIT_FOR_JOBS: Final = _HAS_RESULT & Q(kind__in=["job", "batch"])
 #: The tables with the values of a job itself.
-_PARTS: Final = (
+_OWN_VALUES: Final = (
     Holder(JobCursor, "job_id", Q(cursor__isnull=False), _visit_cursor),
     Holder(CompletedJob, "id", _HAS_RESULT | _HAS_LOG, _visit_job),
     Holder(JobAttempt, "job_id", _HAS_LOG, _visit_attempt),
@@ -170,18 +171,18 @@ _COPIES: Final = (
     Holder(BatchOutcome, "batch_id", _HAS_RESULT, _visit_batch, ("job_name", "result")),
     Holder(JobDependency, "job_id", _HAS_RESULT, _visit_dependency),
 )
-HOLDERS: Final = (*_PARTS, *_COPIES)
+HOLDERS: Final = (*_OWN_VALUES, *_COPIES)
 
 
 def read_encrypted(jobs: QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]]:
     """Yield the id of a job and its decrypted values, or None if they are unreadable."""
     ids = list(jobs.values_list("pk", flat=True))
     for start in range(0, len(ids), _PAGE):
-        for holder in _PARTS:
-            yield from _read_part(holder, ids[start : start + _PAGE])
+        for holder in _OWN_VALUES:
+            yield from _read_table(holder, ids[start : start + _PAGE])
 
 
-def _read_part(holder: Holder, ids: list[int]) -> Iterator[tuple[int, list[Any] | None]]:
+def _read_table(holder: Holder, ids: list[int]) -> Iterator[tuple[int, list[Any] | None]]:
     """Like ``read_encrypted``, for one table and one page of jobs."""
     rows = holder.select(holder.model.objects.filter(**{f"{holder.key}__in": ids}))
     if holder.model is not OutputPiece:

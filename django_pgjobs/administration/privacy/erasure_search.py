@@ -1,16 +1,12 @@
 """The search of an erasure: find the rows that contain a person's data.
 
-It decrypts encrypted arguments and reads argument files.
+It decrypts encrypted arguments and reads argument files. A rough SQL condition selects candidate
+rows, and Python then checks each exactly.
 
-Terms:
-
-- A *subject* is what holds a value, as a pair of a kind and an id, such as ``("job", 7)``.
-- A *candidate* is a row that a rough SQL condition has selected. Python then checks it exactly.
-- A *doubtful* match may be someone else's data, so it is reported but not erased.
-- A job's *parts* are its rows in other tables, such as attempts, steps and output.
-- A *record* is a row that belongs to no job or schedule, such as an audit log entry.
-- A *place* is a table with its columns that may hold personal data.
-- A *typed* argument or result is an object, such as a dataclass, whose fields are searched too.
+Each match is noted under its *subject*, a pair of a kind and an id, such as ``("job", 7)``. A
+*doubtful* match may be someone else's data, so it is reported but not erased. A *record* is a row
+that belongs to no job or schedule, such as an audit log entry. A *typed* argument or result is an
+object, such as a dataclass, whose fields are searched too.
 """
 
 from __future__ import annotations
@@ -166,9 +162,9 @@ class Search:
         erased = {*self._found, *self.texts.matches, *(("job", job_id) for job_id in jobs)}
         # A copy of a result is erased with the job that returned it. Report the copy if that job
         # is not being erased, as when it has been deleted.
-        doubts |= {holder for holder, source in self._copies if source not in erased}
+        doubts |= {copy for copy, source in self._copies if source not in erased}
         remaining = {self._jobs_of_results.get(doubt, doubt) for doubt in doubts} - erased
-        return [f"{kind} {key}" for kind, key in sorted(remaining) if kind != _RECORD]
+        return [f"{kind} {row_id}" for kind, row_id in sorted(remaining) if kind != _RECORD]
 
     def find_doubtful_records(self, jobs: Iterable[int]) -> list[str]:
         """Like ``find_doubtful``, for the rows outside of jobs, as in "admin_audit_log 7"."""
@@ -177,6 +173,7 @@ class Search:
         doubtful_jobs = {key for kind, key in self.texts.find_doubtful() if kind == "job"}
         known_jobs = doubtful_jobs.union(jobs)
         with bound_on_server(get_connection()):
+            # Each place is a table of records, with its columns that may hold personal data.
             for place in places_by_kind(TRACE):
                 if place.table not in _SHORT_LIVED_TABLES:
                     self._search_records(place, known_jobs)
@@ -201,7 +198,7 @@ class Search:
 
     def _matched_ids(self, kind: str) -> list[Any]:
         subjects = {*self._found, *self.texts.matches}
-        return sorted(key for subject_kind, key in subjects if subject_kind == kind)
+        return sorted(row_id for subject_kind, row_id in subjects if subject_kind == kind)
 
     def _scan(self, model: type[Any]) -> None:
         """Search the rows that exist now, and that no earlier call has searched."""
@@ -223,7 +220,7 @@ class Search:
                     shared = _ids(rows.filter(self._has_tag(PARENT_TAGS)))
                     self._doubtful.update((kind, pk) for pk in shared)
                     self.with_kept_files.update(_ids(rows.filter(meta__has_key=KEPT_FILES)))
-                    self._search_parts(rows)
+                    self._search_related_rows(rows)
                     self._search_job_results(rows)
 
     def _search_job_results(self, jobs: models.QuerySet[Any]) -> None:
@@ -240,19 +237,19 @@ class Search:
 
         A row that only has a copy of another job's matching result doesn't count as the person's.
         """
-        for key, results in read_typed_results(rows):
-            holder = (kind, key)
-            if results is None and holder not in self._found:
-                self.unreadable.add(f"{kind} {key}")
+        for row_id, results in read_typed_results(rows):
+            subject = (kind, row_id)
+            if results is None and subject not in self._found:
+                self.unreadable.add(f"{kind} {row_id}")
             for job_id, result in (results or {}).items():
-                names = self._match_fields([result])
-                if names and holder != ("job", job_id):
-                    self._copies.add((holder, ("job", job_id)))
-                elif self._identifies_person(names, holder):
-                    self._found.add(holder)
+                matching_fields = self._match_fields([result])
+                if matching_fields and subject != ("job", job_id):
+                    self._copies.add((subject, ("job", job_id)))
+                elif self._identifies_person(matching_fields, subject):
+                    self._found.add(subject)
 
-    def _has_tag(self, key: str) -> Q:
-        return _any(Q(meta__contains={key: [tag]}) for tag in self.tags)
+    def _has_tag(self, meta_key: str) -> Q:
+        return _any(Q(meta__contains={meta_key: [tag]}) for tag in self.tags)
 
     def _conditions(self, model: type[Any]) -> Q:
         """Return the condition for rows with one of the tags, or an argument spelled as given."""
@@ -263,21 +260,22 @@ class Search:
         condition = _any(Q(payload__contains=form) for form in forms)
         return condition if model is CronSchedule else condition | self._has_tag(TAGS)
 
-    def _search_parts(self, jobs: models.QuerySet[Any]) -> None:
-        """Search the jobs' parts, and their encrypted results and logs, for the texts."""
+    def _search_related_rows(self, jobs: models.QuerySet[Any]) -> None:
+        """Search the jobs' attempts, steps, output and encrypted values for the texts."""
         if not self.texts:
             return
-        for job_id, values in chain(self._read_parts(jobs), _read_encrypted(jobs)):
+        for job_id, values in chain(self._read_related_rows(jobs), _read_encrypted(jobs)):
             if values is None:
                 self.unreadable.add(f"job {job_id}")
             self.texts.search(walk(values), ("job", job_id))
 
-    def _read_parts(self, jobs: models.QuerySet[Any]) -> Iterator[tuple[int, Any]]:
+    def _read_related_rows(self, jobs: models.QuerySet[Any]) -> Iterator[tuple[int, Any]]:
         """Yield a job's id and values, for the candidates among its attempts, steps and so on."""
         for model in {place.model for place in places_by_kind(ATTEMPT, PART)} - {OutputPiece}:
             parts = _with_text(model.objects.filter(job_id__in=_ids(jobs)))
             for row in parts.filter(self._has_spelling).values_list("job_id", *_columns(model)):
                 yield row[0], row[1:]
+        # Output is stored in pieces, and a text may be split between two. So join them in order.
         pieces = OutputPiece.objects.order_by("claim", "step", "-in_step", "number")
         for job_id in search_output(
             get_connection(), _ids(jobs), self.texts.patterns, self.texts.non_ascii
@@ -287,14 +285,15 @@ class Search:
 
     def _find_values(self, rows: models.QuerySet[Any]) -> Iterator[Any]:
         """Yield the ids of the rows that have one of the arguments, in any spelling."""
-        places = (
+        # Arguments are at the top of the payload, in a task's kwargs, or in an event's data.
+        argument_sources = (
             (rows, F("payload")),
             (rows, KeyTransform(KWARGS, "payload")),
             (rows.filter(job_name__in=EVENT_JOBS), KeyTransform(_EVENT_DATA, "payload")),
         )
         for name, spellings in self.arguments:
-            for candidates, parent in places:
-                values = candidates.annotate(_value=KeyTransform(name, parent))
+            for candidates, arguments in argument_sources:
+                values = candidates.annotate(_value=KeyTransform(name, arguments))
                 present = values.filter(_value__isnull=False).values_list("pk", "_value")
                 yield from (pk for pk, value in present if spellings.matches(value))
 
@@ -304,6 +303,8 @@ class Search:
         They may contain one of the texts, or their payload must be decoded first: it is encrypted,
         in a file or a Celery message, or has typed or positional arguments.
         """
+        # MARK occurs in every encrypted payload, and FILE_MARK in each that refers to a file. Only
+        # a Celery task has a TASK_ID.
         is_candidate = self._has_spelling | Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK)
         if rows.model is not CronSchedule:
             is_candidate |= Q(meta__has_key=TASK_ID)
@@ -315,7 +316,8 @@ class Search:
             meta = values.get("meta") or {}
             del values["payload"]
             if TENANT_KEY in meta:
-                # This removes the tenant's key from meta: it doesn't make a job the person's.
+                # Remove the string that the tenant id stands for from meta. It may be one of the
+                # texts, but that doesn't make the job the person's.
                 self.tenant_keys.take_from(row.pk, meta)
             self.texts.search(walk([*values.values()]), subject, meta)
             if TASK_ID in meta:
@@ -330,26 +332,29 @@ class Search:
 
         If nothing matches, note any part that couldn't be read, because it may hide a match.
         """
-        name = f"{subject[0]} {row.pk}"
+        label = f"{subject[0]} {row.pk}"
         try:
-            payload, lost = read_payload(row)
+            payload, file_problems = read_payload(row)
         except (EncryptionKeyMissing, UndecodablePayload):
-            self.unreadable.add(name)
+            self.unreadable.add(label)
             return
         message = read_message(payload, with_custom=True) if is_task else None
-        named = list(_arguments_in(payload, row.job_name))
-        named.append(self._name_positional(payload, row.job_name, subject))
+        argument_dicts = list(_arguments_in(payload, row.job_name))
+        argument_dicts.append(self._name_positional(payload, row.job_name, subject))
         # ``is_in_message`` searches a readable Celery message for the texts itself.
         if not (message and message.headers):
-            self.texts.search(walk(payload), subject, {*chain(*named)})
+            # The last argument is the keys that aren't searched: the names of the arguments.
+            self.texts.search(walk(payload), subject, {*chain(*argument_dicts)})
         is_in_message = message and self.tasks.is_in_message(message, subject)
-        if is_in_message or any(self._has_argument(arguments, subject) for arguments in named):
+        if is_in_message or any(
+            self._has_argument(arguments, subject) for arguments in argument_dicts
+        ):
             self._found.add(subject)
         elif subject not in self.texts.matches:
             if message and isinstance(message.body, bytes):
-                self.undecoded.add(name)
-            for problem in lost:
-                self.unreadable.add(name)
+                self.undecoded.add(label)
+            for problem in file_problems:
+                self.unreadable.add(label)
                 self.lost_files.add(f"Job {row.pk}: {problem}")
 
     def _name_positional(self, payload: Any, job_name: str, subject: Subject) -> dict[str, Any]:

@@ -5,7 +5,8 @@ older key, or in plain text although their job now declares them as encrypted. P
 until one finds nothing outdated.
 
 Each ``_change_…`` function yields the changes for one kind of value, and ``_Pass.write`` stores
-them. A ``Holder`` describes a table with results, cursors, output or logs.
+them. A ``Holder`` describes a table with results, cursors, output or logs. Its ``key`` is not an
+encryption key, but the name of an indexed column by which its rows are found.
 """
 
 from __future__ import annotations
@@ -165,7 +166,8 @@ class _Pass:
 
     Attributes:
         unreadable: for each row that can't be read, whether it is a schedule, and its id.
-        private: the jobs whose other values are to be encrypted like their arguments.
+        private: the ids of the jobs that encrypt arguments. Their steps, messages, results and
+            logs are to be encrypted too.
         outdated: the rows that needed a change. ``changed`` counts those that were written.
         plain: by job name, the rows with plaintext arguments that are to be encrypted.
         readable: the rows that keep a plaintext argument, by job name, argument and reason.
@@ -184,12 +186,12 @@ class _Pass:
     key_ids: set[str] = field(default_factory=set)
     get_coverage: Callable[[str], Coverage] = field(default_factory=lambda: cache(Coverage))
 
-    def write(self, changes: Iterable[Change], key: str) -> None:
+    def write(self, changes: Iterable[Change], index_column: str) -> None:
         """Store the changes of one table. Each is prepared before any row is locked."""
         for batch in in_batches(changes):
             self.outdated += len(batch)
             if not self.is_dry_run:
-                self.changed += write_changes(batch, key)
+                self.changed += write_changes(batch, index_column)
 
     def list_readable(self) -> list[ReadableArgument]:
         """Return the arguments that stay in plain text, by job name."""
@@ -211,10 +213,11 @@ def _visit_tables(current_pass: _Pass) -> None:
         counted_once = current_pass.readable.copy()
         _visit_jobs(ActiveJob, current_pass)
         current_pass.readable = counted_once
+    # PLACES lists the tables that may hold personal data.
     for model in (place.model for place in PLACES if place.encrypted):
         if model not in _ONLY_ARGUMENTS:
             holder = _HOLDERS_BY_MODEL[model]
-            current_pass.write(_change_encrypted(holder, current_pass), holder.key)
+            current_pass.write(_change_results_and_logs(holder, current_pass), holder.key)
 
 
 def _visit_jobs(model: type[Any], current_pass: _Pass) -> None:
@@ -232,6 +235,8 @@ def _change_payloads(model: type[Any], ids: list[int], current_pass: _Pass) -> I
     if is_schedule:
         rows = model.objects.filter(pk__in=ids).only(*columns)
     else:
+        # An on_failure job gets another job's arguments, and must encrypt the same ones. So mark
+        # those jobs. KEY_COLUMNS may have plaintext copies of arguments, which are reported.
         rows = mark_hooks(model.objects.filter(pk__in=ids).only(*columns, *KEY_COLUMNS))
     for row in rows:
         if not is_schedule and is_encrypted(row.job_name):
@@ -249,16 +254,16 @@ def _change_payloads(model: type[Any], ids: list[int], current_pass: _Pass) -> I
 
 def _reencrypt_steps(ids: list[int], current_pass: _Pass) -> None:
     """Encrypt the step results and messages of some jobs."""
-    for part, column in VALUE_COLUMNS:
-        rows = part.objects.filter(job_id__in=ids).exclude(**{column: None})
-        current_pass.write(_change_values(rows, column, current_pass), "job_id")
+    for model, column in VALUE_COLUMNS:
+        rows = model.objects.filter(job_id__in=ids).exclude(**{column: None})
+        current_pass.write(_change_steps(rows, column, current_pass), "job_id")
 
 
-def _change_values(rows: Iterable[Any], column: str, current_pass: _Pass) -> Iterator[Change]:
+def _change_steps(rows: Iterable[Any], column: str, current_pass: _Pass) -> Iterator[Change]:
     """Yield the changes to one column of steps or messages."""
     for row in rows:
         try:
-            value = _encrypted_value(row, getattr(row, column), current_pass)
+            value = _encrypted_step_value(row, getattr(row, column), current_pass)
         except UNREADABLE:
             current_pass.unreadable.add((False, row.job_id))
             continue
@@ -266,11 +271,12 @@ def _change_values(rows: Iterable[Any], column: str, current_pass: _Pass) -> Ite
             yield Change(row, {column: value})
 
 
-def _encrypted_value(row: Any, stored: str, current_pass: _Pass) -> str | None:
+def _encrypted_step_value(row: Any, stored: str, current_pass: _Pass) -> str | None:
     """Return a step's result or a message as it should be stored, or None if it is already."""
     # The marker of a failed step only looks like an encrypted value.
     if stored == FAILED:
         return None
+    # Parse the value, and wrap it in a dict, because the functions below take a payload.
     value = {row.name: unguard_value(stored)}
     current_pass.key_ids |= key_ids_in(value)
     if encrypted_names(value):
@@ -283,9 +289,9 @@ def _encrypted_value(row: Any, stored: str, current_pass: _Pass) -> str | None:
     return owner.encrypt(row.name, encode(owner.decrypt(row.name, stored)))
 
 
-def _change_encrypted(holder: Holder, current_pass: _Pass) -> Iterator[Change]:
+def _change_results_and_logs(holder: Holder, current_pass: _Pass) -> Iterator[Change]:
     """Yield the changes to a table's results, cursors, output or logs."""
-    visit = partial(_reencrypted_value, current_pass)
+    visit = partial(_reencrypted_result_or_log, current_pass)
     for row in holder.read():
         try:
             columns = holder.rewrite(row, visit)
@@ -296,10 +302,11 @@ def _change_encrypted(holder: Holder, current_pass: _Pass) -> Iterator[Change]:
             yield Change(row, changed)
 
 
-def _reencrypted_value(current_pass: _Pass, value: Value) -> Any:
+def _reencrypted_result_or_log(current_pass: _Pass, value: Value) -> Any:
     """Return a value as it should be stored."""
     cipher, job_id, stored, job_name = value
     current_pass.key_ids |= key_ids_in({cipher.name: stored})
+    # Skip an empty value, a note on why a result wasn't stored, and a value that is up to date.
     if stored is None or unkept_reason(stored) is not None or has_first_key(stored):
         return stored
     is_private = job_id in current_pass.private or (job_name and is_encrypted(job_name))
@@ -347,18 +354,19 @@ def _encrypted_payload(
     if not isinstance(row.payload, dict) or is_erased(row.payload):
         return None
     stored = ordered_payload(row)
-    payload, lost = read_remaining_files(unguard_payload(stored))
-    current_pass.lost_files.update(f"Job {row.pk}: {problem}" for problem in lost)
+    # Remove the marker for old workers, and read the large arguments that are stored in files.
+    payload, file_problems = read_remaining_files(unguard_payload(stored))
+    current_pass.lost_files.update(f"Job {row.pk}: {problem}" for problem in file_problems)
     coverage = current_pass.get_coverage(row.job_name)
     # An argument that is already encrypted stays so, even if the job no longer declares that.
-    names = encrypted_names(payload) | coverage.select(row, payload)
+    names_to_encrypt = encrypted_names(payload) | coverage.select(row, payload)
     current_pass.readable.update(
-        (row.job_name, *why) for why in coverage.explain(row, payload, names)
+        (row.job_name, *why) for why in coverage.explain(row, payload, names_to_encrypt)
     )
     current_pass.key_ids |= key_ids_in(payload)
-    if names and list_key_ids() and not isinstance(row, CronSchedule):
+    if names_to_encrypt and list_key_ids() and not isinstance(row, CronSchedule):
         current_pass.private.add(row.pk)
-    if names != encrypted_names(payload):
+    if names_to_encrypt != encrypted_names(payload):
         current_pass.plain[row.job_name] += 1
     elif not needs_new_key(payload):
         return None
@@ -366,6 +374,9 @@ def _encrypted_payload(
         # Check that it can be read, but write no files.
         decrypt_for_search(payload, job_name=row.job_name, tenant_id=row.tenant_id)
         return dict(stored)
-    encrypted = reencrypt_arguments(payload, names, job_name=row.job_name, tenant_id=row.tenant_id)
+    encrypted = reencrypt_arguments(
+        payload, names_to_encrypt, job_name=row.job_name, tenant_id=row.tenant_id
+    )
+    # Write the arguments that came from files to files again.
     # The reference to a lost file stays, so that the file can be restored.
     return {**stored, **write_files(encrypted, referenced_files(stored).keys() & payload.keys())}
