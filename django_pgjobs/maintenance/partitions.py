@@ -124,7 +124,7 @@ class Partitioner:
         if self.retention is None:
             return
         for partition in list_partitions(connection, table=table, ended_by=now - self.retention):
-            _keep_dependencies(connection, table, partition)
+            _prepare_removal(connection, table, partition)
             if self.detaches:
                 detach_partition(connection, partition, table=table, lock_timeout=LOCK_TIMEOUT)
             else:
@@ -134,7 +134,11 @@ class Partitioner:
     def _change_past(
         self, connection: psycopg.Connection[Any], table: str, now: datetime
     ) -> Iterator[str]:
-        """Move missed days out of the DEFAULT partition. If it is large, only remove old days."""
+        """Create a partition for each past day that has rows in the DEFAULT partition.
+
+        If that is too large to move rows out of, only remove the days that are past the retention.
+        Yield the names of the days' partitions.
+        """
         today = now.astimezone(UTC).date()
         days = [day for day in list_default_days(connection, table=table) if day < today]
         if not days:
@@ -143,8 +147,8 @@ class Partitioner:
         for day in _uncovered(list_covered_periods(connection, table=table), days):
             if not is_large:
                 yield from _create(connection, table, day, now)
-            elif past_retention([missed := partition_for(table, day)], now, self.retention):
-                _keep_dependencies(connection, table, missed)
+            elif past_retention([day_partition := partition_for(table, day)], now, self.retention):
+                _prepare_removal(connection, table, day_partition)
                 remove_default_day(
                     connection,
                     table=table,
@@ -152,7 +156,7 @@ class Partitioner:
                     archives=self.detaches,
                     lock_timeout=LOCK_TIMEOUT,
                 )
-                yield missed.name
+                yield day_partition.name
 
     def _may_run_ddl(self, connection: psycopg.Connection[Any]) -> bool:
         """Return whether to create and drop partitions, as opposed to deleting old rows."""
@@ -206,6 +210,7 @@ class HistoryPruner:
                         # Save what schedules, batches and the health check need of these jobs.
                         members = keep_runs(connection, ids)
                         deleted += [job.id for job in purge_jobs(connection, ids)]
+                        # Add the finish times to the outcomes that their batches have saved.
                         date_outcomes(connection, members)
         return Report(touched=deleted, is_full=len(deleted) >= batch_size)
 
@@ -323,7 +328,7 @@ def _create(
     return []
 
 
-def _keep_dependencies(
+def _prepare_removal(
     connection: psycopg.Connection[Any], table: str, partition: Partition
 ) -> None:
     """Delete the records of a partition's jobs, and save the outcomes that other jobs need."""

@@ -13,8 +13,9 @@ indexes need this help, and each has a class:
 - Waiting rows have a *floor* instead: the due time at which the *stager*, the service that makes
   due jobs pending, starts to scan.
 
-A *step* is one call of ``run_once``. A *writer* is an open transaction that writes to jobs_active,
-and vacuum is *pinned* while something holds it back. ``Age`` counts the claims since then.
+A *step* is one call of ``run_once``, and a *writer* is an open transaction that writes to
+jobs_active. Each claim leaves dead index entries, so their number is estimated by counting the
+claims since vacuum was first held back. ``Age`` keeps that count.
 """
 
 from __future__ import annotations
@@ -82,14 +83,14 @@ class EpochKeeper:
         epochs = read_epochs(connection)
         if self._positions is not None and self._positions != _epoch_positions(epochs):
             self.__post_init__()
-        running = self._running.step(connection, epochs, batch_size=batch_size)
-        pending = self._pending.step(connection, epochs, batch_size=batch_size)
+        moved_running = self._running.step(connection, epochs, batch_size=batch_size)
+        moved_pending = self._pending.step(connection, epochs, batch_size=batch_size)
         self._waiting.step(connection, epochs)
         after = read_epochs(connection)
         self._positions = _epoch_positions(after)
         # Keep the service awake while any of this work remains. It waits for a transaction to end,
         # which the work probe (the query that wakes idle services) cannot see.
-        is_unsettled = (
+        has_work_left = (
             after.epoch_low < after.epoch
             or after.running_epoch_low < after.running_epoch
             or after.waiting_floor > NO_FLOOR
@@ -98,9 +99,9 @@ class EpochKeeper:
             or self._running.must_scan_all
         )
         return Report(
-            touched=[*running, *pending],
-            is_full=batch_size in {len(running), len(pending)},
-            max_sleep=0 if is_unsettled else inf,
+            touched=[*moved_running, *moved_pending],
+            is_full=batch_size in {len(moved_running), len(moved_pending)},
+            max_sleep=0 if has_work_left else inf,
         )
 
 
@@ -121,7 +122,7 @@ class RunningEpochs:
     """Starts new epochs of running rows, and moves all rows of old ones, which are few.
 
     Tenant caps count running rows from the lowest epoch up, and would miss a row below it. So the
-    lowest epoch is only raised after every claim that may have read an older one has ended.
+    lowest epoch is only raised after every transaction that may claim into an older one has ended.
     """
 
     claims_per_epoch: int
@@ -144,7 +145,9 @@ class RunningEpochs:
             # Another process may have left rows in any epoch.
             self._claims = list_claims(connection)
             lowest = 0
-        if self._age.claims(epochs) >= self.claims_per_epoch and lowest == newest:
+        has_many_dead_entries = self._age.claims(epochs) >= self.claims_per_epoch
+        # Start a new epoch only once the old ones are no longer scanned.
+        if has_many_dead_entries and lowest == newest:
             newest = move_running_epoch(connection)
             self._claims = list_claims(connection)
             self._age.restart(epochs)
@@ -153,7 +156,8 @@ class RunningEpochs:
             # The next step must scan all epochs again.
             self._claims = None
         elif epochs.running_epoch_low < newest and len(moved) < batch_size:
-            # The old epochs seem empty. Stop scanning them once the old claims have all ended.
+            # The old epochs seem empty. Stop scanning them once no open transaction can claim a
+            # job into them.
             self._claims &= list_claims(connection)
             if not self._claims:
                 raise_running_epoch_low(connection, epoch=newest)
@@ -193,20 +197,24 @@ class WaitingFloor:
 
     def step(self, connection: psycopg.Connection[Any], epochs: Epochs) -> None:
         """Raise or lower the floor if needed."""
-        is_pinned = self._age.is_pinned(epochs)
-        claims = self._age.claims(epochs)
+        is_vacuum_held_back = self._age.is_pinned(epochs)
+        claim_count = self._age.claims(epochs)
+        # Remove the floor if it is no longer needed, or may hide rows: it is in the future because
+        # the clock was set back, or a slow transaction may have just committed a row below it.
         if epochs.waiting_floor > NO_FLOOR and (
-            not is_pinned or epochs.has_future_floor or self._has_late_writer_ended(connection)
+            not is_vacuum_held_back
+            or epochs.has_future_floor
+            or self._has_late_writer_ended(connection)
         ):
             set_waiting_floor(connection, floor=NO_FLOOR)
             self._next_floor = None
             self._late_writers = frozenset()
             # If vacuum is still held back, look for a new floor in the next step. The dead entries
             # are still there, and a few more claims wouldn't wake the service.
-            self._check_at = 0 if is_pinned else 1
+            self._check_at = 0 if is_vacuum_held_back else 1
         elif self._next_floor is not None:
             self._try_to_raise(connection, epochs, self._next_floor)
-        elif claims >= self._check_at:
+        elif claim_count >= self._check_at:
             self._next_floor = find_waiting_floor(connection)
             # List the writers after the scan. A transaction that both the scan and the list have
             # missed can only write a later time.
@@ -217,9 +225,9 @@ class WaitingFloor:
         """Return whether one of the transactions that were too slow to wait for has ended."""
         if not self._late_writers:
             return False
-        previous = self._late_writers
+        open_before = self._late_writers
         self._late_writers &= list_writers(connection)
-        return self._late_writers != previous
+        return self._late_writers != open_before
 
     def _try_to_raise(
         self, connection: psycopg.Connection[Any], epochs: Epochs, floor: int

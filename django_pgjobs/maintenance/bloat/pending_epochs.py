@@ -53,6 +53,7 @@ class FloorWriter:
     claims_per_epoch: int
     #: The generation of floors that this process last wrote or adopted.
     _generation: int | None = field(default=None, init=False)
+    #: Where the next deletion of old floors starts: the generation in use at the last one.
     _prune_from_generation: int = field(default=0, init=False)
     #: How many floors the last rewrite had.
     _count: int = field(default=0, init=False)
@@ -84,12 +85,12 @@ class FloorWriter:
 
     def _is_due(self, epochs: Epochs) -> bool:
         """Return whether the floors should be rewritten."""
-        claims = epochs.claims - self._claims_at_last_write
+        claims_since_write = epochs.claims - self._claims_at_last_write
         # Many tenants mean many floors to write and few dead entries behind each, so wait longer.
-        if claims >= max(self.claims_per_epoch, 2 * self._count):
+        if claims_since_write >= max(self.claims_per_epoch, 2 * self._count):
             return True
         # Write once more when claims have stopped, to drop the epochs that have become empty.
-        return claims > 0 and epochs.claims == self._claims_at_last_step
+        return claims_since_write > 0 and epochs.claims == self._claims_at_last_step
 
 
 # Late writers: open transactions that may still write rows into a closed epoch.
@@ -190,7 +191,8 @@ class PendingEpochs:
             self._late_writers.close(connection, 0)
             self._late_writers.recheck(0)
         newest = self._start_epoch_if_due(connection, epochs)
-        if epochs.epoch_low < newest and self._must_keep(connection, epochs):
+        has_closed_epoch = epochs.epoch_low < newest
+        if has_closed_epoch and self._must_keep(connection, epochs):
             self._floors.write(connection, epochs, epoch=newest)
             raise_epoch_low(connection, epoch=newest)
             self._is_backlog_long = None
@@ -200,23 +202,24 @@ class PendingEpochs:
 
     def _start_epoch_if_due(self, connection: psycopg.Connection[Any], epochs: Epochs) -> int:
         """Start an epoch if one is due; return the newest."""
-        claims = self._age.claims(epochs)
-        if epochs.epoch_low < epochs.epoch or claims < self._claims_for_next_count:
+        dead_entries = self._age.claims(epochs)
+        if epochs.epoch_low < epochs.epoch or dead_entries < self._claims_for_next_count:
             return epochs.epoch
-        is_long = count_pending(connection, limit=claims) >= claims
-        if is_long and not self._may_keep(epochs, claims):
+        # Moving the backlog is worthwhile only if it has fewer rows than there are dead entries.
+        is_backlog_long = count_pending(connection, limit=dead_entries) >= dead_entries
+        if is_backlog_long and not self._may_keep(epochs, dead_entries):
             # Counting has a cost too, so wait for 50% more claims before counting again.
-            self._claims_for_next_count = claims * 3 // 2
+            self._claims_for_next_count = dead_entries * 3 // 2
             return epochs.epoch
         newest = move_epoch(connection)
         self._late_writers.close(connection, epochs.epoch)
         self._age.restart(epochs)
-        self._is_backlog_long = is_long
+        self._is_backlog_long = is_backlog_long
         self._claims_for_next_count = self.claims_per_epoch
         return newest
 
     def _may_keep(self, epochs: Epochs, claims: int) -> bool:
-        """Return whether another epoch may be kept yet, after this many claims."""
+        """Return whether there is room for another kept epoch, and enough claims to justify it."""
         return epochs.kept < MAX_KEPT and claims >= self.claims_per_epoch * _GROWTH**epochs.kept
 
     def _must_keep(self, connection: psycopg.Connection[Any], epochs: Epochs) -> bool:
@@ -243,6 +246,7 @@ class PendingEpochs:
         oldest = min([epochs.epoch_low, *self._late_writers.written(connection)])
         moved = restamp_pending(connection, limit=batch_size, from_epoch=oldest)
         is_full = len(moved) >= batch_size
+        # If rows may remain where claims don't scan in full, search from there again next time.
         if moved.may_have_left_rows(below=epochs.epoch_low):
             self._late_writers.recheck(oldest)
         if epochs.epoch_low < newest and not is_full and raise_epoch_low(connection, epoch=newest):

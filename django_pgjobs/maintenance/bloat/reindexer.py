@@ -48,6 +48,7 @@ class Reindexer:
     interval: timedelta = timedelta(minutes=10)
     name: str = "reindexer"
     _thread: threading.Thread | None = field(default=None, init=False)
+    #: The size of each index after this process last rebuilt it, by name.
     _sizes: dict[str, int] = field(default_factory=dict, init=False)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:

@@ -105,7 +105,7 @@ class Scheduler:
                 ]
         is_full = len(schedules) >= limit or len(decisions) < len(schedules)
         return Report(
-            touched=[slot.job_id for fired in results for slot in fired or ()],
+            touched=[job.job_id for fired in results for job in fired or ()],
             is_full=is_full and any(fired is not None for fired in results),
         )
 
@@ -133,11 +133,11 @@ class Scheduler:
             if isinstance(decision, Decision)
             for firing in self._firings(connection, schedule, decision)
         ]
-        # Set duplicates of unique jobs apart. A workflow's child that holds such a key is recorded
-        # as needed by the schedule too.
+        # Separate the firings that would duplicate a unique job.
         holders, predecessors = _find_holders(connection, firings, self.registry)
         firings, duplicates = _split_unique(firings, holders)
         if holders:
+            # If a workflow has enqueued the holder, record that the schedule now relies on it too.
             record_needs(connection, [(job_id, None) for job_id in holders.values()])
         # Insert the jobs. Each successor is blocked until its predecessor has ended.
         schedules = {schedule.id: schedule for schedule, _ in decisions}
@@ -148,7 +148,9 @@ class Scheduler:
         fired = fire_slots(connection, firings, now=now) if firings else []
         hold_successors(connection, fired, predecessors)
         # Record the times that get no job, because of a unique key or the overlap policy.
-        skipped = [(slot.schedule_id, slot.slot_at) for slot in duplicates if slot.slot_at] + [
+        skipped = [
+            (firing.schedule_id, firing.slot_at) for firing in duplicates if firing.slot_at
+        ] + [
             (schedule.id, slot)
             for schedule, decision in decisions
             if isinstance(decision, Decision)
@@ -156,15 +158,15 @@ class Scheduler:
         ]
         if skipped:
             skip_slots(connection, skipped, now=now)
-        last_jobs = {slot.schedule_id: slot.job_id for slot in fired}
+        last_jobs = {job.schedule_id: job.job_id for job in fired}
         advances = [
             _advance(schedule, decision, last_jobs.get(schedule.id), holders.get(schedule.id))
             for schedule, decision in decisions
         ]
         advance_schedules(connection, advances, now=now)
-        pending = Counter(slot.queue_name for slot in fired if slot.is_pending)
+        pending = Counter(job.queue_name for job in fired if job.is_pending)
         # If a job that is backing off has kept a new time from firing, retry that job early.
-        if get_settings().strict_schedules and (tries := _extra_tries(decisions, holders)):
+        if get_settings().strict_schedules and (tries := _early_retries(decisions, holders)):
             pending.update(interrupt_backoffs(connection, tries, now=now))
         if self.listen:
             for queue, count in pending.items():
@@ -240,13 +242,13 @@ def _decide_all(
 ) -> list[tuple[DueSchedule, Decision | InvalidSchedule]]:
     """Return a decision for each schedule in order, stopping once enough jobs are to fire."""
     decisions: list[tuple[DueSchedule, Decision | InvalidSchedule]] = []
-    slots = 0
+    firing_count = 0
     for schedule in schedules:
-        if slots >= MAX_FIRINGS:
+        if firing_count >= MAX_FIRINGS:
             break
         decision = _decide(schedule, unfinished)
         decisions.append((schedule, decision))
-        slots += len(decision.fire) if isinstance(decision, Decision) else 0
+        firing_count += len(decision.fire) if isinstance(decision, Decision) else 0
     return decisions
 
 
@@ -268,7 +270,7 @@ def _decide(schedule: DueSchedule, unfinished: set[JobId]) -> Decision | Invalid
     return decision
 
 
-def _extra_tries(decisions: _Decisions, holders: Mapping[int, JobId]) -> dict[JobId, datetime]:
+def _early_retries(decisions: _Decisions, holders: Mapping[int, JobId]) -> dict[JobId, datetime]:
     """Return each job that holds back a new scheduled time, and when that run was due to start."""
     tries = {}
     for schedule, decision in decisions:
@@ -300,7 +302,8 @@ def _advance(
             missed_slots=schedule.missed_slots,
             problem=str(decision),
         )
-    owed = decision.still_owed(has_fired=job_id is not None)
+    # The missed times that a later job has to list in its meta.
+    unreported = decision.still_owed(has_fired=job_id is not None)
     return Advance(
         id=schedule.id,
         handled_until=decision.handled_until,
@@ -310,7 +313,7 @@ def _advance(
         # Don't record the holder with queue_one: a later time would wait for that job, and then
         # repeat its work.
         holder_id=None if schedule.overlap == Overlap.QUEUE_ONE else holder_id,
-        missed_slots=owed.to_json(decision.queue) if owed else None,
+        missed_slots=unreported.to_json(decision.queue) if unreported else None,
     )
 
 
@@ -323,31 +326,32 @@ def _find_holders(
     """
     if not any(firing.idempotency_key for firing in firings):
         return {}, {}
-    slots = find_held_slots(connection, firings, all_aliases(registry))
-    outgoing = read_outgoing(connection, {slot.job_id for slot in slots})
+    conflicts = find_held_slots(connection, firings, all_aliases(registry))
+    holder_states = read_outgoing(connection, {conflict.job_id for conflict in conflicts})
     holders: dict[int, JobId] = {}
-    stopping: dict[int, JobId] = {}
-    for slot in slots:
-        schedule_id = firings[slot.position - 1].schedule_id
-        if outgoing.get(slot.job_id) is Outgoing.STOPPING:
-            stopping[schedule_id] = slot.job_id
+    predecessors: dict[int, JobId] = {}
+    for conflict in conflicts:
+        schedule_id = firings[conflict.position - 1].schedule_id
+        if holder_states.get(conflict.job_id) is Outgoing.STOPPING:
+            predecessors[schedule_id] = conflict.job_id
         else:
-            holders[schedule_id] = slot.job_id
-    return holders, stopping
+            holders[schedule_id] = conflict.job_id
+    return holders, predecessors
 
 
 def _split_unique(
     firings: Sequence[Firing], holders: Mapping[int, JobId]
 ) -> tuple[list[Firing], list[Firing]]:
     """Return the times to fire, and those that would duplicate a job."""
-    taken = set(holders)
+    schedules_with_holder = set(holders)
     to_fire: list[Firing] = []
     duplicates: list[Firing] = []
     for firing in firings:
-        if firing.schedule_id in taken:
+        if firing.schedule_id in schedules_with_holder:
             duplicates.append(firing)
         else:
             to_fire.append(firing)
+        # Once a unique job fires, it holds the key against the schedule's later times.
         if firing.idempotency_key:
-            taken.add(firing.schedule_id)
+            schedules_with_holder.add(firing.schedule_id)
     return to_fire, duplicates

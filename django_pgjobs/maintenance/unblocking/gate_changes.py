@@ -2,8 +2,7 @@
 
 A gate is named by a string, such as ``job 42``, ``batch 7``, ``limit api`` or, for a limit that
 counts each key separately, ``limit api/KEY``. A change that may open a gate is recorded in a
-table, which this service empties. A limit is *vacated* if attempts that have finished still hold
-its permits. A parent's gate is *unsettled* if no worker is going to unblock its dependents.
+table, which this service empties.
 """
 
 from __future__ import annotations
@@ -43,6 +42,7 @@ class GateWatcher:
     name: str = "gate changes"
     #: Gates that were removed from the table but need another check, oldest first.
     _gates: dict[str, None] = field(default_factory=dict, init=False)
+    #: The configured values of each limit at the last step, by name, to notice when they change.
     _limit_values: dict[str, str] | None = field(default=None, init=False)
     #: For each limit whose value has changed, the last of its keys that was checked.
     _cursors: dict[str, str] = field(default_factory=dict, init=False)
@@ -53,21 +53,23 @@ class GateWatcher:
         retried = list(self._gates)[:GATES_AT_MOST]
         changed = take_changes(connection, limit=GATES_AT_MOST)
         self._gates |= dict.fromkeys(changed)
-        limits = list_vacated_limits(
-            connection, limit=GATES_AT_MOST
-        ) + self._list_changed_limit_gates(connection)
+        # Add the limits whose permits are still held by finished attempts, or have new values.
+        vacated = list_vacated_limits(connection, limit=GATES_AT_MOST)
+        limits = vacated + self._list_changed_limit_gates(connection)
+        # Each gate maps to the tenant that it served last. With 0, the turns start from the first.
         gates = dict.fromkeys([*retried, *changed, *limits], 0)
         parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
         # Mark the parents first, so that a worker that finishes one checks for its dependents.
         mark_parents(connection, parents)
         unblocked = unblock_waiting(connection, gates).queues
         unsettled = find_unsettled(connection, parents) if parents else []
-        # Check the unsettled gates again in a later step, and forget the others.
+        # Parents are "unsettled" if they still have dependents that no worker is going to unblock.
+        # Check their gates again in a later step, and forget the others.
         for gate in gates:
             self._gates.pop(gate, None)
         self._gates |= dict.fromkeys(unsettled)
-        is_busy = bool(unsettled and unblocked)
-        is_full = len(changed) >= GATES_AT_MOST or bool(self._cursors) or is_busy
+        is_making_progress = bool(unsettled and unblocked)
+        is_full = len(changed) >= GATES_AT_MOST or bool(self._cursors) or is_making_progress
         report = report_unblocked(connection, unblocked, listen=self.listen, is_full=is_full)
         return replace(report, max_sleep=0 if self._gates else inf)
 
@@ -82,6 +84,7 @@ class GateWatcher:
         names: list[str] = []
         if previous is not None:
             names = [name for name in values if previous.get(name) != values[name]]
+        # A cursor starts at the prefix of the limit's keyed gates, which sorts before all of them.
         self._cursors |= {f"{LIMIT}{name}/": f"{LIMIT}{name}/" for name in names}
         gates = [f"{LIMIT}{name}" for name in names]
         if self._cursors:

@@ -1,9 +1,8 @@
 """Gate upkeep: unblock jobs that a dead worker left blocked, and prune stale gate records.
 
 A gate is named by a string, such as ``job 42`` or ``limit api``. A *sweep* visits all gates that
-have blocked jobs in the order of their names, one page in each step. A *use* is the record of a
-job's start, which counts against a rate limit until it expires. A parent's gate is *unsettled* if
-no worker is going to unblock its dependents.
+have blocked jobs in the order of their names, one page in each call of ``run_once`` (a *step*).
+A *use* is the record of a job's start, which counts against a rate limit until it expires.
 """
 
 from __future__ import annotations
@@ -64,20 +63,23 @@ class GateKeeper:
         # A rate limit whose uses have expired has free permits again, so check its gate too.
         refilled = prune_uses(connection, limit=batch_size)
         gates = [*self._next_gates(connection), *refilled]
-        unblocked = Counter(self._unblock_stalled_limits(connection, batch_size))
+        stalled_queues = Counter(self._unblock_stalled_limits(connection, batch_size))
+        # Each gate maps to the tenant that it served last. With 0, the turns start from the first.
         result = unblock_waiting(connection, dict.fromkeys(gates, 0))
         self._last_unblocked |= {
             limit.job_id: limit.gate for limit in result.limits if limit.job_id
         }
-        queues = unblocked + result.queues
+        queues = stalled_queues + result.queues
+        # If a limit's turn has gone to a paused tenant while others wait, step again at once.
         has_more_paused = any(limit.paused_tenant is not None for limit in result.limits)
         is_full = len(refilled) >= batch_size or has_more_paused
         report = report_unblocked(connection, queues, listen=self.listen, is_full=is_full)
-        # Stay awake if a dependent was skipped because its row was locked. The end of that lock
-        # would not wake the service.
+        # Stay awake if a parent still has dependents that no worker is going to unblock, as when
+        # one was skipped because its row was locked. The end of that lock would not wake the
+        # service.
         parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
-        is_unsettled = parents and find_unsettled(connection, parents)
-        return replace(report, is_partial=bool(self._after), max_sleep=0 if is_unsettled else inf)
+        must_recheck = parents and find_unsettled(connection, parents)
+        return replace(report, is_partial=bool(self._after), max_sleep=0 if must_recheck else inf)
 
     def _next_gates(self, connection: psycopg.Connection[Any]) -> list[str]:
         """Return the next page of gates with blocked jobs, and the next page of such limits."""
@@ -98,19 +100,21 @@ class GateKeeper:
         may be next in line, and would keep other jobs from using the limit's free capacity. The
         tenant's turn ends too, in case a batch isn't enough.
         """
-        gates = self._last_unblocked
+        gate_by_job = self._last_unblocked
         self._last_unblocked = {}
-        unclaimed = find_unclaimed(connection, gates) if gates else []
+        unclaimed = find_unclaimed(connection, gate_by_job) if gate_by_job else []
         if not unclaimed:
             return []
-        stalled = {gates[job.id]: job.tenant_id for job in unclaimed}
-        release_tickets(connection, stalled)
-        queues = unblock_stalled(connection, stalled, limit=batch_size)
-        jobs = {gates[job.id]: job.id for job in unclaimed}
-        skipped = skip_tenants(connection, [(job_id, gate) for gate, job_id in jobs.items()])
+        tenant_by_gate = {gate_by_job[job.id]: job.tenant_id for job in unclaimed}
+        release_tickets(connection, tenant_by_gate)
+        queues = unblock_stalled(connection, tenant_by_gate, limit=batch_size)
+        job_by_gate = {gate_by_job[job.id]: job.id for job in unclaimed}
+        gates_with_ended_turn = skip_tenants(
+            connection, [(job_id, gate) for gate, job_id in job_by_gate.items()]
+        )
         # Tenants take turns at a limit, so these will soon be next again. Check their jobs again
         # in the next step.
-        self._last_unblocked = {jobs[gate]: gate for gate in skipped}
+        self._last_unblocked = {job_by_gate[gate]: gate for gate in gates_with_ended_turn}
         return queues
 
 
