@@ -3,8 +3,8 @@
 An *interval* is the time between two health checks. An *incident* is the record of one problem,
 from the check that first sees it until its recovery. A problem's *key* is the string that
 identifies it, and its *size* is how many jobs it counts. A *symptom*, or consequence, is a problem
-that another one causes. Here, a job is *lost* if it has died, has expired, or was cancelled
-because its parent failed.
+that another one causes. The ``lost`` counts here are of jobs that are dead, have expired, or were
+cancelled because their parent failed. They have nothing to do with lost attempts.
 
 - A problem gets an alert once it has lasted 3 intervals. If it ends sooner, it is forgotten.
 - It has *recovered* once it has been gone for 6 intervals, and a recovery notice is sent.
@@ -135,13 +135,14 @@ class Ledger:
             is_urgent: whether to alert without waiting to see if the problems last.
             alert_id: the id for the alert of a single problem. Defaults to a random one.
         """
-        causes = {key: group[0] for key, group in group_by_incident(problems).items()}
-        present = {*causes, *map(hash_key, ongoing)}
+        # Several problems may share one incident. The first of them stands for it.
+        alertable = {key: group[0] for key, group in group_by_incident(problems).items()}
+        still_wrong = {*alertable, *map(hash_key, ongoing)}
         for incident in self.incidents.values():
             # A problem that continues an alerted incident keeps it open, and starts no new one.
-            if incident.alert and (sequels := present.intersection(incident.sequels)):
+            if incident.alert and (sequels := still_wrong.intersection(incident.sequels)):
                 incident.seen_at = now
-                causes = {key: causes[key] for key in causes if key not in sequels}
+                alertable = {key: alertable[key] for key in alertable if key not in sequels}
         # Forget old recoveries, and the problems that ended before their alert.
         self.recovered = {
             key: at for key, at in self.recovered.items() if now - at < _RELAPSE_WITHIN * interval
@@ -149,16 +150,16 @@ class Ledger:
         self.incidents = {
             key: incident
             for key, incident in self.incidents.items()
-            if incident.alert or key in causes
+            if incident.alert or key in alertable
         }
-        for key, problem in causes.items():
+        for key, problem in alertable.items():
             self._watch(key, problem, now, interval)
         # Incidents stay open while their problem persists, even if it is now muted or a symptom.
-        for key in present & self.incidents.keys():
+        for key in still_wrong & self.incidents.keys():
             self.incidents[key].seen_at = now
         # Collect the recoveries, then the first alerts that are due, then the escalations.
         alerts = self._end(now, interval)
-        for key, problem in causes.items():
+        for key, problem in alertable.items():
             incident = self.incidents[key]
             if not incident.alert and (is_urgent or self._is_due(key, problem, now, interval)):
                 alerts.append(_build_alert(problem, incident, database, alert_id or uuid4().hex))
@@ -184,8 +185,8 @@ class Ledger:
                 # The cause takes over the incident of a symptom that showed first.
                 incident = self.incidents[key] = self.incidents.pop(symptom)
         incident.symptoms = sorted({*incident.symptoms, *symptoms})
-        # This incident may be stored under a shared alert_key, but once the problem is a symptom,
-        # ``ongoing`` lists only problem.key. Track that too, or the incident would end too early.
+        # Problems with one alert_key share an incident under that key. But once this problem is a
+        # symptom, a check reports only its own key. Track that too, or the incident ends early.
         own_keys = [problem.key] if problem.alert_key else []
         incident.sequels = sorted(map(hash_key, [*problem.sequels, *own_keys]))
 
@@ -199,7 +200,8 @@ class Ledger:
         if problem.kind is Kind.UNRESPONSIVE_WORKER:
             # It has already missed two heartbeats, and is only reported until its leases expire.
             return True
-        # A symptom or backlog that outlives another problem gets more time to end by itself.
+        # A symptom or backlog that outlives another problem (one that this check hasn't seen) gets
+        # more time to end by itself.
         is_aftermath = any(
             incident.seen_at < now and (key in incident.symptoms or problem.kind in _BACKLOGS)
             for incident in self.incidents.values()
@@ -215,8 +217,8 @@ class Ledger:
         for key, incident in self.incidents.items():
             incident_problems = [
                 problem
-                for part in (key, *incident.sequels)
-                for problem in problems_by_key.pop(part, ())
+                for problem_key in (key, *incident.sequels)
+                for problem in problems_by_key.pop(problem_key, ())
             ]
             # Skip an ongoing problem that is muted or a symptom: its size is unknown, not zero.
             if incident_problems or incident.seen_at < now:
@@ -227,8 +229,8 @@ class Ledger:
         """Close the incidents that are over, and return their recovery notices."""
         recoveries = []
         for key, incident in list(self.incidents.items()):
-            quiet = (_END_RELAPSE_AFTER if incident.is_relapse else _END_AFTER) * interval
-            if incident.alert and now - incident.seen_at >= quiet:
+            recovers_after = (_END_RELAPSE_AFTER if incident.is_relapse else _END_AFTER) * interval
+            if incident.alert and now - incident.seen_at >= recovers_after:
                 recoveries.append(_build_recovery(incident, incident.alert))
                 self.recovered[key] = now
                 del self.incidents[key]
@@ -250,7 +252,7 @@ class Ledger:
     def expect_delivery(
         self, alerts: Sequence[Alert], channels: Collection[str], *, now: datetime
     ) -> None:
-        """Set ``unheard_at`` when a problem is alerted, and reset it if no delivery can follow."""
+        """Start timing how long alerts stay undelivered, or stop if no delivery can follow."""
         if self.unheard_at is not None:
             # Keep waiting while a recovery is recent, so that a short problem is noticed too.
             has_alerts = any(incident.alert for incident in self.incidents.values())
@@ -259,6 +261,7 @@ class Ledger:
             # New channels don't get old alerts, so they couldn't end the wait.
             if is_over or is_given_up or sorted(channels) != self.unheard_channels:
                 self.unheard_at = None
+        # Start waiting for a delivery at the first alert that isn't a recovery notice.
         if self.unheard_at is None and channels and any(not alert.ended_at for alert in alerts):
             self.unheard_at = now
             self.unheard_channels = sorted(channels)
@@ -436,25 +439,26 @@ class Growth:
         """Record the incident's problems at a check. ``quiet`` is the length of a quiet spell."""
         parts = with_consequences(problems)
         size = sum(part.size for part in parts)
-        keys = {problem.key for problem in problems}
+        own_keys = {problem.key for problem in problems}
         losses = [part for part in parts if part.kind in _LOSSES]
-        lost = sum(loss.size for loss in losses if loss.key in keys)
+        lost = sum(loss.size for loss in losses if loss.key in own_keys)
         # The size counts the last 24 hours, so it stays the same if a daily job dies every day. So
         # check the time of the latest loss too.
-        times = [now - loss.last_age for loss in losses if loss.last_age is not None]
-        active_at = now if size > self.size else max([self.active_at, *times])
-        has_returned = lost > 0 and active_at - self.active_at >= quiet
-        if has_returned:
+        loss_times = [now - loss.last_age for loss in losses if loss.last_age is not None]
+        active_at = now if size > self.size else max([self.active_at, *loss_times])
+        loses_again = lost > 0 and active_at - self.active_at >= quiet
+        if loses_again:
             self.earlier = min(self.size, size)
         newly_lost = lost - self.lost
         # A new loss that has replaced an old one in the size still counts as one job.
-        at_least = 1 if has_returned and size <= self.size else 0
+        at_least = 1 if loses_again and size <= self.size else 0
         self.total_lost += max(newly_lost, at_least)
         # Lower the threshold as the problem shrinks. For a backlog, which may rise and fall, do so
         # only after a quiet spell.
         if self.lost or now - self.alerted_at >= quiet:
             self.threshold = min(self.threshold, escalation_threshold(size))
         self._watch_caps(problems, now, quiet)
+        # It is worse if it has grown tenfold, loses jobs again, or is late for a new reason.
         is_worse = size >= self.threshold or self.earlier is not None or self.has_spread
         self.worse_at = (self.worse_at or now) if is_worse else None
         self.size = size

@@ -1,17 +1,19 @@
 """Report an outage of the database, during which processes can't use it to agree on a sender.
 
-The alert is sent by the process that held the lease when the outage began. It waits as long as for
-any other problem, unless it has to exit first. There may be no holder, so a process that runs
+Normally one process at a time, the *holder*, has a lease that lets it check the database and send
+its alerts; see watcher.py. It stores the open problems and undelivered alerts there, in a
+``Ledger``. During an outage, each process uses a ledger in memory instead.
+
+The outage's alert is sent by the process that was the holder when it began. That waits as long as
+for any other problem, unless it has to exit first. There may be no holder, so a process that runs
 maintenance and has never reached the database sends an alert too, after a while.
 
-The recovery is sent by the same process, or by the next on its host; see outage_file.py. A
-container's replacement has neither, so the holder stores the id of its next alert in advance. If
-it doesn't return after an outage, a process that has also seen the outage resolves that id.
+The recovery notice is sent by the same process, or by the next on its host, which finds the ledger
+in a file; see outage_file.py. A container's replacement lacks that file, so the holder stores the
+id of its next alert in the database in advance. If the holder doesn't return after an outage,
+another process that has seen the outage sends the recovery notice with that id.
 
-The *lease* is the right to check a database and send its alerts, which one watcher holds at a
-time: the *holder*. See watcher.py. An *interval* is the time between two checks. A *ledger* has
-the open problems and the undelivered alerts. Normally it is stored in the database, but during an
-outage each process uses one in memory.
+An *interval* is the time between two checks.
 """
 
 from __future__ import annotations
@@ -52,8 +54,9 @@ class Outages:
         self._file = OutageFile(settings)
         self._reports_at_startup = maintains
         self._next_id = uuid4().hex
-        #: An outage whose alert another process had to send, and when it ended.
-        self._witnessed: Problem | None = None
+        #: An outage that this process has seen, but whose alert another process had to send.
+        self._outage_left_to_holder: Problem | None = None
+        #: When the database became reachable again, on the monotonic clock.
         self._ended_at: float | None = None
         #: An outage whose alert this process has to send, if it lasts.
         self._pending: Problem | None = None
@@ -62,7 +65,7 @@ class Outages:
     def awaits_holder(self) -> bool:
         """Whether to leave the lease to its last holder, who would send its own recovery."""
         patience = _RETURN_WITHIN * self._settings.alert_interval
-        return self._witnessed is not None and self._since_end() < patience
+        return self._outage_left_to_holder is not None and self._since_end() < patience
 
     def note_failure(self, problem: Problem, failures: int, *, is_holder: bool) -> list[Alert]:
         """Record that several checks in a row have failed."""
@@ -70,13 +73,13 @@ class Outages:
         # If another process has to report this outage, remember it, in case that process never
         # returns to send the recovery.
         if is_holder or has_adopted:
-            self._witnessed = None
+            self._outage_left_to_holder = None
         elif not self.ledger.incidents:
-            self._witnessed = problem
+            self._outage_left_to_holder = problem
         self._ended_at = None
         # Report now if the outage already has an alert, or if it has lasted since the startup.
-        is_due = self._reports_at_startup and failures >= _FAILURES_AT_STARTUP
-        if self.ledger.incidents or (is_due and self._file.claim()):
+        is_down_since_startup = self._reports_at_startup and failures >= _FAILURES_AT_STARTUP
+        if self.ledger.incidents or (is_down_since_startup and self._file.claim()):
             return self._note([problem])
         # Otherwise only the holder reports, once the outage has lasted long enough.
         self._pending = problem if is_holder else None
@@ -98,22 +101,25 @@ class Outages:
         self._reports_at_startup = False
         self._pending = None
         self._ended_at = self._ended_at or monotonic()
-        # Forget a witnessed outage if this process has adopted its alerts, or after three terms.
-        # By then, a holder that died in the outage has lost the lease.
+        # Forget an outage that was left to the holder if this process has taken over its alerts,
+        # or after three terms. By then, a holder that died in the outage has lost the lease.
         if self._adopt() or self._since_end() > 3 * term:
-            self._witnessed = None
+            self._outage_left_to_holder = None
         return self._note([])
 
     def take_over(self, stored: Ledger, now: datetime) -> list[Alert]:
-        """As the lease's holder, resolve a lost holder's alert, and store the next alert's id."""
-        problem = self._witnessed
-        lost_id = stored.outage_id
+        """As the holder, queue the recovery notice that the previous holder failed to send.
+
+        ``stored`` is the database's ledger. It also gets the id for our next outage alert.
+        """
+        problem = self._outage_left_to_holder
+        previous_alert_id = stored.outage_id
         recoveries = []
         ended_at = now - self._since_end()
         # The last holder has made no check since the outage ended, so send the recovery for it.
-        if problem and lost_id and stored.checked_at and stored.checked_at < ended_at:
+        if problem and previous_alert_id and stored.checked_at and stored.checked_at < ended_at:
             recovery = Alert(
-                id=lost_id,
+                id=previous_alert_id,
                 kind=str(problem.kind),
                 text=problem.text,
                 detail="",
@@ -126,7 +132,7 @@ class Outages:
         stored.add(recoveries, self._channels, now=now)
         stored.outage_id = self._next_id
         stored.checked_at = now
-        self._witnessed = None
+        self._outage_left_to_holder = None
         return recoveries
 
     def save(self) -> None:

@@ -69,7 +69,7 @@ _TERM: Final = 2
 #: How many intervals a process waits after it has lost the lease.
 _YIELD_FOR: Final = 12
 #: The intervals between two pings of the external monitor.
-_HEARTBEAT_EVERY: Final = 6
+_PING_EVERY: Final = 6
 #: How many intervals workers get to send a heartbeat after an outage or a restart.
 _RECONNECT_WITHIN: Final = 3
 
@@ -115,7 +115,7 @@ class Watcher:
         self._other_lease: tuple[datetime | None, float] = (None, 0.0)
         self._outages = Outages(settings, self._senders, maintains=maintains)
         self._failures = 0
-        self._check_at = self._heartbeat_at = self._failed_at = 0.0
+        self._check_at = self._ping_at = self._failed_at = 0.0
         #: When to begin trusting the list of workers. None until the database has responded.
         self._reconnected_at: float | None = None
 
@@ -139,19 +139,23 @@ class Watcher:
 
     def step(self, *, checks: bool = True) -> None:
         """Record finished deliveries, check for problems if ``checks``, and deliver what's due."""
-        stored = None
+        # Alerts may be delivered only from a ledger that this step has saved under the lease.
+        saved_ledger = None
         with on_shard(self._settings.database):
             try:
                 if checks:
                     with self._connect() as connection:
                         self._check(connection)
-                stored = self._ledger if self._save(self._term) else None
+                saved_ledger = self._ledger if self._save(self._term) else None
             except psycopg.Error as error:
                 if checks:
                     self._note_failure(error)
                 self._session.note_error(error)
         self._save_outages()
-        deliveries = [*self._outages.ledger.deliveries, *(stored.deliveries if stored else ())]
+        deliveries = [
+            *self._outages.ledger.deliveries,
+            *(saved_ledger.deliveries if saved_ledger else ()),
+        ]
         for sender in self._senders.values():
             sender.deliver(deliveries)
 
@@ -166,6 +170,7 @@ class Watcher:
         self._save_outages()
         self._outages.close()
         if self._ledger is not None:
+            # Withdraw the id that was stored in advance for this process's next outage alert.
             self._ledger.outage_id = None
         with suppress(psycopg.Error):
             self._save(timedelta(0))
@@ -194,6 +199,7 @@ class Watcher:
             self._ledger = None
             self._session.close()
             if lease is not None:
+                # Wait at least a tenth of an interval, and at most ``_TERM`` intervals.
                 pause = max(min(lease.expires_at - lease.now, _TERM * pause), pause / 10)
         else:
             self._ledger = Ledger.from_json(lease.state)
@@ -202,6 +208,7 @@ class Watcher:
             _log(self._outages.take_over(self._ledger, lease.now))
             if is_settling:
                 self._ledger.resume(lease.now, self._interval)
+            # To save traffic, first run the queries that had no rows last time without columns.
             with expecting_no_rows(connection, self._empty_statements):
                 health_data = read_health_data(connection, self._settings)
             problems = problems_to_alert(health_data)
@@ -336,16 +343,16 @@ class Watcher:
         url = self._settings.alert_heartbeat_url
         database = self._settings.database
         # Ping only for the first database, or one shard's pings would hide another's silence.
-        if not url or get_shards()[database].number or monotonic() < self._heartbeat_at:
+        if not url or get_shards()[database].number or monotonic() < self._ping_at:
             return
-        self._heartbeat_at = monotonic() + (_HEARTBEAT_EVERY - 0.5) * self._seconds
+        self._ping_at = monotonic() + (_PING_EVERY - 0.5) * self._seconds
         if ledger.is_unheard(now, self._interval):
             logger.warning(
                 "PGJOBS['ALERT_HEARTBEAT_URL'] is not requested, because no channel has delivered "
                 "an alert. Run manage.py pgjobs_test_alert, and see the problems in the admin."
             )
         else:
-            start_call(partial(request, url), database).add_done_callback(_log_heartbeat)
+            start_call(partial(request, url), database).add_done_callback(_log_failed_ping)
 
 
 def _label_tenants(
@@ -373,7 +380,7 @@ def _log(alerts: Iterable[Alert]) -> None:
         logger.info("problem %s: %s", "ended" if alert.ended_at else event, alert.text)
 
 
-def _log_heartbeat(call: Future[None]) -> None:
+def _log_failed_ping(call: Future[None]) -> None:
     if error := call.exception():
         logger.warning("The request to PGJOBS['ALERT_HEARTBEAT_URL'] failed: %s", error)
 
@@ -425,8 +432,10 @@ def alerts_on_demand(
 def problems_to_alert(health_data: HealthData) -> list[Problem]:
     """Return the problems that are causes, as opposed to symptoms.
 
-    Each one counts as ongoing while there are too many of its kind to read them all. Otherwise
-    the check's row limit could cause a false recovery.
+    A check reads a limited number of rows, so it may overlook a problem and report a false
+    recovery. To prevent that, each problem gets an "unread" key for its kind among its
+    ``sequels``, the keys that keep its incident open. ``ongoing_keys`` returns that key while the
+    kind is at its row limit.
     """
     return [
         replace(cause, sequels=(*cause.sequels, problem_key("unread", cause.kind)))
