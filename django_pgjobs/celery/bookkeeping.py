@@ -71,6 +71,7 @@ def joined_connection(alias: str) -> BaseDatabaseWrapper | None:
         return django_connection if _has_transaction(django_connection) else None
     # The body has ended, so nothing will commit the blocks that it left open. Join only a
     # transaction that was opened since, by a callback such as on_success().
+    # commit_on_exit is False if autocommit was off when the outermost atomic() began.
     will_commit = django_connection.in_atomic_block and django_connection.commit_on_exit
     if will_commit and django_connection.atomic_blocks[0] not in returned.blocks:
         return django_connection
@@ -87,8 +88,9 @@ def connection_for_send(alias: str) -> AbstractContextManager[BaseDatabaseWrappe
     if (joined := joined_connection(alias)) is not None:
         return nullcontext(joined)
     django_connection = connections[alias]
-    # There is no transaction to join. Avoid Django's connection inside a task, or if it would have
-    # to connect first although this thread has a clean one to use.
+    # There is no transaction to join. Avoid Django's connection inside a task. Also avoid
+    # connecting it in a thread that has lasting connections of ours, or that only sends tasks for
+    # other threads, because those have a clean one to use.
     if _is_in_task() or (
         django_connection.connection is None and (keeps_connections() or is_sender())
     ):
@@ -103,7 +105,7 @@ def connection_outside_transaction(alias: str) -> Iterator[BaseDatabaseWrapper]:
     django_connection = connections[alias]
     if (borrowed := getattr(django_connection, _BORROWED, None)) is not None:
         yield borrowed
-    elif _can_lend(django_connection):
+    elif _may_use_django_connection(django_connection):
         yield django_connection
     else:
         with clean_connection(alias) as clean:
@@ -131,10 +133,12 @@ def standing_in(connection: BaseDatabaseWrapper) -> Iterator[None]:
         connections[connection.alias] = previous
 
 
-def _can_lend(django_connection: BaseDatabaseWrapper) -> bool:
+def _may_use_django_connection(django_connection: BaseDatabaseWrapper) -> bool:
     """Return whether Django's own connection will do for ``connection_outside_transaction``."""
     if is_in_test(django_connection):
         return True
+    # Not if it is in a transaction, if this thread has lasting clean connections, or if a task's
+    # body has ended and may have left it in any state.
     if _has_transaction(django_connection) or keeps_connections() or has_returned():
         return False
     # Use it in tests, where the runner has to see the queries to count or to forbid them.

@@ -98,9 +98,6 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
         # event loop (the hub) of gevent or eventlet. The hub can't run a query, and an error would
         # leave the other tasks running. The end of the job decides the task's state.
         if state == states.RETRY and is_in_hub():
-            # Celery's signal handler is cancelling tasks in a cold shutdown. The hub can't run a
-            # query, and an error would leave the other tasks running. The end of the job decides
-            # the task's state.
             return result
         # Write the state in one statement. Celery's version of this method reads the state first,
         # and then may overwrite a concurrent success.

@@ -50,10 +50,10 @@ from .result_storage import ResultStorage, close_if_broken, parse_expiry
 logger: Final = get_logger(__name__)
 
 #: A chord outlives a short ``result_expires``, because its members may wait in a paused queue.
-_CHORD_KEPT: Final = timedelta(days=7)
+_MIN_CHORD_RETENTION: Final = timedelta(days=7)
 
 #: An attribute of a chord's error: whether it only repeats the failure of a member.
-_IS_ECHO: Final = "is_echo_for_pgjobs"
+_REPEATS_MEMBER_ERROR: Final = "is_echo_for_pgjobs"
 
 
 class _MemberFailed(Exception):
@@ -103,12 +103,12 @@ class ResultBackend(ResultStorage):
     # Chords
 
     @property
-    def _chord_kept(self) -> timedelta | None:
+    def _chord_retention(self) -> timedelta | None:
         """How long to keep a chord's rows, or None for no limit."""
         if (expires := self.app.conf.get("result_chord_expires")) is not None:
             return parse_expiry(self.prepare_expires(expires))
         kept = parse_expiry(self.expires)
-        return kept and max(kept, _CHORD_KEPT)
+        return kept and max(kept, _MIN_CHORD_RETENTION)
 
     def apply_chord(self, header_result_args: Sequence[Any], body: Any, **kwargs: Any) -> None:
         group_id, members = header_result_args[:2]
@@ -117,13 +117,13 @@ class ResultBackend(ResultStorage):
         ):
             # The header contains groups, so store its shape for _join().
             shape = self.encode([_nested_ids(member) for member in members])
-            self._save(self.get_key_for_chord(group_id), shape, kept=self._chord_kept)
+            self._save(self.get_key_for_chord(group_id), shape, kept=self._chord_retention)
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
         # Celery calls this before it sends the last member.
         self._execute(
             lambda connection: lock_chord(
-                connection, group_id, size=chord_size, kept=self._chord_kept
+                connection, group_id, size=chord_size, kept=self._chord_retention
             )
         )
 
@@ -139,6 +139,7 @@ class ResultBackend(ResultStorage):
         if not (request.id and request.group and request.chord):
             return
         request.has_returned_to_chord = True
+        # "Part" is Celery's word for a member's result.
         part = ChordPart(
             group_id=request.group,
             task_id=request.id,
@@ -180,6 +181,8 @@ class ResultBackend(ResultStorage):
                 with _as_chord_error():
                     values = self._decode_parts(read_chord_parts(connection, part.group_id))
             except ChordError as error:
+                # A member has failed. If this member had returned before, the chord's failure was
+                # reported when the last one returned.
                 if is_reported or is_repeat:
                     return
                 raise _MemberFailed(error) from error
@@ -197,7 +200,7 @@ class ResultBackend(ResultStorage):
         """Fail the body and what waits for it. Errbacks run here, so don't hold the lock."""
         # A failed member has logged its own error, unless that is in its ``throws``. So a chord's
         # error that only repeats it is logged as INFO.
-        level = logging.INFO if vars(error).pop(_IS_ECHO, False) else logging.ERROR
+        level = logging.INFO if vars(error).pop(_REPEATS_MEMBER_ERROR, False) else logging.ERROR
         logger.log(level, "Chord %r raised: %r", group_id, error, exc_info=error)
         internals.fail_chord_body(self, _without_outer_errbacks(body), error)
         for task in _awaited_tasks(body):
@@ -212,12 +215,14 @@ class ResultBackend(ResultStorage):
 
     @contextmanager
     def _locked(self, group_id: str) -> Iterator[BaseDatabaseWrapper]:
-        """Lock a chord in a transaction that ``delay()`` joins."""
+        """Lock a chord in a new transaction. A task that the block sends commits with it."""
         django_connection = connections[first_shard()]
         with (
             connection_outside_transaction(django_connection.alias) as connection,
+            # standing_in() makes Django return this connection for its alias. Do that while the
+            # transaction begins and ends, and restore Django's own in between.
             standing_in(close_if_broken(connection)),
-            locked_chord(connection, group_id, kept=self._chord_kept),
+            locked_chord(connection, group_id, kept=self._chord_retention),
             # Sending the body runs the project's routers and receivers.
             standing_in(django_connection),
         ):
@@ -238,7 +243,7 @@ class ResultBackend(ResultStorage):
                 value = self.exception_to_python(value)
             if state in states.PROPAGATE_STATES:
                 error = ChordError(f"Dependency {task_id} raised {value!r}")
-                vars(error)[_IS_ECHO] = state == states.FAILURE
+                vars(error)[_REPEATS_MEMBER_ERROR] = state == states.FAILURE
                 raise error from value
             values[task_id] = value
         return values
@@ -246,6 +251,8 @@ class ResultBackend(ResultStorage):
     def _join(self, values: Mapping[str, Any], shape: Any) -> list[Any]:
         """Return the members' results, nested like the header."""
 
+        # A shape is a task id, or a list of shapes. A result that the chord hasn't counted is
+        # fetched like any other.
         def fill(shape: Any) -> Any:
             if not isinstance(shape, str):
                 return [fill(member) for member in shape]

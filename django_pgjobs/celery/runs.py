@@ -72,18 +72,23 @@ class TaskRun:
         self.strands_chord = False
 
     def start(self, *, is_dry_run: bool = False) -> TaskState:
-        """Acknowledge the task unless it has ``acks_late``. Raise the outcome if it can't run."""
+        """Return whether the task was revoked or redriven. Raise the outcome if it can't run.
+
+        Also acknowledge the task, unless it has ``acks_late`` or this is a dry run.
+        """
         context = self.context
         headers = self.envelope["headers"]
         task = ClaimedTask(
             context.id, context._fence_token, str(headers["id"]), stamps_of(headers)
         )
-        start = check_task if is_dry_run or self.task.acks_late else acknowledge_task
+        statement = check_task if is_dry_run or self.task.acks_late else acknowledge_task
         try:
-            state = retry_write(lambda: start(kept_connection(context.database), task), [0.0])
+            # If the connection fails, try once more without a pause.
+            state = retry_write(lambda: statement(kept_connection(context.database), task), [0.0])
         except Error as error:
             logger.warning("A task could not start and is requeued: id=%s %s", context.id, error)
             raise Postponed(_AFTER_OUTAGE) from error
+        # None means that the lease is lost.
         if state is None or state.is_cancelled:
             # If the lease is lost, the database rejects this outcome.
             raise Cancel("The task was cancelled before it started.")
@@ -100,14 +105,14 @@ class TaskRun:
 
     @contextmanager
     def protecting_retry(self) -> Iterator[None]:
-        """Keep the task's retry even if a handler or the result backend raises in the block."""
+        """Keep the task's retry even if a Celery callback or the result backend raises."""
         try:
             yield
         except Exception as error:
             if self.retry is None:
                 raise
             if isinstance(error, Retry):
-                # From a handler such as on_failure().
+                # From a callback such as on_failure().
                 self.error = error
             else:
                 logger.exception("Celery could not report a task's retry: id=%s", self.context.id)
@@ -137,6 +142,8 @@ class TaskRun:
         if self.strands_chord:
             error = IgnoredInChord("The chord's body can't run until this task returns a result.")
         if error is not None and not isinstance(error, Ignore | Retry):
+            # Mark an error that the task declares in ``throws``. Like a Reject, it is expected:
+            # the job is dead, but Sentry gets no event.
             vars(error)[IS_IN_THROWS] = is_in_throws = isinstance(error, self.task.throws or ())
             if is_in_throws or isinstance(error, Reject):
                 vars(error)[IS_EXPECTED] = True
@@ -150,6 +157,8 @@ def _note_stranded_chord(task: Any, task_id: str, retval: Any = None, **_: Any) 
         return
     request = task.request
     later_chords = (step.get("options", {}).get("chord") for step in request.chain or ())
+    # The chord is stuck if the task is its member, or comes before a member in a chain. It isn't
+    # if the task has sent itself again, or was only called in place with apply().
     if not (run.is_sent_again or request.is_eager) and (request.chord or any(later_chords)):
         # The task may have called the backend itself. Only ours can tell that for certain.
         if hasattr(task.backend, "is_awaited_by_chord"):

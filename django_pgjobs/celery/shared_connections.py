@@ -76,7 +76,8 @@ class SharedConnections:
     def _run_closer(self) -> None:
         while True:
             sleep(_LINGER)
-            # A greenlet survives a fork, and would end the parent's sessions.
+            # Under gevent, this thread is a greenlet and survives a fork. In the child, it must
+            # not close the parent's connections.
             if os.getpid() != self._pid:
                 return
             with self._lock:

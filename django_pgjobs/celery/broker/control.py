@@ -43,7 +43,7 @@ _IGNORED: Final = frozenset({"hello", "heartbeat", "enable_events"})
 class _Node:
     """The workers on one host, which Celery knows as ``celery@host``.
 
-    Waiting tasks belong to no worker, so only the first node reports them.
+    Unclaimed tasks belong to no worker, so only the first node reports them.
     """
 
     name: str
@@ -69,6 +69,8 @@ class Answer:
         """Add the waiting tasks to the first reply of Celery's workers. Later ones get none."""
         waiting = self.waiting
         self.waiting = None
+        # Both are lists for "scheduled", and dicts for "query_task". Otherwise there is nothing to
+        # add, or the reply is an error.
         if type(waiting) is not type(reply):
             return reply
         return reply + waiting if isinstance(reply, list) else waiting | reply
@@ -83,9 +85,12 @@ def carry_out(command: dict[str, Any]) -> Answer:
     """
     method = command["method"]
     arguments = command.get("arguments") or {}
-    is_allowed = revoking.may_broadcast()
-    workers = _on_all_shards(_read_workers) if is_allowed or "reply_to" in command else []
-    is_for_celery = is_allowed and any(
+    # Whether this database role may send commands to Celery's own workers.
+    may_send_to_celery = revoking.may_broadcast()
+    # The workers are needed to decide whether to send the command on, and to reply in their names.
+    # A command has "reply_to" if its sender waits for replies.
+    workers = _on_all_shards(_read_workers) if may_send_to_celery or "reply_to" in command else []
+    is_for_celery = may_send_to_celery and any(
         revoking.is_celery_worker(worker.worker_id) for worker in workers
     )
     nodes = _list_nodes(command, workers) if "reply_to" in command else []
@@ -99,7 +104,9 @@ def carry_out(command: dict[str, Any]) -> Answer:
         # tables. Read those now, to add them to the first reply of a Celery worker.
         if method in {"scheduled", "query_task"} and is_for_celery and not nodes:
             answer.waiting = _INSPECTIONS[method](_Node("", [], is_first=True), **arguments)
-    elif method not in _IGNORED and not is_for_celery and (workers or not is_allowed):
+    elif method not in _IGNORED and not is_for_celery and (workers or not may_send_to_celery):
+        # Only a celery worker knows this command, and none will get it. If the role may send it
+        # and no worker of either kind is running, it just gets no reply, as on a broker.
         raise OperationError(
             f"The command {method!r} needs a running celery worker, and the privileges of the "
             f"worker or admin role. pgjobs_worker knows {', '.join([*_ACTIONS, *_INSPECTIONS])}."
@@ -171,14 +178,14 @@ def _describe(job: ActiveJob, node: _Node, safe: bool | None) -> dict[str, Any]:
         call = read_call(stored_arguments(job, with_files=False))
     except PgJobsError:
         call = None
-    is_plain = call is not None and call.args is not None and not safe
+    shows_values = call is not None and call.args is not None and not safe
     started: datetime | None = job.locked_at
     return {
         "id": task_id_of(job.meta),
         "name": job.job_name,
         "type": job.job_name,
-        "args": call and (call.args if is_plain else call.args_repr),
-        "kwargs": call and (call.kwargs if is_plain else call.kwargs_repr),
+        "args": call and (call.args if shows_values else call.args_repr),
+        "kwargs": call and (call.kwargs if shows_values else call.kwargs_repr),
         "hostname": node.name,
         "time_start": started and aware(started).timestamp(),
         "acknowledged": started is not None and job.max_attempts == 1,

@@ -70,13 +70,16 @@ def revoke(app: Any, task_ids: list[str], *, terminate: bool) -> None:
     running = {task_id for ids in ask_each(revoke_here).values() for task_id in ids}
     if app is None or not internals.stores_results(app.backend):
         return
+    # True if the revocations were written in the caller's transaction. A TestCase's doesn't count,
+    # because it never commits.
     may_roll_back = joins_transaction() and not is_in_test(connections[first_shard()])
     for task_id in sorted(set(task_ids) - running):
         # Store the state REVOKED for the tasks that haven't started. A task without a job would
         # otherwise look pending until it is sent, which may be never.
         if not _is_waiting(app.backend, task_id):
             continue
-        # Store it now, unless a rollback could undo the revoke but not the stored state.
+        # Store it now, unless a rollback could undo the revoke but not the stored state. In that
+        # case, show it as revoked only to the caller, and store it after the commit.
         if terminate or not may_roll_back or _join_transaction(app.backend, task_id):
             app.backend.mark_as_revoked(task_id, reason="revoked")
         else:
@@ -85,6 +88,7 @@ def revoke(app: Any, task_ids: list[str], *, terminate: bool) -> None:
 
 
 def _is_waiting(backend: Any, task_id: str) -> bool:
+    """Return whether Celery's result backend shows a task as yet to start or to be retried."""
     return backend.get_state(task_id) in {states.PENDING, states.RETRY}
 
 
@@ -137,7 +141,7 @@ def _record_revocations(keys: list[str]) -> None:
 
 
 def _stop_jobs(jobs: QuerySet[ActiveJob], *, terminate: bool) -> list[str]:
-    """Cancel the waiting jobs, and with ``terminate`` kill the running ones.
+    """Cancel the jobs that aren't running, and with ``terminate`` kill the others.
 
     Return the task ids of the jobs that were running.
 
@@ -146,7 +150,7 @@ def _stop_jobs(jobs: QuerySet[ActiveJob], *, terminate: bool) -> list[str]:
     """
     # Cancel the jobs if this database role may. Otherwise, the worker that claims a job finds the
     # revocation and cancels it.
-    if is_operator := may_cancel(get_connection()):
+    if may_cancel_jobs := may_cancel(get_connection()):
         _cancel(jobs.exclude(status=JobStatus.RUNNING), "The task was revoked.")
     running = list(jobs.filter(status=JobStatus.RUNNING).values_list("id", "meta"))
     if terminate:
@@ -156,7 +160,7 @@ def _stop_jobs(jobs: QuerySet[ActiveJob], *, terminate: bool) -> list[str]:
             # the signal that the caller has chosen.
             holders = jobs.filter(pk__in=ids_to_kill).values_list("id", "locked_by")
             ids_to_kill = [job_id for job_id, holder in holders if not is_celery_worker(holder)]
-        if ids_to_kill and not is_operator:
+        if ids_to_kill and not may_cancel_jobs:
             raise OperationError(
                 f"This database role can't terminate the running job {ids_to_kill[0]}. Omit "
                 "terminate=True, or use a role with the privileges of pgjobs_roles --admin."

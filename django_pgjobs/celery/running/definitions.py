@@ -1,7 +1,8 @@
 """One job definition for each Celery task, under each of its names.
 
 The job's handler runs the task's message through Celery's own code. Its ``on_failure`` job is the
-*settle hook*, which tells Celery of an end that it hasn't seen, such as a crash (settling.py).
+*settle hook*, which reports a failure or cancellation that Celery didn't see, such as a crash
+(settling.py).
 """
 
 from __future__ import annotations
@@ -74,7 +75,7 @@ class _SettleHook(TaskDefinition):
 
 
 def register(app: Any, registry: Registry, names: Iterable[str]) -> None:
-    """Register the jobs of these tasks. A name that is taken, or isn't a task's, is skipped."""
+    """Register the jobs of these tasks. Skip names that are registered already, or not tasks."""
     names = [name for name in names if name == SETTLE or name in app.tasks]
     if not names:
         return
@@ -102,6 +103,7 @@ def build_definition(
 ) -> TaskDefinition:
     """Return the definition of a task's job. Raises InvalidHandler."""
 
+    # The decorator adds the steps in that class to the workers that run this job.
     @brings_stages("django_pgjobs.celery.running.queues.CeleryStages")
     def run(context: JobContext, *, envelope: str, body: str) -> None:
         run_task(task, context, envelope, body)
@@ -193,6 +195,6 @@ def _rate_limits(task: Any) -> tuple[Limit, ...]:
     period = next(whole_periods, "per_day")
     count: dict[str, Any] = {period: max(1, int(per_second * _PERIODS[period]))}
     name = task.name.replace("/", ".")
-    # The first limit counts jobs per whole period, so that an operator's override does too. The
-    # second spreads their starts over that period.
+    # The first limit keeps the whole period, such as a minute, so that an operator's override uses
+    # the same unit. The second spreads the starts evenly over that period.
     return Limit(name, **count), _SpacingLimit(f"{name[-240:]}:spacing", **count)

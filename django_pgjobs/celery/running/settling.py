@@ -1,13 +1,13 @@
-"""Tell Celery when a task ends without its tracer. Otherwise ``get()`` and chords would hang.
+"""Tell Celery about a task that has ended without its knowledge, or ``get()`` would hang.
 
 This is the ``on_failure`` hook of every task. The database enqueues it when a task's job becomes
-dead or cancelled, after a crash, a hard time limit, a lost lease or an operator's action.
+dead or cancelled, after a crash, a hard time limit, a lost lease or an operator's action. It
+*settles* the task: it stores the final state in Celery's result backend, and tells the task's
+chain, errbacks and chord, which would hang too. Normally Celery does that after calling the task.
 
-To *settle* a task is to store its final state in Celery's result backend, and to tell its chain,
-chord and errbacks. Normally the *tracer*, Celery's wrapper around a task, does that.
-
-A task's *outline* is its id, its name and its links to a chain or chord, without its arguments. It
-is what remains for settling once the job has been erased or purged.
+A task's *outline* is a dict with its id, its name and its links to a chain or chord, without its
+arguments. It is all that remains once the job has been erased or purged. If the task's message
+can't be read, the outline lacks the links, so it has no key ``"chain"``.
 """
 
 from __future__ import annotations
@@ -47,12 +47,14 @@ def settle_task(app: Any, context: JobContext) -> None:
     job = _find_ended(context)
     if job is None:
         return
-    # After an erasure of personal data, work from the outline, which has no arguments.
+    # After an erasure of personal data, work from the outline, which has no arguments. An erasure
+    # may first cancel the job, and only later replace its message with an outline in the meta.
     is_erased = OUTLINE in (job.meta or ())
-    is_private = is_erased or was_cancelled_by_erasure(
+    must_hide_arguments = is_erased or was_cancelled_by_erasure(
         connections[context.database], JobId(job.pk)
     )
-    outline = task_outline(job, with_custom=True) if is_private else None
+    # with_custom lets it read a message that has one of the project's own serializers.
+    outline = task_outline(job, with_custom=True) if must_hide_arguments else None
     if (task_id := outline["id"] if outline else task_id_of(job.meta)) is None:
         return
     task = app.tasks.get(job.job_name)
@@ -62,8 +64,10 @@ def settle_task(app: Any, context: JobContext) -> None:
         return
     if outline and (is_erased or "chain" in outline):
         # Use the outline even if the message remains: result_extended would store its arguments.
+        # The exception is a message that remains but couldn't be read, which is handled below.
         _revoke(backend, outline, "erased")
     elif task is None and job.status == JobStatus.CANCELLED:
+        # This app lacks the task, so it can't build the Request that _report() needs.
         _revoke(backend, task_outline(job, with_custom=True), "revoked")
     else:
         _report(app, backend, context, job, task_id)
@@ -90,6 +94,7 @@ def _report(app: Any, backend: Any, context: JobContext, job: CompletedJob, task
     arguments: dict[str, Any] = {}
     try:
         arguments = stored_arguments(job)
+        # A Delivery decodes the message into ``delivery.request``. It runs nothing here.
         delivery = Delivery(app.tasks[job.job_name], context, job.queue_name, **arguments)
     except (EncryptionKeyMissing, StorageUnavailable):
         raise
@@ -106,7 +111,7 @@ def _report(app: Any, backend: Any, context: JobContext, job: CompletedJob, task
 
 
 def _find_ended(context: JobContext) -> CompletedJob | None:
-    """Return the job, or None if it has been redriven or deleted meanwhile."""
+    """Return the job that this hook runs for, or None if it was redriven or deleted since."""
     try:
         (parent,) = context.parents
     except LookupError:
@@ -133,8 +138,12 @@ def _report_death(delivery: Delivery, job: CompletedJob) -> None:
             internals.mark_as_failure(request, error)
 
 
-def _end_canvas(sender: Any, request: Any, terminated: bool, expired: bool, **_: Any) -> None:
+def _end_chain_of_revoked(
+    sender: Any, request: Any, terminated: bool, expired: bool, **_: Any
+) -> None:
     """End the chain of a revoked task and call its errbacks. Celery only tells its chord."""
+    # Celery sends this signal for every app. Act only inside a job, or if the app uses our
+    # transport, and only if the task has something to end.
     if not (request.chain or request.errbacks) or not (
         running_job() or uses_transport(sender.app)
     ):
@@ -146,6 +155,7 @@ def _end_canvas(sender: Any, request: Any, terminated: bool, expired: bool, **_:
     else:
         reason = "revoked"
     error = TaskRevokedError(reason)
+    # Leave out the chord, which Celery has told already.
     rest = Context(vars(request), chord=None)
     sender.backend.mark_as_failure(
         request.id, error, request=rest, store_result=False, state=states.REVOKED
@@ -154,4 +164,4 @@ def _end_canvas(sender: Any, request: Any, terminated: bool, expired: bool, **_:
 
 
 # Both workers send it, whether the task was cancelled, force stopped, revoked or had expired.
-signals.task_revoked.connect(_end_canvas)
+signals.task_revoked.connect(_end_chain_of_revoked)

@@ -2,7 +2,8 @@
 
 A *bootstep* is a component that Celery's worker starts and stops, and ``parent`` is its consumer.
 Our worker runs in threads of Celery's main process, where it claims jobs and renews their leases.
-A ``handover`` is a claimed job whose message Celery has received.
+A ``handover`` is a claimed job whose message Celery has received. ``worker.served`` has the
+settings of each shard that the worker serves.
 """
 
 from __future__ import annotations
@@ -51,9 +52,14 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         return bool(parent.conninfo.transport.driver_type == SCHEME)
 
     def create(self, parent: Any) -> None:
-        """Create the worker before Celery's strategies take hold of the pool's methods."""
+        """Create our worker, which replaces ``apply_async`` of Celery's pool.
+
+        That must happen before Celery's task strategies store references to the pool's methods.
+        """
+        # Raise if this version of Celery lacks a private API that we use.
         internals.WORKER.require()
-        # Celery's other steps may wait for the database before this one starts.
+        # Adapt to gevent or eventlet now, because Celery's other steps may wait for the database
+        # before this one starts.
         adapt_to_patches()
         self._worker = CeleryWorker(parent)
         _defer_kills(parent.pool)
@@ -63,12 +69,12 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         # Start the on_process_start hooks in each child, without waiting for them: Celery kills a
         # child that takes four seconds to start.
         signals.worker_process_init.connect(start_hooks)
-        # A forked child inherits the receiver.
+        # Send TCP keepalives sooner on each new connection. Forked children inherit this receiver.
         connection_created.connect(keep_alive)
         if get_settings().encrypt:
-            # Scrub arguments from error reports in every process from the start. Broadcast tasks
-            # and custom strategies reach a child without a job, which would otherwise turn that
-            # on.
+            # Scrub arguments from Sentry events in every process from the start. Normally a
+            # child's first encrypted job turns that on, but Broadcast tasks and custom strategies
+            # reach a child without a job.
             protect_process()
             signals.worker_process_init.connect(lambda **_: protect_process(), weak=False)
 
@@ -82,19 +88,22 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         pool.requeue(
             lambda handover: handover.request is not None and handover.request.time_start is None
         )
-        reached = wait_for_schemas(
+        available_shards = wait_for_schemas(
             self._worker.served, is_stopped=internals.is_worker_stopping, is_worker=True
         )
         if self._running is None:
+            # On the first start, patch the prefork pool, so that it neither loses a task's outcome
+            # at a shutdown, nor resends a task whose child has died.
             internals.keep_sent_tasks(parent.pool)
             internals.prevent_resending(parent.pool)
             internals.read_results_promptly(parent.pool)
             self._running = ExitStack()
-            self._start_threads(parent.app, reached, self._running)
+            self._start_threads(parent.app, available_shards, self._running)
 
     def stop(self, parent: Any) -> None:
         """Requeue the jobs that won't start, without waiting for the running ones."""
         self._worker.pool.requeue(
+            # A custom strategy, as in celery-batches, may still run the messages that it holds.
             lambda handover: not (handover.started_at or handover.has_custom_strategy)
         )
 
@@ -104,10 +113,12 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         if self._running is not None:
             self._running.close()
 
-    def _start_threads(self, app: Any, reached: list[PgJobsSettings], running: ExitStack) -> None:
+    def _start_threads(
+        self, app: Any, available_shards: list[PgJobsSettings], running: ExitStack
+    ) -> None:
         """Run the startup checks, and start alerts, maintenance and our worker.
 
-        ``reached`` are the shards that have answered. Closing ``running`` stops all the threads.
+        ``available_shards`` have answered. Closing ``running`` stops all the threads.
         """
         worker = self._worker
         # Celery forks whenever it replaces a child.
@@ -120,11 +131,12 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
                 worker_id=worker.worker_id,
                 options=worker.options,
                 maintains=TransportOptions.parse(app.conf.broker_transport_options).maintain,
-                sends_alerts=bool(create_watchers(reached)),
+                sends_alerts=bool(create_watchers(available_shards)),
                 celery_tasks=worker.tasks,
                 celery_connections=worker.extra_connections,
             )
-            checks.run([] if internals.is_worker_stopping() else reached)
+            checks.run([] if internals.is_worker_stopping() else available_shards)
+            # Keep checking, in the background, what can only be judged over time.
             running.enter_context(checks.checkups())
             running.enter_context(alert_threads(worker.served, maintains=checks.maintains))
             if checks.maintains:
@@ -147,9 +159,10 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
 
 
 def _defer_kills(pool: Any) -> None:
-    """Let Celery note why it kills a task before the task ends, or that looks like a crash.
+    """Make the eventlet pool kill tasks in the background, like the other pools.
 
-    Only the eventlet pool waits for the end of a task that it kills.
+    If it waits for the task's end, Celery hasn't yet noted why it has killed the task, and the
+    kill is reported as a crash.
     """
     eventlet = sys.modules.get("celery.concurrency.eventlet")
     if eventlet and isinstance(pool, eventlet.TaskPool):

@@ -1,12 +1,13 @@
 """A claimed job while Celery's worker has its message. It ends with the task, not at the ack.
 
-Celery's pool reports the end of a task through callbacks. A ``Handover`` wraps them, so that each
-also records the job's outcome.
+Celery's pool announces the end of a task through callbacks. A ``Handover`` wraps them, so that
+each also passes the job's outcome to our worker, by calling ``end``.
 
-- An error is *reported* if Celery has stored it as the task's final state. The job is then dead.
-- Otherwise the job is retried, or *settled*: running/settling.py tells Celery of its end later.
-- A task with a *custom strategy*, as in celery-batches, takes its messages in its own way, so the
-  pool's callbacks may never be called.
+``is_reported`` says whether Celery has stored an error as the task's final state. If so, the job
+is dead. If not, the job is retried, or running/settling.py stores the task's failure later.
+
+A task with a *custom strategy*, as in celery-batches, takes its messages in its own way, so the
+pool's callbacks may never be called.
 """
 
 from __future__ import annotations
@@ -36,13 +37,14 @@ from .execution import Report
 
 @dataclass(slots=True, eq=False)
 class Handover:
-    """Turns what Celery's pool reports into the job's outcome. Only the first outcome counts.
+    """Turns the callbacks of Celery's pool into the job's outcome. Only the first one counts.
 
     Attributes:
         envelope: The message without its body.
         request: Celery's Request, once there is one. A custom strategy may never announce it.
         started_at: When the task was given to Celery's pool.
         unwanted_at: When the job turned out to be cancelled, or its lease lost.
+        is_killed: We have told Celery's pool to kill the task for that reason.
     """
 
     attempt: Attempt
@@ -61,10 +63,12 @@ class Handover:
         return internals.has_custom_strategy(self.task)
 
     def fail(self, error: Exception, *, is_reported: bool) -> None:
-        """End with an error. Unless Celery has reported it, the job is retried or settled."""
+        """End with an error. If Celery has stored it as final, the job isn't retried."""
         if is_reported:
             mark_final_error(self.attempt.context, error)
         if isinstance(error, ProcessDied):
+            # Celery gives us no stack, and doesn't say whether this was the child's first task. So
+            # the job is never declared a poison pill.
             ending = process_died(self.attempt, error, "", is_first=False)
             if not is_reported and _got_stop_signal(error):
                 ending = uncounted_after_shutdown(self.attempt, ending)
@@ -91,29 +95,36 @@ class Handover:
             with suppress(NotImplementedError):
                 pool.terminate_job(pid, signal.SIGKILL)
 
-    def _on_return(self, callback: Callable[[Any], None], report: Any) -> None:
-        """End the job with the ``Report`` from Celery's pool, and pass the result on to Celery."""
-        if not isinstance(report, Report):
+    def _on_return(self, callback: Callable[[Any], None], returned: Any) -> None:
+        """End the job after its task has returned, and pass the task's result on to Celery.
+
+        ``returned`` normally comes from our wrapper around the task. It has the job's
+        ``outcome``, and the ``result`` that Celery's callback expects, if the task produced one.
+        """
+        if not isinstance(returned, Report):
             # The thread or greenlet has ended with an exception such as SystemExit.
             self._on_interruption(ProcessDied("The task exited its thread.", exit_code=1))
-        elif report.outcome is None:
-            # If this can't be stored, the job must end all the same.
+        elif returned.outcome is None:
+            # The task was revoked and didn't start. The attempt must end even if Celery can't
+            # store the revocation.
             try:
                 internals.announce_revoked(self.request, was_running=False)
             finally:
                 self.end(requeued(self.attempt))
         else:
-            self.end(report.outcome)
-            if report.result is None:
+            self.end(returned.outcome)
+            if returned.result is None:
                 internals.forget_request(self.request)
             else:
-                callback(report.result)
+                callback(returned.result)
 
     def _on_error(self, callback: Callable[[Any], None], info: Any) -> None:
-        """End the job after Celery's pool has reported an error, such as a child that has died."""
+        """End the job after Celery's pool has passed an error, such as a child that has died."""
         error = internals.error_in(info)
         task = self.task
         death = ProcessDied(str(error), exit_code=1)
+        # We have killed the task, or Celery has stopped it in a cold shutdown. Neither is a
+        # failure of the task, so skip Celery's callback.
         if self.is_killed or internals.is_cancelled(self.request):
             self._on_interruption(death)
             return
@@ -128,6 +139,8 @@ class Handover:
                 # By a cold shutdown. After revoke(terminate=True), the job has ended by now.
                 self.end(requeued(self.attempt))
             elif isinstance(error, WorkerLostError) or not isinstance(error, Exception):
+                # The child has died or exited. That isn't final if the task has acks_late and
+                # reject_on_worker_lost, with which Celery would deliver it again.
                 self.fail(death, is_reported=is_reported and not internals.requeues_lost(task))
             else:
                 self.fail(error, is_reported=is_reported)
@@ -145,18 +158,23 @@ class Handover:
     def _time_out(self, *, is_reported: bool) -> None:
         """End the attempt at its hard time limit. The error isn't final if the task runs again."""
         error = JobTimeout("The task has exceeded its hard time limit.")
-        is_requeued = JobTimeout in (self.definition.retry_on or ())
-        self.fail(error, is_reported=is_reported and not is_requeued)
+        is_retried = JobTimeout in (self.definition.retry_on or ())
+        self.fail(error, is_reported=is_reported and not is_retried)
 
     def _on_interruption(self, death: ProcessDied) -> None:
-        """End without telling Celery. If the job doesn't run again, settling.py does that."""
+        """End the attempt of a task that was killed or has exited, without storing its state.
+
+        If the job doesn't run again, running/settling.py stores the task's final state.
+        """
         if self.is_killed:
             self.end(requeued(self.attempt))
             self.request.send_event("task-revoked", terminated=True, signum=None, expired=False)
         elif internals.is_cancelled(self.request):
+            # Celery has stopped the task itself, as in a cold shutdown.
             self.end(requeued(self.attempt))
         elif internals.is_terminated(self.request):
-            # A greenlet dies while Celery is still storing its revocation.
+            # After revoke(terminate=True), a greenlet dies while Celery is still storing the
+            # revocation.
             self.fail(revocation(has_expired=False), is_reported=True)
         else:
             self.fail(death, is_reported=False)

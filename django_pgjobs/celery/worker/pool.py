@@ -1,4 +1,4 @@
-"""The pool whose slots are those of Celery's pool. See ``worker.pools.pool.Pool``.
+"""Adapt Celery's pool to the interface that our worker expects, ``worker.pools.pool.Pool``.
 
 A job becomes a message only when a slot is free. Until then it waits here, and can be requeued.
 
@@ -6,7 +6,8 @@ A claimed job goes through these steps:
 
 - ``submit`` adds it to the waiting attempts.
 - ``deliver`` passes its message to Celery's consumer, under a *delivery tag* that names the job
-  and its fencing token. From then on a ``Handover`` tracks it.
+  and its fencing token. From then on a ``Handover`` tracks it, and turns the callbacks of
+  Celery's pool into its outcome.
 - Celery calls its pool's ``apply_async``, which is replaced here to run our code around the task.
 - ``_end`` passes the outcome to our worker, and frees the slot.
 
@@ -86,10 +87,13 @@ class CeleryPool:
         self._collected: set[str] = set()
         #: When an attempt was last submitted or delivered.
         self._moved_at = 0.0
+        #: For each task name, the order of the tasks that were postponed for its ``rate_limit``.
         self._rate_lines = defaultdict[str, RateLine](RateLine)
-        # Records the starts of tasks. One thread does it, so that the whole process needs only one
-        # connection, although it may have a thousand greenlets.
+        # Runs the query that precedes each task: it checks for a revocation, and may acknowledge
+        # the task. One thread does it, so that the whole process needs only one connection,
+        # although it may have a thousand greenlets.
         self._starter = ThreadPoolExecutor(1, "pgjobs-starter", keep_connections)
+        #: The original ``apply_async`` of Celery's pool.
         self._apply = consumer.pool.apply_async
         consumer.pool.apply_async = self._apply_async
         signals.task_received.connect(self._on_received)
@@ -133,8 +137,8 @@ class CeleryPool:
     def interrupt(self, attempt: Attempt) -> None:
         """Kill a task that is cancelled, or that another worker may be running by now."""
         handover = self._delivered.get(_delivery_tag(attempt))
-        # Spare a task without acks_late whose lease is lost, because no other worker runs it
-        # again.
+        # Spare a task whose lease is lost if it was acknowledged early (it has no acks_late),
+        # because no other worker runs it again.
         if handover and not (attempt.is_lost and attempt.acknowledges_early):
             handover.kill(
                 self._consumer.pool, self._dependencies.settings.timeout_grace.total_seconds()
@@ -158,6 +162,7 @@ class CeleryPool:
 
     def requeue(self, is_dropped: Callable[[Handover], bool]) -> None:
         """Requeue the jobs that haven't been delivered, and those that Celery has dropped."""
+        # Without an outcome, end() requeues the attempts.
         end(self.begin_drain())
         for handover in filter(is_dropped, list(self._delivered.values())):
             handover.end(requeued(handover.attempt))
@@ -166,18 +171,22 @@ class CeleryPool:
         """Pass the next job to Celery if a slot is free. Return whether there was one."""
         self._load.size = self.size
         with self._lock:
+            # Each delivered message takes a slot, unless a custom strategy has only collected it.
             if not self._waiting or len(self._delivered) - len(self._collected) >= self._load.size:
                 return False
             attempt = self._waiting.popleft()
             self._moved_at = monotonic()
         receive = self.receivers.get(attempt.job.queue_name)
         delay = self._postponement(attempt.job, attempt.context.database)
+        # Requeue the job if Celery no longer consumes its queue, if it must wait for its rate
+        # limit, or if its lease was lost while it waited here.
         if receive is None or delay or attempt.is_lost:
             self._end(attempt, requeued(attempt, delay=timedelta(seconds=delay)))
             return True
         definition = attempt.definition = self._dependencies.registry.get(attempt.job.job_name)
         task = self._consumer.app.tasks[definition.name]
-        # The arguments are encrypted, so keep them out of this process's error reports.
+        # MARK shows that the arguments are encrypted. Keep them out of this process's Sentry
+        # events.
         if MARK in attempt.job.payload:
             protect_process()
         try:
@@ -193,9 +202,11 @@ class CeleryPool:
     def acknowledge(self, tag: str, rejection: Exception | None = None) -> bool:
         """Take Celery's ack or rejection. Return whether the message is a job's.
 
-        That ends the job only with a custom strategy, which reports nothing else.
+        That ends the job only with a custom strategy, which reports nothing else. The job
+        succeeds after an ack, and otherwise ends with the exception ``rejection``.
         """
         handover = self._delivered.get(tag)
+        # If the strategy has passed the task to Celery's pool, the pool's callbacks end the job.
         if handover and handover.has_custom_strategy and handover.started_at is None:
             if rejection is None:
                 handover.end(Success(*handover.attempt.key, None))
@@ -216,13 +227,13 @@ class CeleryPool:
         if (time_in(headers, "eta") or now) > now:
             # The job is due, but Celery would hold it back.
             headers["eta"] = None
-        # Celery would drop a task that is revoked or has expired. If an operator has redriven the
-        # job, make Celery forget both.
-        is_dropped = (
+        # Celery would skip a task that is revoked or has expired. If an operator has redriven the
+        # job, make Celery forget both. A dry run only reads the job's state.
+        would_be_skipped = (
             internals.is_revoked(headers["id"]) or (time_in(headers, "expires") or now) < now
         )
         run = TaskRun(task, context, envelope)
-        if is_dropped and self._start(run, is_dry_run=True).is_redriven:
+        if would_be_skipped and self._start(run, is_dry_run=True).is_redriven:
             headers["expires"] = None
             internals.forget_revocation(headers["id"])
         return envelope, body
@@ -247,10 +258,13 @@ class CeleryPool:
             self._note_collected(tag)
         elif handover.request is None:
             refusal = UndecodablePayload("Celery has refused the message. Its log says why.")
+            # It has no Request, because Celery never sent task_received to _on_received().
             handover.fail(refusal, is_reported=False)
 
     def _postponement(self, job: ClaimedJob, database: str) -> float:
         """Return the seconds for which a task should wait in its queue for its rate limit."""
+        # Celery's token bucket for the task's rate_limit. Its contents are the tasks that already
+        # wait in Celery's memory, and its fill rate is in starts per second.
         bucket = self._consumer.task_buckets[job.job_name]
         if self._consumer.disable_rate_limits or not bucket:
             return 0.0
@@ -281,7 +295,7 @@ class CeleryPool:
         self.wake()
 
     def _start(self, run: TaskRun, *, is_dry_run: bool = False) -> TaskState:
-        """Call ``run.start`` in the thread that has the connection for it, and wait."""
+        """Run the query that precedes a task, in the thread with the connection, and wait."""
         return self._starter.submit(run.start, is_dry_run=is_dry_run).result()
 
     # Called by Celery.
@@ -295,11 +309,15 @@ class CeleryPool:
             handover.fail(revocation(has_expired=expired), is_reported=True)
 
     def _apply_async(self, target: Any, args: Any = (), kwargs: Any = None, **options: Any) -> Any:
-        """Replace ``apply_async`` of Celery's pool, to run each job in an ``Assignment``."""
+        """Replace ``apply_async`` of Celery's pool, to run our code around each job's task.
+
+        That code is an ``Assignment``, which calls Celery's ``target`` and returns the outcome.
+        """
         if not (tag := internals.delivery_tag_in(args)).startswith(_TAG_PREFIX):
             return self._apply(target, args, kwargs, **options)
         handover = self._delivered.get(tag)
-        # The attempt gets no started_at, because Celery has its own log lines and signals.
+        # advance() returns False if the attempt has already started or ended. The attempt gets no
+        # started_at, because Celery has its own log lines and signals.
         if handover is None or not handover.attempt.advance(Phase.RUNNING):
             # The job was requeued. Only an empty task gives Celery back the slot it has taken.
             return self._apply(noop, callback=noop)

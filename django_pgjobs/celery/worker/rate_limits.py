@@ -65,9 +65,9 @@ class RateLine:
         self._numbers = count()
         self._newest_id = 0
         #: When a task last arrived that had been claimed before, presumably by another worker.
-        self._gained_at = -inf
+        self._came_from_other_worker_at = -inf
         #: When a postponed task last failed to come back, presumably claimed by another worker.
-        self._lost_at = -inf
+        self._went_to_other_worker_at = -inf
 
     def postponement(
         self, job: ClaimedJob, database: str, *, now: float, wait: float, spacing: float
@@ -81,8 +81,8 @@ class RateLine:
         may_overtake = self._may_overtake(job, now)
         position = self._by_job.get(job.id) or self._join(job, database, now)
         ahead = self._find_ahead(position, now)
-        # Let the task through if the limit allows a start soon, and it needn't wait for another
-        # task.
+        # Let the task through if it needn't wait for another task, and the limit allows a start
+        # within MAX_PREFETCH_WAIT, the seconds that a claimed job may wait in a worker.
         if wait <= MAX_PREFETCH_WAIT and (ahead is None or may_overtake or self._is_shared(now)):
             self._remove(position)
             return 0.0
@@ -94,7 +94,9 @@ class RateLine:
 
     def _is_shared(self, now: float) -> bool:
         """Return whether other workers take these tasks too, so that there is no order to keep."""
-        return now - min(self._gained_at, self._lost_at) < _LONGEST_DELAY
+        # That is so if tasks have recently moved in both directions.
+        earlier_move_at = min(self._came_from_other_worker_at, self._went_to_other_worker_at)
+        return now - earlier_move_at < _LONGEST_DELAY
 
     def _may_overtake(self, job: ClaimedJob, now: float) -> bool:
         """Return whether a task may start before those that are ahead of it in the line."""
@@ -109,7 +111,7 @@ class RateLine:
         """Add a task that has no position to the end of the line, and return its position."""
         self._drop_finished()
         if job.claims > 1:
-            self._gained_at = now
+            self._came_from_other_worker_at = now
         # Count it as due a little before it became pending. Tasks ahead of it that have only just
         # become due may not be pending yet, and must not lose their positions to it.
         due_at = now - job.waited_ms / 1000 - _PENDING_WITHIN
@@ -134,10 +136,12 @@ class RateLine:
         """Return the previous position, after dropping those whose tasks haven't come back."""
         while index := bisect_left(self._positions, position):
             ahead = self._positions[index - 1]
+            # The task ahead may still come back if it isn't due yet, or is due after this one.
+            # Otherwise it should have been claimed first, so another worker must have it.
             if ahead.due_at > min(position.due_at, now):
                 return ahead
             self._remove(ahead)
-            self._lost_at = now
+            self._went_to_other_worker_at = now
         return None
 
     def _remove(self, position: _Position) -> None:
