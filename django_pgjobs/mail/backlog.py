@@ -1,4 +1,4 @@
-"""What the database knows about the mail and the workers that an email competes with."""
+"""Queries for whether bulk mail is waiting, and whether workers share a concurrency limit."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ def has_bulk_mail(database: str, *, besides: int | None = None) -> bool:
 
 def shares_concurrency(context: JobContext, limit_names: Collection[str]) -> bool:
     """Return whether a job holds a concurrency permit that another worker may get next."""
-    # The table also has a concurrency that only an operator has set.
+    # Read the limits from the table, because an operator may have set a concurrency (``seats``)
+    # that the code doesn't declare.
     limits = Limit.objects.using(context.database).filter(name__in=limit_names)
     if all(limit.seats is None for limit in limits):
         return False

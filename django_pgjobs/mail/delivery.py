@@ -1,8 +1,9 @@
 """The job that hands a queued email to the project's real backend.
 
 The job saves in its *cursor* (``context.save_cursor``) which recipients have the message, so that
-a retry sends them no duplicate. A ``Session`` tracks one attempt's use of the connection. A send
-is *unanswered* if the provider got the message but didn't confirm it.
+a retry sends them no duplicate. A ``Session`` tracks one attempt's use of the connection, and
+``session.reached`` lists those recipients. A send is *unanswered* if the provider got the message
+but didn't confirm it.
 
 The backend is Django's SMTP backend, or one that calls a provider's API, as in Anymail.
 """
@@ -154,10 +155,12 @@ def _share_connection(context: JobContext, session: Session, recipients: int) ->
     # Both kinds of mail use the same connections, so the limits of both count.
     limit_names = [limit.name for limit in read_limits("limits", "bulk_limits")]
     is_shared = shares_concurrency(context, limit_names)
-    has_more = is_shared and has_bulk_mail(context.database, besides=context.id)
+    has_other_bulk_mail = is_shared and has_bulk_mail(context.database, besides=context.id)
     session.reuse(recipients)
     if is_shared:
-        session.share_permit(has_bulk_mail=has_more)
+        # Another worker may get this job's permit next, and connect too. Close or wait as needed,
+        # so that the server never has more connections than the limit allows.
+        session.share_permit(has_bulk_mail=has_other_bulk_mail)
 
 
 def _deliver(context: JobContext, content: str, session: Session) -> bool:
@@ -176,6 +179,7 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
         _open(session, message)
         try:
             count = backend.send_messages([message])
+            # Raise if the backend sent nothing because it missed an attribute that wasn't queued.
             message.check_count(count)
         except Exception as caught:
             error = caught
@@ -184,6 +188,8 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
         # the provider has accepted.
         session.end()
         accepted, refused = _read_statuses(message, backend)
+        # The email is sent if no recipient was refused, and there is any sign of success: the SMTP
+        # server's reply, an API's statuses, or the backend's count of sent messages.
         is_sent = not refused and bool(session.is_accepted or accepted or count != 0)
         if is_sent or session.reached + accepted != reached_before:
             context.save_cursor(_DELIVERED if is_sent else session.reached + accepted)
@@ -252,8 +258,10 @@ def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoRetu
     if may_be_sent:
         text = f"The email may have arrived, but the provider didn't confirm it. {text}"
         # Send at most three copies. The last one is delayed, in case the provider has an outage.
-        if (unanswered := _count_unanswered(context)) <= 1:
-            raise Unanswered(text, delay=timedelta(minutes=30) if unanswered else None) from error
+        if (earlier_copies := _count_unanswered(context)) <= 1:
+            raise Unanswered(
+                text, delay=timedelta(minutes=30) if earlier_copies else None
+            ) from error
     if may_be_sent or _is_permanent(error):
         _reject(text, scope_of_error(error), error)
     raise error
@@ -262,7 +270,8 @@ def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoRetu
 def _reject(text: str, scope: Scope, cause: Exception | None) -> NoReturn:
     """Raise MessageRejected, with a separate fingerprint for each scope.
 
-    Otherwise, muting the errors of mistyped addresses would also hide an outage.
+    The scope says how much mail the rejection affects, from one unknown address to all mail.
+    With one fingerprint, muting the errors of mistyped addresses would also hide an outage.
     """
     error = MessageRejected(text)
     group_under(error, FINGERPRINTS[scope])

@@ -130,27 +130,30 @@ class StoredMessage(EmailMultiAlternatives):
             else attachment
             for attachment in fields["attachments"]
         ]
+        # The names of the dropped attributes, and whether the sender's class overrides message().
         # Mail from an older release has neither of these.
         self._dropped = stored.get("dropped", ())
         self._is_custom = stored.get("is_custom")
         vars(self).update(fields)
+        # The attributes as they were queued, to detect what the backend changes.
         self._original = {name: copy(fields[name]) for name in _RENDERED}
         # For each dropped attribute that the backend has looked for, the recipients at that time.
-        self._missed: dict[str, set[str]] = {}
+        self._looked_for: dict[str, set[str]] = {}
 
     def __getattr__(self, name: str) -> Any:
         if name not in vars(self).get("_dropped", ()):
             raise AttributeError(f"The queued email has no attribute {name!r}.")
         # Once Anymail has the provider's answer, a missing attribute can't change the email.
         is_answered = getattr(vars(self).get("anymail_status"), "status", None)
-        if not is_answered and name not in self._missed:
-            # An AttributeError would let the backend use a default, and send a different message.
+        if not is_answered and name not in self._looked_for:
+            # The settings say which attributes mail must not go out without. For those, an
+            # AttributeError would let the backend use a default, and send a different message.
             if is_required(name):
                 raise InvalidPayload(
                     f"The backend needs the email's {name}, which isn't plain data. Use plain "
                     "data, or see PGJOBS['EMAIL_REQUIRED_ATTRIBUTES']."
                 )
-            self._missed[name] = set(self.addresses())
+            self._looked_for[name] = set(self.addresses())
             logger.warning(
                 "The email backend looked for the attribute %r, which wasn't queued because it "
                 "isn't plain data. If mail must not go out without it, add it to "
@@ -161,9 +164,9 @@ class StoredMessage(EmailMultiAlternatives):
 
     def check_count(self, sent: int | None) -> None:
         """Raise InvalidPayload if a dropped attribute may be why the backend sent nothing."""
-        if sent == 0 and self._missed:
+        if sent == 0 and self._looked_for:
             raise InvalidPayload(
-                f"The backend skipped the email after it looked for {sorted(self._missed)}, "
+                f"The backend skipped the email after it looked for {sorted(self._looked_for)}, "
                 "which couldn't be queued. Use plain data."
             )
 
@@ -184,7 +187,7 @@ class StoredMessage(EmailMultiAlternatives):
             InvalidPayload: The backend removed one, perhaps because an attribute was dropped.
         """
         addresses = self.addresses()
-        for name, earlier_addresses in self._missed.items():
+        for name, earlier_addresses in self._looked_for.items():
             if not earlier_addresses.issubset(addresses):
                 raise InvalidPayload(
                     f"The backend removed a recipient after it looked for the email's {name}, "
@@ -199,13 +202,13 @@ class StoredMessage(EmailMultiAlternatives):
 
     def message(self, **options: Any) -> Any:
         """Return the MIME message, which has the same Message-ID in every attempt."""
-        stored = _parse(self._mime, is_legacy=django.VERSION < (6, 0), **options)
+        as_queued = _parse(self._mime, is_legacy=django.VERSION < (6, 0), **options)
         if not self._has_changed(*_RENDERED):
-            return stored
+            return as_queued
         # The backend has changed an attribute. Render again, and find out whether only headers
-        # have changed, or the content has been rewritten too.
-        changed = super().message(**options)
-        is_rewritten = self._has_changed(*{*_RENDERED} - {*_HEADERS, "bcc", "extra_headers"})
+        # have changed, or the content too.
+        rendered_again = super().message(**options)
+        has_new_content = self._has_changed(*{*_RENDERED} - {*_HEADERS, "bcc", "extra_headers"})
         # A subclass may have rendered another subject to hide the real one. A backend that edits
         # the subject would then reveal it.
         rendered_subject = _parse(self._mime, is_legacy=False).get("Subject", "").split()
@@ -213,24 +216,25 @@ class StoredMessage(EmailMultiAlternatives):
             self._has_changed("subject")
             and rendered_subject != str(self._original["subject"]).split()
         )
-        is_rewritten |= reveals_subject
-        # If only headers have changed, copy them into the stored rendering. The new rendering
-        # would lose what a subclass's message() did, such as encryption.
-        if self._is_custom is not False and not is_rewritten:
+        has_new_content |= reveals_subject
+        # If only headers have changed, copy them into the queued rendering. The new rendering
+        # would lose what a subclass's message() did, such as encryption. _is_custom is None for
+        # mail from an older release, which may have been such a subclass.
+        if self._is_custom is not False and not has_new_content:
             for name in self.changed_headers():
-                del stored[name]
-                if name in changed:
-                    stored[name] = changed[name]
-            return stored
+                del as_queued[name]
+                if name in rendered_again:
+                    as_queued[name] = rendered_again[name]
+            return as_queued
         # Use the new rendering. For a custom message, that is safe only if its subclass added
         # nothing but headers, which are then carried over.
         if self._is_custom:
             if reveals_subject or not self._has_plain_content(**options):
                 raise InvalidPayload("The backend changed content that a subclass had rendered.")
-            _copy_headers(stored, changed, besides=self.changed_headers())
-        elif stored["Message-ID"]:
-            changed.replace_header("Message-ID", stored["Message-ID"].strip())
-        return changed
+            _copy_headers(as_queued, rendered_again, besides=self.changed_headers())
+        elif as_queued["Message-ID"]:
+            rendered_again.replace_header("Message-ID", as_queued["Message-ID"].strip())
+        return rendered_again
 
     def _has_plain_content(self, **options: Any) -> bool:
         """Return whether the sender's subclass left the content as Django renders it."""
