@@ -6,6 +6,8 @@ get the current time.
 A test may also *freeze* Python's clock with time-machine or freezegun, which our statements then
 follow. If it moves that clock and calls ``advance`` for the same duration, the time would pass
 twice. The ``stopwatch`` detects this *double counted* time, and the rows are moved forward again.
+It measures how far the clock has moved since our last statement, and its ``advanced`` is what
+``advance`` has added in that time.
 """
 
 from __future__ import annotations
@@ -93,14 +95,15 @@ def advance(duration: Duration, *, schedules: Iterable[JobRequest[...] | Task | 
         raise ValueError(f"advance() takes a positive duration, not {duration!r}.")
     ids = [pk for schedule in schedules for pk in find_schedules(schedule)]
     double_counted = stopwatch.counted_twice(passed)
-    since = stopwatch.started_at
+    measured_since = stopwatch.started_at
     advanced = stopwatch.advanced + passed
     ask_each(lambda: _advance(passed, double_counted, ids))
     if double_counted:
         stopwatch.restart(datetime.now(UTC))
     else:
-        # The test may still move its clock, and the statements above have reset the stopwatch.
-        stopwatch.restart(since, advanced)
+        # The statements above have reset the stopwatch. Restore it and add this call, because the
+        # test may still move its clock by the same duration.
+        stopwatch.restart(measured_since, advanced)
 
 
 def count_time_once() -> None:
@@ -195,27 +198,31 @@ def fire_schedules(
         listen=False,
     )
     now = read_clock(connection).now.astimezone(UTC)
-    # Leave out schedules that the scheduler has never handled: their active_since comes from the
-    # server's clock, not from an earlier call.
-    left_at = _read_time(rows.exclude(next_run_at=None), Max("active_since"))
-    start: datetime = max(now - elapsed, left_at or now - elapsed)
+    # active_since is the simulated time up to which an earlier call has fired a schedule. Leave
+    # out schedules that the scheduler has never handled: their active_since comes from the
+    # server's clock.
+    fired_until = _read_time(rows.exclude(next_run_at=None), Max("active_since"))
+    start: datetime = max(now - elapsed, fired_until or now - elapsed)
     rows.update(active_since=start, next_run_at=start)
     ahead = start + duration - now
     fired: list[JobId] = []
-    with _without_other_schedules(rows), _backoffs_ahead(rows, ahead):
+    with _without_other_schedules(rows), _retries_on_simulated_clock(rows, ahead):
         while (due := _read_time(rows, Min("next_run_at"))) and due <= start + duration:
+            # The scheduler's report lists the jobs that it has enqueued as ``touched``.
             fired += scheduler.run_once(connection, batch_size=_ALL, now=due).touched
     rows.update(active_since=start + duration)
     return fired, ahead
 
 
 @contextmanager
-def _backoffs_ahead(rows: QuerySet[CronSchedule], ahead: timedelta) -> Iterator[None]:
-    """In the block, move the times of these schedules' jobs in a default backoff by ``ahead``.
+def _retries_on_simulated_clock(rows: QuerySet[CronSchedule], ahead: timedelta) -> Iterator[None]:
+    """In the block, put the waiting retries of these schedules' jobs on the simulated clock.
 
-    The scheduler runs with a simulated time that is ``ahead`` of the real one. A scheduled time
-    may cut a default backoff short, so the two must be compared on the same clock.
+    If a schedule's earlier job has failed and waits with the default backoff, the next scheduled
+    time may cut that wait short. The scheduler compares the two, and its simulated time is
+    ``ahead`` of the real one, so the job's timestamps must move as far into the future.
     """
+    # That earlier job is the schedule's last one, or one that may have the next job's key.
     may_hold_key = Q(job_name__in=rows.values("job_name"), idempotency_key__isnull=False)
     runs = ActiveJob.objects.filter(Q(pk__in=rows.values("last_job_id")) | may_hold_key)
     ids = list(runs.filter(meta__has_key=DEFAULT_BACKOFF).values_list("pk", flat=True))

@@ -57,6 +57,7 @@ class ReplayingJournal(Journal):
         self._recorded: str | None = None
 
     def _note(self, step: Step) -> Step:
+        # Remember a step that was stored with its result. A wait has another kind.
         if step.kind == "step" and step.result is not None:
             self._recorded = step.name
         return super()._note(step)
@@ -64,6 +65,7 @@ class ReplayingJournal(Journal):
     def _check_may_begin(self, step: Step) -> None:
         """Before a new step or wait, suspend if it is a detour, or if a step was just recorded."""
         super()._check_may_begin(step)
+        # Only the replay's first new step or wait has to be the expected one.
         expected = self._expected
         self._expected = None
         if expected and not expected.is_parallel and step.name != expected.before:
@@ -75,6 +77,7 @@ class ReplayingJournal(Journal):
     def _settle(self, error: BaseException | None, suspension: BaseException | None) -> None:
         """When the handler returns after recording a step, suspend it for one more replay."""
         super()._settle(error, suspension)
+        # Don't replay a job whose cancellation the journal or the handler has noticed.
         is_cancelled = self._cancel_requested or has_seen_stop(self.context)
         if error is None and self._recorded is not None and not is_cancelled:
             self._stop(self._recorded, None)
@@ -83,6 +86,7 @@ class ReplayingJournal(Journal):
         """Remember where the handler was, and suspend the job without a delay."""
         is_parallel = self._branches is not None and self._branches.is_concurrent
         self.stop = self.stop or Stop(after, before, is_parallel)
+        # Tell the base class that a step has suspended the job, and not only a wait.
         self._has_paused_step = True
         self.suspend(before or after, timedelta(0))
 
@@ -95,7 +99,9 @@ def find_difference(context: JobContext, expected: Stop, *, has_returned: bool) 
     if expected.before is None:
         is_same = has_returned
     else:
+        # ``reached`` has the names of all steps and waits that the replay has called.
         is_same = journal is not None and expected.before in journal.reached
+    # With concurrent branches, another branch may have ended the replay first.
     if is_same or (expected.is_parallel and not has_returned):
         return None
     return expected.explain(context, "returned" if has_returned else "ended before that")

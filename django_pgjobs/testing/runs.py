@@ -231,11 +231,15 @@ def _run_to_next_step(
     runs = _run(worker, attempt, partial(ReplayingJournal, last_step=last_step, expected=expected))
     outcome = runs[0].outcome
     error = runs[0].error
+    # If this was a replay, compare its path, unless the handler has seen that it is cancelled and
+    # may have left early.
     if expected and not has_seen_stop(context):
+        # A handler that has returned can still fail with a StepError, for skipping a step.
         has_returned = outcome is Outcome.COMPLETED or context._step_error is not None
         if difference := find_difference(context, expected, has_returned=has_returned):
             raise AssertionError(difference) from error
     journal = context._journal
+    # If the journal has suspended the job for a replay, let it be claimed again at once.
     if isinstance(journal, ReplayingJournal) and journal.stop and outcome is Outcome.SNOOZED:
         stops[context.id] = journal.stop
         worker.resume(attempt)
@@ -269,6 +273,7 @@ def _build_ended_run(
             fence_token=attempt.job.fence_token,
         )
         return _build_run(attempt, Outcome.LOST, error)
+    # A handler that returns after finding ``is_cancelled`` true is cancelled, not completed.
     if outcome.outcome is Outcome.COMPLETED and has_seen_stop(attempt.context):
         return _build_run(attempt, Outcome.CANCELLED)
     return _build_run(attempt, outcome.outcome, _failure(attempt, outcome, errors))
@@ -291,6 +296,8 @@ def _failure(
     attempt: Attempt, outcome: AttemptOutcome, errors: Mapping[int, BaseException]
 ) -> BaseException | None:
     """Return the exception that failed an attempt, or None if it didn't fail."""
+    # RELEASED means that the job was requeued. A worker would try again later, but a test needs to
+    # see the cause.
     match outcome.outcome:
         case Outcome.FAILED | Outcome.TIMEOUT:
             return errors[attempt.job.id]

@@ -4,8 +4,8 @@ It is the production worker with two changes: the claimer and finisher use the c
 and so the test's transaction, and handlers run in the caller's thread.
 
 A *database worker* is the part of a worker that serves one database. Its *claimer* claims jobs,
-and its *finisher* records their outcomes. In production each has a thread. Here, ``take_step``
-runs one round of its loop.
+and its *finisher* records their outcomes. In production each has a thread with a loop. Here,
+``take_step`` runs one round of that loop.
 
 To *relay* is to do the heartbeat's work from inside a handler: store its progress, and check
 whether it has been cancelled.
@@ -81,7 +81,7 @@ _INSTANT: Final = timedelta(microseconds=1)
 
 
 class _StepExecutor(ThreadPoolExecutor):
-    """Gives a call's output to the step that submitted it, like a worker's default executor."""
+    """Gives a call's output to the workflow step that submitted it, as in a worker."""
 
     def submit(self, function: Any, /, *args: Any, **kwargs: Any) -> Any:
         return super().submit(bind_to_step(partial(function, *args, **kwargs)))
@@ -192,7 +192,8 @@ class InlineWorker(Worker):
             self._database_worker.order.add(list_queues(connection, limit=_ALL))
             self._is_empty = not self._database_worker.order.names
             if not self._is_empty:
-                # Steps that would open their own transaction join this one.
+                # Where the claimer would open its own transaction, it joins this one. It submits
+                # its attempts to self._pools, or calls _stop_as_empty() if it finds none.
                 with connection.transaction():
                     self._database_worker.claimer.take_step()
             if self._pools.attempts:
@@ -302,7 +303,8 @@ class InlineWorker(Worker):
         ):
             return True
         # Resume the jobs that have a new message, or that wait for a job or batch that has
-        # finished.
+        # finished. A maintenance task's report has ``notes`` or ``touched`` jobs if it did
+        # anything.
         resumers = (Resumer(listen=False), WaitSweeper(listen=False))
         reports = [resumer.run_once(connection, batch_size=_ALL) for resumer in resumers]
         if any(report.notes for report in reports):
@@ -311,7 +313,7 @@ class InlineWorker(Worker):
         ended = PauseKeeper(listen=False).run_once(connection, batch_size=_ALL)
         if ended.touched or ended.notes:
             return True
-        # Last, let jobs through the circuit breakers that block any.
+        # Last, if any circuit breaker blocks jobs, let those through that may run again.
         if not list_holders(connection):
             return False
         report = BreakerKeeper(listen=False).run_once(connection, batch_size=_ALL)
