@@ -33,7 +33,8 @@ def advance_ids(*, instance: Any, raw: bool, using: str, **kwargs: Any) -> None:
     """Prevent new jobs from reusing a loaded id."""
     if raw:
         for alias, shard in get_shards().items():
-            # A job that has moved with its tenant keeps the id that another shard gave it.
+            # A shard issues ids from FIRST_ID up, whose remainder is its number. A job that has
+            # moved with its tenant keeps the id that another shard gave it.
             is_origin = instance.id >= FIRST_ID and instance.id % MAX_SHARDS == shard.number
             if is_origin and alias != using:
                 _advance_origin(alias, instance.id)
@@ -67,6 +68,7 @@ def advance_fencing_tokens(*, instance: Any, raw: bool, using: str, **kwargs: An
 def make_room_in_group(*, instance: JobPlace, raw: bool, using: str, **kwargs: Any) -> None:
     """Order a group's new jobs after the loaded ones, and keep one position per job."""
     if raw:
+        # A job's position is negated when it starts, so that it stays first in its group.
         advance_sequence(connections[using], "jobs_place", past=abs(instance.place))
         # Positions are renumbered on commit, so an earlier load used a different primary key.
         JobPlace.objects.using(using).filter(gate=instance.gate, job_id=instance.job_id).delete()
@@ -78,10 +80,11 @@ def replace_declared_schedule(
 ) -> None:
     """Delete the row that ``migrate`` created for the same schedule with a different id."""
     if raw:
-        namesakes = CronSchedule.objects.using(using).filter(
+        same_name = CronSchedule.objects.using(using).filter(
             name=instance.name, tenant_id=instance.tenant_id
         )
-        namesakes.exclude(pk=instance.pk).exclude(owner="").delete()
+        # Only schedules that are declared in code have an owner.
+        same_name.exclude(pk=instance.pk).exclude(owner="").delete()
 
 
 @receiver(post_save, sender=CronSchedule)
@@ -89,6 +92,7 @@ def restore_declared_tenant_key(
     *, instance: CronSchedule, raw: bool, using: str, **kwargs: Any
 ) -> None:
     """Give a loaded schedule the tenant key that the code declares. A dump has only the id."""
+    # Only a declared schedule has an owner, and only a large tenant id can be the hash of a key.
     if raw and instance.owner and may_be_hash(instance.tenant_id):
         for schedule in registry.schedules:
             if schedule.key == (instance.name, instance.tenant_id):
@@ -100,7 +104,7 @@ def speed_up_test_flushes(*, sender: AppConfig, using: str, **kwargs: Any) -> No
     """In a test run, leave our unused tables out of the flush after each ``TransactionTestCase``.
 
     TRUNCATE creates new files for a table and its indexes even if it is empty. Overriding the
-    command instead would hide the ``flush`` of a later app.
+    command instead would replace another app's ``flush`` command.
     """
     if sender.label != "django_pgjobs" or not is_test_run() or using not in get_shards():
         return

@@ -210,6 +210,8 @@ def _show_progress(request: HttpRequest, shown: ShownProgress) -> HttpResponse:
     if request.get_preferred_type(["text/html", "application/json"]) == "application/json":
         response = JsonResponse(asdict(shown))
     else:
+        # The page normally reloads when the job finishes. With "0", the bar sends an event
+        # instead. With "user", progress.js reloads only if the user has interacted with the page.
         reload = request.GET.get("reload")
         url = request.path + (f"?reload={reload}" if reload in {"0", "user"} else "")
         response = HttpResponse(_render_bar(request, {"progress": shown, "url": url}))
@@ -226,7 +228,10 @@ def _show_progress(request: HttpRequest, shown: ShownProgress) -> HttpResponse:
 
 
 def _render_bar(request: HttpRequest, context: dict[str, Any]) -> str:
-    """Render with the first engine that has the bar. A site's may be Jinja2, without our files."""
+    """Render the bar with the first template engine that can load it.
+
+    The project's first engine may be Jinja2, which can't load our templates.
+    """
     # The wrapper lets a site's copy of the bar find our translations.
     names = ["pgjobs/includes/progress.html", "pgjobs/progress.html"]
     for engine in engines.all():
@@ -258,6 +263,7 @@ def _batch_progress(batch: Batch) -> ShownProgress:
     if counts.unfinished:
         percent = percent_of(finished, counts.total)
         return ShownProgress("running", percent, finished, counts.total)
+    # Unneeded jobs, such as fallbacks that didn't have to run, count as successful.
     if counts.completed + counts.unneeded == counts.total:
         return ShownProgress("done", 100, finished, counts.total)
     return ShownProgress("failed", 100, finished, counts.total, is_cancelled=not counts.dead)
