@@ -1,7 +1,9 @@
 """Build a job's row, route it to its shard, and pass it to ``fast_path`` or ``pipeline``.
 
-The fast path inserts one job with one statement. The pipeline handles everything else. A job's
-*key* is its ``idempotency_key``, and the key's *holder* is the unfinished job that already has it.
+The fast path inserts one job with one statement. The pipeline handles everything else.
+
+A job's *key* is its ``idempotency_key``. If an unfinished job already has that key, the key is
+*taken*, and the enqueue normally returns that existing job instead of inserting one.
 """
 
 from __future__ import annotations
@@ -45,6 +47,7 @@ from .routing import follow_caller, on_common_shard, split_by_shard
 from .tenants import choose_tenant
 
 _NOTHING: Final[Mapping[str, Any]] = {}
+#: The fields, such as the queue and the priority, that both ``@job`` and an enqueue can set.
 _DECLARED: Final = carried_fields(DECLARED)
 
 
@@ -69,6 +72,7 @@ def new_job(
     )
     setting = "MAX_STORED_PAYLOAD_BYTES" if allows_large else "MAX_PAYLOAD_BYTES"
     limit = conf.max_stored_payload_bytes if allows_large else conf.max_payload_bytes
+    # The receiver is the handler, or its schema. Its annotations say how to encode each argument.
     payload = encode_call(definition.receiver, arguments, max_bytes=limit, setting=setting)
     tenant = choose_tenant(definition, options.tenant, arguments)
     # Build the row with the defaults, and then apply the options. Positional arguments and
@@ -77,7 +81,7 @@ def new_job(
         definition.name,
         conf.default_queue,
         int(tenant),
-        0,
+        0,  # priority
         payload,
         definition.payload_version,
         conf.default_max_attempts,
@@ -101,13 +105,16 @@ def new_job(
     job.dependencies = options.dependencies
     if definition.unique_by is not None or options.replace:
         make_unique(job, definition, options)
-    # Note what is needed if the key is taken: the options that would be ignored, and whether the
-    # running job may be enqueueing itself.
+    # Prepare for the case that the key is taken.
     if job.idempotency_key:
+        # Keep the options that the caller passed, to warn if the existing job doesn't get them.
         job.given = given_options(options)
+        # A running job may enqueue its own key. To tell a wanted next run from an endless loop,
+        # record the time that the job is enqueued for, and which code is enqueueing it.
         job.meta = meta_with_time(job.meta, job.scheduled_at)
         note_origin(job, definition, options)
-    # Encrypt last, because keys are derived from the plaintext.
+    # Encrypt the arguments and check them for secrets. Do that only now, because the unique key
+    # and the group are derived from the plaintext.
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
     if job.meta is not None:
         safeguard_meta(job.meta, definition.name)
@@ -117,7 +124,7 @@ def new_job(
     if conf.payload_storage is not None and not definition.large_payload:
         job.payload = _offload_payload(job.payload, definition)
     has_kwargs = not arguments.keys() <= definition.signature.parameters.keys()
-    # Record the order of dict keys, which jsonb doesn't keep. Do that after encryption, so that
+    # Record the order of dict items, which jsonb doesn't keep. Do that after encryption, so that
     # meta reveals nothing about encrypted arguments.
     if (order := describe_key_order(job.payload, has_kwargs=has_kwargs)) is not None:
         job.meta = meta_with_order(job.meta, order)
@@ -125,7 +132,7 @@ def new_job(
 
 
 def _override_defaults(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> None:
-    """Set each field that can be declared from the enqueue's options, or else the definition."""
+    """Set the queue, priority and similar fields. An enqueue's option overrides ``@job``'s."""
     for name in _DECLARED:
         if (value := getattr(options, name)) is None:
             value = getattr(definition, name)
@@ -154,14 +161,16 @@ def enqueue_one(job: NewJob) -> EnqueuedJob:
     if not fits_fast_path(job):
         return enqueue_all([job])[0]
     with on_common_shard([job]) if get_settings().shards else nullcontext():
-        with fast_enqueue(job, block=partial(_savepoint_if_grouped, job)) as inserted:
+        around_insert = partial(_savepoint_if_grouped, job)
+        with fast_enqueue(job, block=around_insert) as inserted:
             if inserted is not None:
                 return EnqueuedJob(inserted.id, job.job_name, created=True)
+            # The key is taken. Look for the existing job, which becomes request.result.
             request = EnqueueRequest(job)
-            _find_holder(request)
+            _find_job_with_key(request)
         if request.result is None:
-            # The holder finished between the two statements, or the key is shared, or its
-            # holder is being cancelled.
+            # The existing job has finished since the insert, or can't simply be returned, so let
+            # the pipeline decide. The fast path has already counted the job against its quotas.
             run_pipeline([request], is_counted=True)
         return request.handle
 
@@ -173,6 +182,7 @@ def enqueue_all(jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
         EnqueueError, django.db.OperationalError: as for :func:`enqueue_one`, or a job outside a
             batch holds the key of a new member.
     """
+    # A large list of plain jobs needs nothing but PostgreSQL's COPY.
     if needs_only_copy(jobs):
         return copy_and_wake(jobs)
     requests = [EnqueueRequest(job) for job in jobs]
@@ -209,11 +219,15 @@ def _savepoint_if_grouped(job: NewJob) -> AbstractContextManager[None]:
     return nullcontext()
 
 
-def _find_holder(request: EnqueueRequest) -> None:
-    """Resolve a request with the job that has its key in the unique index, if it still does."""
+def _find_job_with_key(request: EnqueueRequest) -> None:
+    """Set ``request.result`` to the existing job with the same key, if that is a simple case."""
     job = request.job
     connection = connections[get_settings().database]
-    holders = find_unfinished(connection, [job], unless_gate=key_gate(job))
-    if holders and not holders[0].may_be_outgoing:
-        request.result = EnqueuedJob(holders[0].id, job.job_name, created=False)
+    # With unless_gate, this finds nothing if a job stores the key outside the unique index, which
+    # lets several jobs have it. It also skips a job that a workflow has enqueued, which must first
+    # be protected from being cancelled with that workflow.
+    existing_jobs = find_unfinished(connection, [job], unless_gate=key_gate(job))
+    # may_be_outgoing: the job may end without doing its work, as when it is being cancelled.
+    if existing_jobs and not existing_jobs[0].may_be_outgoing:
+        request.result = EnqueuedJob(existing_jobs[0].id, job.job_name, created=False)
         report_results(connection, [request])

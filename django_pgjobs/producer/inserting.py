@@ -1,16 +1,8 @@
 """Insert jobs with their links and keys: one or many with INSERT, very many with COPY.
 
-Start reading at ``insert_or_find``. The terms are:
-
-- A *request* is one job of an enqueue. It is *resolved* once it has the job to return, and
-  *reopened* if that result no longer holds.
-- A *key* is a job's ``idempotency_key``. Its *holder* is the unfinished job that has it in the
-  unique index. A *shared* key is kept outside that index, so that several jobs can have it.
-- A *key policy* is ``unique_for``, ``debounce`` or ``replace``.
-- A *successor* is inserted when the holder is being cancelled, and runs unless the holder
-  completes (keys/restarts.py).
-- A *next run* is a job that a running job enqueues with its own key (keys/next_runs.py).
-- A job's *links* are its dependencies and its membership in a batch.
+Start reading at ``insert_or_find``. A *request* is one job of an enqueue, and to *resolve* it is
+to set the job that the enqueue returns for it. That is the inserted job, unless an unfinished job
+already has the same ``idempotency_key``. That existing job is the key's *holder*.
 
 To avoid deadlocks, only a call with a single job may wait for a holder's lock (``may_wait``). A
 larger one raises ``ContendedKeyError``, and keys/key_order.py splits it and tries again.
@@ -69,19 +61,23 @@ def insert_or_find(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRe
     if not requests:
         return
     is_single = len(requests) == 1
+    # A job has a key policy if it uses unique_for, debounce or replace.
     without_policy = [request for request in requests if not request.job.key_policy]
     remaining = requests
     # Insert the jobs or find their holders. Repeat that for the requests whose holder turns out
-    # not to count: it is about to be cancelled with its workflow, or is a successor that won't
-    # run.
+    # never to run.
     while remaining:
         keyed = [request for request in remaining if request.job.idempotency_key]
         keyed_without_policy = [request for request in keyed if not request.job.key_policy]
         with_sharers = _find_outside_index(connection, keyed_without_policy)
         _insert_rows(connection, unresolved(remaining))
         _warn_if_both_may_run(keyed_without_policy, with_sharers)
+        # It won't run if it is about to be cancelled with its workflow, or if it was to run in
+        # place of a job that has completed after all.
         remaining = _reopen_if_cancelled(connection, keyed, may_wait=len(remaining) == 1)
         remaining = remaining or reopen_if_unneeded(connection, without_policy, may_wait=is_single)
+    # If the holder is running but being cancelled, the new job is still inserted, as its
+    # successor, which runs unless the holder completes (keys/restarts.py).
     if not insert_successor(connection, without_policy, may_wait=is_single):
         _follow_up(connection, _add_next_run(connection, requests))
 
@@ -108,14 +104,17 @@ def insert_successor(
 
 
 def _follow_up(connection: BaseDatabaseWrapper, written: Sequence[EnqueueRequest]) -> None:
-    """Protect the existing jobs that requests have found, link the new ones, and wake workers."""
+    """Protect the holders that were found, link the inserted jobs, and wake workers."""
     rely_on_existing(connection, [request for request in written if request.job.idempotency_key])
     _link(connection, written)
     wake_for(connection, [request.job for request in written if not request.job.dependencies])
 
 
 def rely_on_existing(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
-    """Keep the jobs that stand in for new ones from being cancelled with their workflows."""
+    """Record that this enqueue needs the existing jobs that it returns.
+
+    If a workflow has enqueued one of them, cancelling that workflow then spares it.
+    """
     needs = [
         (request.handle.id, request.job.meta)
         for request in requests
@@ -128,9 +127,11 @@ def rely_on_existing(connection: BaseDatabaseWrapper, requests: Sequence[Enqueue
 def _find_outside_index(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
 ) -> set[EnqueueRequest]:
-    """Resolve the duplicates that the unique index would miss: shared keys and former names.
+    """Resolve the requests with a duplicate that the unique index would miss.
 
-    Returns the requests whose keys are shared, also with a job that can't stand in for them.
+    That duplicate has a former name of the job, or a *shared* key, which is stored outside the
+    index so that several jobs can have it. Returns the requests whose key any job shares, even a
+    job that the enqueue can't return as its duplicate.
     """
     if not requests:
         return set()
@@ -139,6 +140,7 @@ def _find_outside_index(
         request = at_position(requests, position)
         with_sharers.add(request)
         if job_id:
+            # may_be_outgoing asks for a later check of whether that job is being cancelled.
             request.resolve(job_id, "found", may_be_outgoing=True)
     resolve_renamed(connection, requests)
     return with_sharers
@@ -149,6 +151,7 @@ def _insert_rows(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequ
     if not requests:
         return
     jobs = job_rows(requests)
+    # The jobs already have ids if key_order.py has split their call.
     has_ids = jobs[0].id is not None
     if not has_ids and suits_copy(jobs):
         for request, handle in zip(requests, copy_rows(connection, jobs), strict=True):
@@ -190,7 +193,8 @@ def _find_in_index(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRe
     skipped = unresolved(requests)
     if not skipped:
         return
-    # A job that this call wrote stands in for its duplicates, even if it has expired already.
+    # If this call has inserted a job with the same tenant, name and key (its identity), return
+    # that one, even if it has expired already.
     inserted_ids = {
         request.job.identity: request.result.id
         for request in requests
@@ -232,15 +236,19 @@ def _reopen_if_cancelled(
     handles = [request.handle for request in requests]
     holder_ids = {handle.id for handle in handles if not handle.created}
     holder_ids -= {handle.id for handle in handles if handle.created}
-    disowned = set(release_cancelled_keys(connection, holder_ids, may_wait=may_wait))
-    reopen(request for request in requests if request.handle.id in disowned)
+    freed_ids = set(release_cancelled_keys(connection, holder_ids, may_wait=may_wait))
+    reopen(request for request in requests if request.handle.id in freed_ids)
     return unresolved(requests)
 
 
 def _add_next_run(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
 ) -> Sequence[EnqueueRequest]:
-    """Insert the caller's next run, if there is one. Return the requests as they were written."""
+    """If the running job has enqueued its own key to run again, insert that job after all.
+
+    So far, that request has the running job as its holder (keys/next_runs.py). Returns
+    ``requests``, with that one swapped for the request that was inserted.
+    """
     for request in requests:
         if request.job.may_be_next_run and is_next_run(connection, request.job, request.handle.id):
             running_id = request.handle.id

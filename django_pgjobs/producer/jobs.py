@@ -351,6 +351,8 @@ def write_batch(
             keep_outsiders(connection, batch.id, outsiders)
         for parent, row in callback_rows.items():
             callback = as_callback(row, parent, (member.id for member in members))
+            # The batch can't finish before this transaction commits, so the callback needs no
+            # check of whether it has.
             if members and not outsiders:
                 callback.new_batch_id = batch.id
             _add_callback(connection, callback, holders.get(parent))
@@ -369,12 +371,15 @@ def _add_callback(
         check_members(connection, [(holder.id, job)])
     # Look for a duplicate before trying to insert. The insert would wait for any transaction that
     # is replacing that duplicate. This call already holds other keys, so that could deadlock.
+    # This applies to a callback with a unique key (shared_key) whose batch is empty or includes
+    # existing jobs (no new_batch_id).
     elif (
         job.shared_key
         and not job.new_batch_id
         and (duplicate_id := _find_duplicate_id(connection, job))
     ):
         check_members(connection, [(duplicate_id, job)])
+        # Keep the duplicate from being cancelled with a workflow that has enqueued it.
         record_needs(connection, [(duplicate_id, job.meta)])
     else:
         enqueue_one(job)
@@ -411,7 +416,8 @@ def find_unique(
                     return get_job(job_id)
         return None
 
-    # Any shard may have it: its queue is unknown, and its tenant may be moving.
+    # Any shard may have it: its queue is unknown, and its tenant may be moving. So ask each
+    # shard, with 0 for the unknown job id.
     return ask_for(0, find)
 
 

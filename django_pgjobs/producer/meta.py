@@ -54,8 +54,10 @@ def encode_meta(
     if (reporter := find_reporter()) and (headers := reporter.trace_headers()):
         entries = {**entries, SENTRY_TRACE: headers}
     if (parent := running_job()) is not None:
-        # A unique child may also stand in for the enqueues of other people's jobs. So it gets the
-        # parent's tags as parent_tags, for which an erasure by tag only reports it.
+        # A unique child may later be returned to other enqueues as their duplicate, and so do
+        # other people's work too. It therefore gets the parent's tags as parent_tags: erasing a
+        # person's jobs by tag only reports such a job. That doesn't apply to a job that enqueues
+        # itself again, or to the key of another framework's task, such as Celery's (is_foreign).
         is_shared = (is_unique and not is_next_run) or (options.idempotency_key and not is_foreign)
         inherited = (
             _pass_on_tags(parent, options.tags, bool(is_shared)) if conf.inherit_tags else {}
@@ -125,28 +127,29 @@ def _inherited_tags(parent: JobContext, key: str, child_tags: tuple[str, ...]) -
 
     A child's own tag overrides those with the same prefix: "customer:2" replaces "customer:1".
     """
-    kinds = {tag.partition(":")[:2] for tag in child_tags}
+    own_prefixes = {tag.partition(":")[:2] for tag in child_tags}
     # In a chunk, use only the tags that all jobs have: there is no telling which the child is for.
     chunk = parent.chunk if isinstance(parent, ChunkedJob) else []
     tags, *others = (claimed_meta(context).get(key, []) for context in (parent, *chunk))
     common = set(tags).intersection(*others)
-    return [tag for tag in tags if tag in common and tag.partition(":")[:2] not in kinds]
+    return [tag for tag in tags if tag in common and tag.partition(":")[:2] not in own_prefixes]
 
 
 def _lineage(parent: JobContext) -> dict[str, list[str]]:
     """Return the meta entries that link a child of ``parent`` to its workflows.
 
-    They are the workflows that it descends from, the jobs in between, and the requests to cancel
-    children that a redrive has overruled. See children.sql.
+    ``cancel(children=True)`` needs them to find the child (children.sql). ``WORKFLOWS`` has the
+    workflows that it descends from, and ``ANCESTORS`` the jobs in between. ``OVERRULED`` has the
+    cancellations that no longer apply, because of a redrive.
     """
     inherited = claimed_meta(parent)
     parent_ids = [str(parent.id)]
-    outer = inherited.get(WORKFLOWS, [])
+    parent_workflows = inherited.get(WORKFLOWS, [])
     # A parent with a journal of steps is a workflow itself.
-    workflows = outer if parent._journal is None else outer + parent_ids
+    workflows = parent_workflows if parent._journal is None else parent_workflows + parent_ids
     if not workflows:
         return {}
-    ancestors = inherited.get(ANCESTORS, []) + parent_ids if outer else []
+    ancestors = inherited.get(ANCESTORS, []) + parent_ids if parent_workflows else []
     # Keep the oldest and the newest ancestors.
     del ancestors[_ANCESTORS_AT_MOST:-_ANCESTORS_AT_MOST]
     lineage = {

@@ -2,8 +2,8 @@
 
 Each job of the enqueue is a *request*, which a stage *resolves* with the new job or an existing
 one. A *key* is a job's unique key, and its *holder* is the existing job that has it. A *key
-policy* is ``unique_for`` (throttle), ``debounce`` or ``replace``. A *correction* is a replace of a
-job that isn't debounced.
+policy* is ``unique_for`` (throttle), ``debounce`` or ``replace``. ``is_correction`` says whether
+a job was enqueued with ``replace`` and isn't debounced.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def run_pipeline(
         if has_quotas and not defers_quotas:
             check_quotas(job_rows(to_write))
 
-        # A new batch has its own block, which any error rolls back.
+        # The jobs of a new batch are already in an atomic block, which any error rolls back.
         needs_savepoint = to_write[0].job.new_batch_id is None
         with _tracing(to_write), transaction.atomic(connection.alias, savepoint=needs_savepoint):
             # 3. Insert the jobs whose keys are free, link them and wake workers. A duplicate gets
@@ -126,17 +126,17 @@ def _check_joined(connection: BaseDatabaseWrapper, joining: Mapping[EnqueueReque
     }
     # This transaction has locked each batch that got a new member: see hold_batch.
     cancelled = set(find_cancelled_members(connection, list(members.values())))
-    late = [request for request, member in members.items() if member in cancelled]
+    in_cancelled_batch = [request for request, member in members.items() if member in cancelled]
     # Allow a duplicate of an outside job if the batch is cancelled, since it needn't wait for that
     # job. But don't allow one that would change that job's arguments.
-    harmless = {request for request in late if not _may_update(request)}
+    harmless = {request for request in in_cancelled_batch if not _may_update(request)}
     duplicates = [
         (request.handle.id, request.job)
         for request in joining
         if not request.handle.created and request not in harmless
     ]
     check_members(connection, duplicates)
-    added = [members[request] for request in late if request.handle.created]
+    added = [members[request] for request in in_cancelled_batch if request.handle.created]
     cancel_added_members(connection, added)
 
 
@@ -166,6 +166,7 @@ def _has_key_policies(requests: Sequence[EnqueueRequest]) -> bool:
 
 
 def _uses_quota(request: EnqueueRequest) -> bool:
+    """Return False for a replace that has added no job."""
     return request.handle.created or not is_correction(request.job)
 
 

@@ -41,6 +41,7 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
     Raises:
         EnqueueError: a job can't join its batch, or a parent doesn't exist. The caller rolls back.
     """
+    # A job has a new_batch_id if this same enqueue creates that batch.
     new_batch_ids = {job.new_batch_id for _, job in jobs if job.new_batch_id}
     parent_ids = {dependency.parent_id for _, job in jobs for dependency in job.dependencies}
     if parent_ids:
@@ -52,6 +53,7 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
         unblock_after_commit(gate for gate in gates if parse_gate_id(gate) not in new_batch_ids)
     for batch_id, ids in _by_batch(jobs).items():
         if batch_id not in new_batch_ids:
+            # Keep the batch from finishing until this transaction ends.
             hold_batch(connection, batch_id)
         members = join_batch(connection, batch_id, ids, is_new=batch_id in new_batch_ids)
         problems = [member.problem for member in members if member.problem]
@@ -119,6 +121,8 @@ def _parents_with_outsiders(
     parents = {dependency.parent_id: dependency for dependency in requested}
     for batch in requested:
         for job_id in outsiders.get(batch.parent_id, ()):
+            # Wait for the outsider, which is no batch, to have the outcome that is wanted of its
+            # batch: "success", "failure" or just "end".
             implied = Dependency(job_id, False, batch.wants)
             existing = parents.get(job_id, implied)
             if (existing.wants, batch.wants) == ("failure", "success"):

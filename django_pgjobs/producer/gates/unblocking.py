@@ -65,24 +65,29 @@ def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked
             del limits[gate]
     groups = [gate for gate in gates if gate.startswith(GROUP)]
     parent_gates = [gate for gate in gates if gate.startswith((JOB, BATCH))]
+    # How many jobs without a tenant start for each job of a crowd of tenants.
     site_share = SITE_SHARE if get_settings().protect_shares else 0.0
-    opened = unblock_limits(connection, limits, site_share=site_share) if limits else []
-    queues = Counter(queue for limit in opened for queue in limit.queues)
+    checked_limits = unblock_limits(connection, limits, site_share=site_share) if limits else []
+    queues = Counter(queue for limit in checked_limits for queue in limit.queues)
     paused = {
-        limit.gate: limit.paused_tenant for limit in opened if limit.paused_tenant is not None
+        limit.gate: limit.paused_tenant
+        for limit in checked_limits
+        if limit.paused_tenant is not None
     }
     if paused:
         # A limit moves on to the next tenant only when a job starts, and a paused job never
         # starts. So unblock the paused tenant's jobs to get them out of the line, and try again.
         queues.update(unblock_stalled(connection, paused, limit=_PAUSED_AT_MOST))
-        reopened = unblock_limits(connection, paused)
-        queues.update(queue for limit in reopened for queue in limit.queues)
-        opened = [limit for limit in opened if limit.gate not in paused] + reopened
+        rechecked_limits = unblock_limits(connection, paused)
+        queues.update(queue for limit in rechecked_limits for queue in limit.queues)
+        checked_limits = [
+            limit for limit in checked_limits if limit.gate not in paused
+        ] + rechecked_limits
     if groups:
         queues.update(unblock_groups(connection, groups))
     if parent_gates:
         queues.update(unblock_dependents(connection, parent_gates))
-    return Unblocked(queues, opened)
+    return Unblocked(queues, checked_limits)
 
 
 def cancel_superseded(

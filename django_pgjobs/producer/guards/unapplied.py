@@ -68,6 +68,8 @@ def warn_if_kept(connection: Executor, requests: Iterable[EnqueueRequest]) -> No
 
 def warn_if_dropped(connection: Executor, requests: Iterable[EnqueueRequest]) -> None:
     """Warn, once per job name, if a duplicate asked for another time, queue or priority."""
+    # Find the enqueues that passed such an option and got an existing job, unchanged. Leave out
+    # replace and debounce.
     duplicates = {
         request.handle.id: request.job
         for request in requests
@@ -95,11 +97,11 @@ def _options_dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
     due = aware(row.scheduled_at)
     now = datetime.now(UTC)
     # A retry overwrites the time that the job was enqueued for.
-    is_waiting = row.started_at is None
+    is_unstarted = row.started_at is None
     delay = due.astimezone(UTC) - aware(row.created_at)
     differs = {
-        "at": is_waiting and max(job.scheduled_at or now, now) != max(due, now),
-        "delay": is_waiting and delay != job.delay,
+        "at": is_unstarted and max(job.scheduled_at or now, now) != max(due, now),
+        "delay": is_unstarted and delay != job.delay,
         "queue": job.queue != row.queue,
         "priority": job.priority != row.priority,
     }
@@ -113,7 +115,9 @@ def _options_kept(job: NewJob, row: StoredOptions) -> Sequence[str]:
     new_meta = read_meta(job.meta)
     due = aware(row.scheduled_at)
     expiry = due + job.expires_in if job.expires_in else job.expires_at
-    applies = {
+    # sets_time and sets_expiry mean that the replace has copied that option to the job, which it
+    # does only with PGJOBS["FULL_REPLACE"].
+    was_applied = {
         "at": job.sets_time or job.scheduled_at == due,
         "delay": job.sets_time,
         "expires": job.sets_expiry or expiry == (row.expires_at and aware(row.expires_at)),
@@ -126,7 +130,7 @@ def _options_kept(job: NewJob, row: StoredOptions) -> Sequence[str]:
             for key in passed_options.get("meta", ())
         ),
     }
-    return [name for name in passed_options if not applies.get(name, True)]
+    return [name for name in passed_options if not was_applied.get(name, True)]
 
 
 # Warn only once. A producer may not be allowed to read the stored max_attempts, so it can't

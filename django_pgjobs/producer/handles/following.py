@@ -50,10 +50,10 @@ _RECONNECT_EVERY: Final = 1.0
 POLL_EVERY: Final = 0.1
 
 #: The readers that wait for a poll, by the future that gets each one's result.
-_Requests = dict[Future[JobOutput | None], Reader]
+_Readers = dict[Future[JobOutput | None], Reader]
 
-#: Requests by their ``app.tenant_id``. Under row-level security, a query sees only one tenant.
-_ByTenant = dict[str | None, _Requests]
+#: Readers by their ``app.tenant_id``. Under row-level security, a query sees only one tenant.
+_ByTenant = dict[str | None, _Readers]
 
 #: The readers that wait for the next poll, by process id and database alias. An entry exists while
 #: its poller thread runs. The process id keeps a forked child from using its parent's.
@@ -179,6 +179,8 @@ class _Follower:
         self.is_done = output.is_finished or monotonic() >= self._ends_at
         if output.is_finished:
             self._on_finish()
+        # is_cut: the output has exceeded its size limit. is_restart: the job has started over, so
+        # the text replaces what the client has.
         was_just_cut = output.is_cut and not before.is_cut
         is_news = output.text or output.is_restart or was_just_cut
         if not (is_news or has_new_status or output.is_finished or monotonic() >= self._yield_at):
@@ -264,7 +266,7 @@ def join_next_poll(alias: str, reader: Reader, tenant: str | None) -> Future[Job
     future = Future[JobOutput | None]()
     with _lock:
         if key not in _requests:
-            # A thread may inherit context variables, which belong to one request.
+            # A thread may inherit context variables, which belong to one web request.
             run = Context().run
             threading.Thread(
                 target=run, args=(_run_poller, key), name="pgjobs-output", daemon=True
@@ -276,10 +278,10 @@ def join_next_poll(alias: str, reader: Reader, tenant: str | None) -> Future[Job
 def _run_poller(key: tuple[int, str]) -> None:
     """Answer the waiting readers at each interval, and exit when an interval has had none."""
     while by_tenant := _take_next(key):
-        for tenant, requests in by_tenant.items():
+        for tenant, readers in by_tenant.items():
             uncancelled = {
-                future: requests[future]
-                for future in requests
+                future: readers[future]
+                for future in readers
                 if future.set_running_or_notify_cancel()
             }
             _answer(key[1], uncancelled, tenant)
@@ -287,30 +289,30 @@ def _run_poller(key: tuple[int, str]) -> None:
 
 
 def _take_next(key: tuple[int, str]) -> _ByTenant:
-    """Wait for one interval, and take its requests. If there are none, unregister the poller."""
+    """Wait for one interval, and take its readers. If there are none, unregister the poller."""
     sleep(POLL_EVERY)
     with _lock:
-        if requests := _requests.pop(key):
+        if by_tenant := _requests.pop(key):
             _requests[key] = {}
-        return requests
+        return by_tenant
 
 
-def _answer(alias: str, requests: _Requests, tenant: str | None) -> None:
-    """Read the output for all requests of one tenant at once, and resolve their futures."""
+def _answer(alias: str, readers: _Readers, tenant: str | None) -> None:
+    """Read the output for all readers of one tenant at once, and resolve their futures."""
     try:
         with on_shard(alias), reading_as(tenant, alias):
-            outputs = find_output(list(requests.values()))
+            outputs = find_output(list(readers.values()))
     except UNREADABLE as error:
         # Read again for each reader alone, so that only those of the unreadable job get the error.
-        for future, reader in requests.items():
-            if len(requests) == 1:
+        for future, reader in readers.items():
+            if len(readers) == 1:
                 future.set_exception(error)
             else:
                 _answer(alias, {future: reader}, tenant)
     except BaseException as error:  # otherwise the readers would wait forever
-        for future in requests:
+        for future in readers:
             future.set_exception(error)
         connections.close_all()
     else:
-        for future, output in zip(requests, outputs, strict=True):
+        for future, output in zip(readers, outputs, strict=True):
             future.set_result(output)

@@ -44,7 +44,10 @@ _PARSERS: Final[dict[type, Callable[[str], object]]] = {
 def has_other_arguments(
     job: NewJob, callers: Sequence[JobContext], definition: JobDefinition
 ) -> bool:
-    """Return whether a job's arguments differ from those of every job in ``callers``."""
+    """Return whether a job's arguments differ from those of every job in ``callers``.
+
+    There are several callers if the handler processes a chunk.
+    """
     try:
         requested = _requested_arguments(job, definition)
         return all(requested != _claimed_arguments(caller, definition) for caller in callers)
@@ -98,6 +101,7 @@ def _comparable(arguments: dict[str, Any], definition: JobDefinition) -> dict[st
     for name, value in (defaults | definition.by_name(arguments)).items():
         # A default may be any object, such as a sentinel.
         with suppress(InvalidPayload):
+            # untagged() unwraps the stored data of an object, such as a dataclass.
             encoded = encode_value(Typed(to_data(untagged(value))), name)
             data[name] = (json.loads(encoded), own_state(value))
     return data
@@ -112,7 +116,8 @@ def _is_same_value(first: Any, second: Any) -> bool:
 
     A form gives ``Decimal("19.9")`` and local time, and the row then gives ``Decimal("19.90")``
     and UTC. Text is parsed only if the other value isn't text, so the strings "1.1" and "1.10"
-    stay different. A unique key can't do that, because it is built from one value alone.
+    stay different. Unique keys can't be normalized this way, because there is no second value to
+    take the type from.
     """
     # A JSONField returns tuples as lists, and keys as text.
     if isinstance(first, list | tuple) and isinstance(second, list | tuple):
@@ -122,7 +127,7 @@ def _is_same_value(first: Any, second: Any) -> bool:
     if isinstance(first, AbstractSet) and isinstance(second, AbstractSet):
         return first == second or _is_same_value(sorted(first, key=str), sorted(second, key=str))
     try:
-        return _read_like(first, second) == _read_like(second, first)
+        return _coerce_for_comparison(first, second) == _coerce_for_comparison(second, first)
     except (ValueError, ArithmeticError):
         return bool(first == second)
 
@@ -131,7 +136,7 @@ def _sorted_items(values: dict[Any, Any]) -> list[tuple[Any, Any]]:
     return sorted(values.items(), key=lambda pair: str(pair[0]))
 
 
-def _read_like(value: object, other: object) -> object:
+def _coerce_for_comparison(value: object, other: object) -> object:
     """Return a value in a form that can be compared with ``other``."""
     if isinstance(value, str) and (parse := _PARSERS.get(type(other))):
         value = parse(value)

@@ -10,9 +10,9 @@ There are two special cases, which origins.py tells apart:
 
 The new job is linked to the run that enqueued it, so cancelling that run also cancels it.
 
-A *key policy* is ``unique_for``, ``debounce`` or ``replace``. With ``UNIQUE_NEXT_RUN``, a job
-without one may have the same key as its next run. That supersedes nothing, so the job keeps its
-retries and steps.
+``job.key_policy`` is None unless the job uses ``unique_for``, ``debounce`` or ``replace``. Without
+those, a next run needs the setting ``UNIQUE_NEXT_RUN`` or ``using(allow_rerun=True)``. It then
+supersedes nothing, so the running job keeps its retries and steps.
 """
 
 from __future__ import annotations
@@ -58,6 +58,8 @@ def note_origin(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
     if origin is Origin.HANDLER and job.key_policy:
         # The handler has asked for whatever the policy does.
         return
+    # SAVE means a signal receiver or an ORM method. COMMIT_HOOK means an on_commit callback that
+    # the handler has registered, but that is defined elsewhere.
     if origin is Origin.SAVE:
         job.may_repeat_caller = _may_loop(job, definition)
     elif _is_other_work(job, caller, definition, options):
@@ -86,6 +88,7 @@ def _may_loop(job: NewJob, definition: JobDefinition) -> bool:
         return False
     if job.key_policy is None:
         return definition.atomic
+    # No job is added with if_started="raise", or with if_missing="skip" (may_create is False).
     return job.key_policy.if_started != "raise" and job.may_create
 
 
@@ -98,16 +101,16 @@ def resolve_own_keys(connection: BaseDatabaseWrapper, requests: Sequence[Enqueue
     if definition is None:
         return
     contexts = {context.id: context for context in running_with(caller)}
-    for request, own_job in _find_own_jobs(
+    for request, running_row in _find_own_jobs(
         connection, requests, definition, list(contexts)
     ).items():
-        next_run = _as_next_run(request.job, own_job, contexts[own_job.id], definition)
+        next_run = _as_next_run(request.job, running_row, contexts[running_row.id], definition)
         if next_run is None:
-            request.resolve(own_job.id, "found")
+            request.resolve(running_row.id, "found")
             continue
         request.job = next_run
         if next_run.key_policy:
-            rerun_state(caller).replaced_ids.add(own_job.id)
+            rerun_state(caller).replaced_ids.add(running_row.id)
 
 
 def running_with(caller: JobContext) -> Sequence[JobContext]:
@@ -147,41 +150,42 @@ def _may_add_run(job: NewJob) -> bool:
 
 
 def _as_next_run(
-    job: NewJob, own_job: OwnJob, caller: JobContext, definition: JobDefinition
+    job: NewJob, running_row: OwnJob, caller: JobContext, definition: JobDefinition
 ) -> NewJob | None:
     """Return a job with its link to the running one, or None if it must not be written."""
     meta = parse_meta(job.meta)
     # A cancelled job gets no next run, or the chain of runs would outlive the cancellation.
-    if own_job.is_cancelled and not _is_rescheduling(job, own_job):
+    if running_row.is_cancelled and not _is_rescheduling(job, running_row):
         return None
-    if not own_job.is_cancelled:
-        meta[PREVIOUS_RUN] = str(own_job.id)
+    if not running_row.is_cancelled:
+        meta[PREVIOUS_RUN] = str(running_row.id)
     if job.may_repeat_caller:
-        if (streak := _next_streak(job, own_job, caller, definition)) is None:
-            warn_absorbed(job, own_job.id)
+        if (streak := _next_streak(job, running_row, caller, definition)) is None:
+            warn_absorbed(job, running_row.id)
             return None
         rerun_state(caller).has_rerun = True
         meta[RERUNS] = asdict(streak)
     return replace(job, meta=encode(meta))
 
 
-def _is_rescheduling(job: NewJob, own_job: OwnJob) -> bool:
+def _is_rescheduling(job: NewJob, running_row: OwnJob) -> bool:
     """Return whether the handler has cancelled its own job, to put this one in its place."""
     caller = running_job()
-    return bool(job.key_policy and caller and own_job.id in rerun_state(caller).cancelled_ids)
+    return bool(job.key_policy and caller and running_row.id in rerun_state(caller).cancelled_ids)
 
 
 def _next_streak(
-    job: NewJob, own_job: OwnJob, caller: JobContext, definition: JobDefinition
+    job: NewJob, running_row: OwnJob, caller: JobContext, definition: JobDefinition
 ) -> Streak | None:
     """Return the streak for a rerun, or None if the rerun would only repeat the running job."""
     streak = streak_in(caller._meta)
     at = job.scheduled_at.timestamp() if job.scheduled_at else None
-    # A rerun for a new time counts as other work, and streak.at is the time of the previous one.
-    # The first job of a streak has no such time, and may not have been enqueued for the time in
-    # the saved row. So treat ``at`` as a repeat only if that job was enqueued for exactly that
-    # time.
-    if streak.at is None and at in {streak.enqueued_for, own_job.enqueued_for}:
+    # A rerun that is scheduled for a new time counts as other work. extend_streak() finds that out
+    # by comparing with streak.at, the time of the previous rerun, but the first rerun has none.
+    # If it asks for exactly the time that the running job was enqueued for, use that as the
+    # previous time, so that it counts as a repeat. Any other time may be new: the running job may
+    # not have been enqueued for the time in the saved row.
+    if streak.at is None and at in {streak.enqueued_for, running_row.enqueued_for}:
         streak = replace(streak, at=at)
     # After one save has enqueued a rerun, a later save counts as a change even if it restores the
     # claimed arguments, because it must update that rerun.

@@ -3,17 +3,18 @@
 Start reading at ``_insert_or_replace``. The terms are:
 
 - A *request* is one job of an enqueue. It is *resolved* once it has the job to return.
-- Its *duplicates* are the existing jobs with its key. duplicates.py lists their states.
+- Its *duplicates* are the existing jobs with its key. Those that have had no attempt get the new
+  arguments. For the others, ``if_started`` says whether to supersede them, skip or raise.
 - The *holder* is the duplicate that has the key in the unique index. Others only *share* it.
-- A key's *record* names its latest job, which supersedes the rest (latest_records.py).
+- A key's *record* is a row that names its latest job, which supersedes the rest.
 - To *give way* is to raise ``ContendedKeyError`` instead of waiting for a lock. After that error,
   key_order.py rolls back and tries again, with fewer keys if there are several. To avoid
   deadlocks, most waits are allowed only in a call with a single key (``may_wait``).
 
 The duplicates are read, locked and read again. If they changed in between, the write starts over,
-so a job is never inserted beside a waiting duplicate. A running duplicate is never locked, because
-it could not finish until the caller commits. It keeps the key in the unique index.
-
+so a job is never inserted beside a duplicate that could take its arguments instead. A running
+duplicate is never locked, because it could not finish until the caller commits. It keeps the key
+in the unique index.
 The locks of one key have an order: first its entry in the unique index and the rows of its
 duplicates, and last its record.
 """
@@ -99,8 +100,8 @@ def check_snapshot(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> N
 
     Above READ COMMITTED, this transaction can't see a job that was committed after it began. A job
     with parents isn't in the unique index under its plain key either, so its enqueue leaves a
-    *marker* row, in one of several *slots*. Trying to insert the same row reveals it. Markers
-    aren't written in key order, so call this before taking any key.
+    *marker* row, under one of several numbers (``slots``). Trying to insert the same row reveals
+    it. Markers aren't written in key order, so call this before taking any key.
     """
     if jobs and (slots := list_marker_slots(connection)):
         _probe(connection, jobs, slots)
@@ -151,8 +152,10 @@ class _DuplicateSearch:
             starts_within=STARTS_WITHIN,
             own_id=running.id if running else None,
         )
+        # A successor runs only if a job that is being cancelled doesn't complete, so its state
+        # depends on that job, which read_outgoing() looks up.
         successor_ids = {row.id for row in rows if row.state == "successor"}
-        outgoing = read_outgoing(self._connection, successor_ids)
+        predecessor_states = read_outgoing(self._connection, successor_ids)
         duplicates = []
         for row in rows:
             match = at_position(lookups, row.position)
@@ -160,7 +163,7 @@ class _DuplicateSearch:
             holds_key = row.holds_key and match.job is match.request.job
             state = row.state
             if state == "successor":
-                state = state_of_successor(match.job, outgoing.get(row.id))
+                state = state_of_successor(match.job, predecessor_states.get(row.id))
             position = positions[match.request]
             duplicates.append(replace(row, position=position, state=state, holds_key=holds_key))
         return duplicates
@@ -208,12 +211,13 @@ def _insert_or_replace(
     replacing = [request for request in requests if request.job.key_policy]
     # 1. Read the duplicates. Sort the requests into those whose keys are free, and those that have
     # to deal with duplicates. A request can be both.
-    duplicates = _find_settled(search, replacing, may_wait=is_single)
+    duplicates = _find_once_none_is_claimed(search, replacing, may_wait=is_single)
     free = [
         request for request in requests if takes_free_key(request.job, duplicates.get(request, ()))
     ]
     taken = {request: others for request, others in duplicates.items() if are_relevant(others)}
     for request in requests:
+        # With if_missing="skip", step 4 sets the result even if there is no duplicate.
         if not request.job.may_create:
             taken.setdefault(request, ())
 
@@ -252,24 +256,24 @@ def _await_open_writes(
 ) -> None:
     """Wait for the transactions that may be adding a duplicate that this one can't see yet."""
     # First, wait for other replaces, by briefly locking the keys' records. Skip a key whose holder
-    # is still waiting, because no replace adds a job beside that. Also skip a free key, where a
-    # conflict is rare: writing its record detects one, and puts it in `contended` for the next
-    # try.
-    unsure = [
+    # can take the new arguments, because no replace adds a job beside that. Also skip a free key,
+    # where a conflict is rare: writing its record detects one, and puts it in `contended` for the
+    # next try.
+    may_have_other_replace = [
         request.job
         for request in replacing
         if not holders(waiting(taken.get(request, ())))
         and (request not in free or key_gate(request.job) in contended)
     ]
-    await_keys(connection, lock_keys, unsure)
+    await_keys(connection, lock_keys, may_have_other_replace)
     # Then wait for other inserts of the keys whose holder this call won't lock, by inserting the
     # same keys and rolling that back.
-    unlocked = [
+    with_unlocked_holder = [
         request.job
         for request, others in taken.items()
         if not holders(to_change(request.job, others))
     ]
-    await_keys(connection, enqueue_jobs, unlocked)
+    await_keys(connection, enqueue_jobs, with_unlocked_holder)
 
 
 def _become_latest(
@@ -279,7 +283,7 @@ def _become_latest(
     *,
     may_wait: bool,
 ) -> None:
-    """Record the jobs that supersede their duplicates, and let them take over from those."""
+    """Record the jobs that supersede their duplicates, and apply ``FULL_REPLACE`` to those."""
     superseding = [request for request in taken if supersedes(request.job, taken[request])]
     records = [
         latest_record(request, taken[request])
@@ -301,10 +305,10 @@ def change_jobs(connection: BaseDatabaseWrapper, changes: Mapping[JobId, NewJob]
     unblock_after_commit(gate for row in changed for gate in row.gates)
 
 
-def _find_settled(
+def _find_once_none_is_claimed(
     search: _DuplicateSearch, requests: Sequence[EnqueueRequest], *, may_wait: bool
 ) -> Duplicates:
-    """Return the requests' duplicates, once it is known whether they have started."""
+    """Return the requests' duplicates, once each claimed one has started or been put back."""
     if not requests:
         return {}
     while True:
@@ -358,14 +362,17 @@ def _resolve(connection: BaseDatabaseWrapper, duplicates: Duplicates) -> None:
     running: list[JobId] = []
     for request, others in duplicates.items():
         job = request.job
-        blockers = yields_to(job, others)
-        if blockers or not (job.may_create or unstarted(others)):
-            request.result = _leave_alone(job, blockers)
+        # Change nothing if if_started protects a duplicate, or if if_missing="skip" finds no job
+        # to update.
+        protected = yields_to(job, others)
+        if protected or not (job.may_create or unstarted(others)):
+            request.result = _leave_alone(job, protected)
             continue
         changes |= {other.id: job for other in unstarted(others)}
         outdated += [other for other in to_change(job, others) if other.id not in changes]
         if supersedes(job, others):
             running += [other.id for other in others if other.state == "running"]
+        # Return an updated duplicate, unless the new job has to be inserted too.
         if not adds(job, others):
             replaced = waiting(others) or unstarted(others)
             request.resolve(replaced[0].id, "replaced")
@@ -393,11 +400,11 @@ def _add_beside_holders(
     # Separate requests, because a retry after a rollback needs the jobs with their keys.
     additions = {}
     for request in requests:
-        is_held = any(
+        holder_keeps_key = any(
             other.state in {"running", "following"} for other in holders(duplicates[request])
         )
         additions[request] = EnqueueRequest(
-            with_shared_key(request.job) if is_held else request.job
+            with_shared_key(request.job) if holder_keeps_key else request.job
         )
     insert_or_find(connection, list(additions.values()))
     for request, addition in additions.items():
@@ -450,11 +457,11 @@ def _take_key_after_commit(connection: BaseDatabaseWrapper, job: NewJob) -> None
     transaction.on_commit(take_key, using=connection.alias, robust=True)
 
 
-def _leave_alone(job: NewJob, blockers: Sequence[Duplicate]) -> EnqueuedJob:
+def _leave_alone(job: NewJob, protected: Sequence[Duplicate]) -> EnqueuedJob:
     """Return the handle for a request that changes nothing, or raise JobAlreadyStarted."""
-    if not blockers:
+    if not protected:
         return build_handle(JobId(0), job, "missing")
-    job_id = blockers[0].id
+    job_id = protected[0].id
     if if_started(job) == "raise":
         raise JobAlreadyStarted(
             f"Job {job_id} ({job.job_name}) has already started, so it was not replaced.",

@@ -51,12 +51,13 @@ _Edges = dict[tuple[JobId, int], Dependency]
 def take_over(
     connection: BaseDatabaseWrapper, successor: EnqueuedJob, duplicates: Sequence[Duplicate]
 ) -> None:
-    """Stop the work of the started duplicates, and give their parents to a job that was added."""
+    """Cancel the started duplicates' children. If the successor is new, give it their parents."""
     started_ids = [duplicate.id for duplicate in started(duplicates)]
     caller = running_job()
     if caller is not None and caller.id in started_ids:
+        # A job that replaces itself asks for further work, so its dependents don't move.
         caller._has_replaced_itself = True  # noqa: SLF001
-    if not (started_ids and get_settings().full_replace) or _is_called_by(started_ids):
+    if not (started_ids and get_settings().full_replace) or _is_enqueued_by_any(started_ids):
         return
     _cancel_children(connection, started_ids, successor.id)
     if not successor.created:
@@ -148,8 +149,11 @@ def _add_edge(edges: _Edges, job_id: JobId, dependency: Dependency) -> None:
     edges[job_id, parent_id] = existing.stricter(dependency)
 
 
-def _is_called_by(ids: Sequence[JobId]) -> bool:
-    """Return whether the caller is one of these jobs or their children, and so continues them."""
+def _is_enqueued_by_any(ids: Sequence[JobId]) -> bool:
+    """Return whether this enqueue comes from one of these jobs, or from one of their children.
+
+    The new job then continues their work, so it must not cancel it.
+    """
     if (caller := running_job()) is None:
         return False
     return any(job_id in ids for job_id in own_and_workflow_ids(caller))

@@ -41,27 +41,29 @@ def enqueue_throttled(connection: BaseDatabaseWrapper, requests: Sequence[Enqueu
 
     Needs an open transaction. The requests' keys must be distinct.
     """
-    in_key_order(connection, requests, partial(_write, released=[RESERVED]))
+    in_key_order(connection, requests, partial(_write, ignored_holders=[RESERVED]))
 
 
 def _write(
-    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], released: list[JobId]
+    connection: BaseDatabaseWrapper,
+    requests: Sequence[EnqueueRequest],
+    ignored_holders: list[JobId],
 ) -> None:
     """Resolve the requests, or raise ContendedKeyError so that ``in_key_order`` tries again.
 
-    ``released`` has the ids of holders whose keys count as free. It is kept between the tries.
+    The keys of ``ignored_holders`` count as free. That list is kept between the tries.
     """
     is_single = len(requests) == 1
-    may_be_children = _find_holders(connection, requests, released)
-    # A holder may be a *successor*, which was enqueued while its predecessor was being cancelled
-    # (restarts.py). If that predecessor has completed, free the successor's key and look again.
+    may_be_children = _find_holders(connection, requests, ignored_holders)
+    # A holder may have been enqueued to run in place of a job that was being cancelled
+    # (restarts.py). If that job has completed after all, free the holder's key and look again.
     while reopen_if_unneeded(connection, requests, may_wait=is_single):
-        may_be_children = _find_holders(connection, requests, released)
-    # Forget the holder that a reservation has found, if it may be about to end. The enqueue that
-    # inserts the callback later checks that holder again.
+        may_be_children = _find_holders(connection, requests, ignored_holders)
+    # Forget the holder that a reservation has found, if it may end without doing its work
+    # (may_be_outgoing). The enqueue that inserts the callback later checks that holder again.
     reopen(_reservations(request for request in requests if request.may_be_outgoing))
-    # If the holder is being cancelled, insert the job as its successor. The period of a successor
-    # begins only when it starts, because its predecessor may still complete.
+    # If the holder is being cancelled, insert the job, to run unless the holder completes after
+    # all. For that reason, its period begins only when it starts.
     if insert_successor(connection, requests, may_wait=is_single):
         return
     # This enqueue now depends on the holders, so they must not be cancelled with their workflows.
@@ -78,18 +80,20 @@ def _reservations(requests: Iterable[EnqueueRequest]) -> list[EnqueueRequest]:
 
 
 def _find_holders(
-    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], released: list[JobId]
+    connection: BaseDatabaseWrapper,
+    requests: Sequence[EnqueueRequest],
+    ignored_holders: list[JobId],
 ) -> list[EnqueueRequest]:
     """Resolve the duplicates, and take the other keys.
 
-    Returns the requests whose holders may be children of a workflow.
+    Returns the requests whose holders may have been enqueued by a workflow, as its children.
     """
     resolve_renamed(connection, requests)
     may_be_children = [request for request in requests if request.result is not None]
     if not (remaining := unresolved(requests)):
         return may_be_children
     jobs = job_rows(remaining)
-    holders = _take_keys(connection, jobs, released)
+    holders = _take_keys(connection, jobs, ignored_holders)
     warn_if_run_skipped(jobs, holders)
     for holder in holders:
         request = at_position(remaining, holder.position)
@@ -101,22 +105,23 @@ def _find_holders(
 
 
 def _take_keys(
-    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], released: list[JobId]
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], ignored_holders: list[JobId]
 ) -> Sequence[KeyHolder]:
     """Take the free keys, and return the holder of each key.
 
-    Holders that no longer count are added to ``released``, so that the next try ignores them.
+    Holders that no longer count are added to ``ignored_holders``, for the next try.
     """
-    holders = take_keys(connection, jobs, released=released)
+    holders = take_keys(connection, jobs, released=ignored_holders)
     child_ids = [holder.job_id for holder in holders if holder.job_id and holder.is_child]
     # Free the keys of holders that are about to be cancelled with their workflows.
-    if disowned := release_cancelled_keys(connection, child_ids, may_wait=len(jobs) == 1):
+    if freed_ids := release_cancelled_keys(connection, child_ids, may_wait=len(jobs) == 1):
         if len(jobs) > 1:
             raise ContendedKeyError
-        holders = take_keys(connection, jobs, released=released + disowned)
+        holders = take_keys(connection, jobs, released=ignored_holders + freed_ids)
     # A dead or cancelled job must not keep a new one from trying.
     unsuccessful = _unsuccessful_holders(connection, holders)
-    released += unsuccessful
+    ignored_holders += unsuccessful
+    # Try again if a holder no longer counts, or if a key's holder wasn't found.
     if unsuccessful or len(holders) < len(jobs):
         raise ContendedKeyError
     return holders
@@ -126,6 +131,7 @@ def _unsuccessful_holders(
     connection: BaseDatabaseWrapper, holders: Sequence[KeyHolder]
 ) -> list[JobId]:
     """Return the finished jobs that did not succeed, or are no longer in the history."""
+    # Only a finished holder has taken_at, which is when it was enqueued.
     finished = {
         holder.job_id: holder.taken_at for holder in holders if holder.job_id and holder.taken_at
     }
