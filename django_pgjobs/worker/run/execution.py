@@ -148,7 +148,7 @@ class _Driver:
     def _decide(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
         """Turn the handler's result or error into the outcome of each attempt that has none."""
         first = chunk[0]
-        # If the lease turns out to be lost from here on, cancel_lost() calls this.
+        # If the lease turns out to be lost from here on, the worker calls this to clean up.
         first.end_leftovers = end_leftovers
         if error is not None and has_timed_out(first.handler_context):
             explain_timeout(error, first.definition)
@@ -194,12 +194,14 @@ class Execution(_Driver):
         if len(variables):
             # Copy the decimal context too, because a handler changes that object in place.
             variables.run(decimal.setcontext, variables.run(decimal.getcontext).copy())
+        # Let the job reuse the Redis connections of earlier jobs.
         variables.run(self._redis_pools.activate)
         if timeout is None:
             variables.run(self._run, definition, chunk, None)
         else:
             timer = self._take_timer()
             variables.run(self._run, definition, chunk, timer.start(first, timeout))
+            # A timer that has not expired can be reused.
             if timer.stop():
                 self._idle_timers.append(timer)
         clean_connections()
@@ -229,6 +231,7 @@ class Execution(_Driver):
         """Do the work of the CLAIMED phase, and return the attempts that the handler gets."""
         _enter(chunk[0])
         ready = _decode_all(definition, chunk)
+        # A job that must not run twice has its start written to the database first.
         if starting := needing_start(ready):
             record_starts(starting)
             if not definition.atomic:
@@ -318,7 +321,7 @@ class AsyncExecution(_Driver):
     async def _prepare(self, definition: JobDefinition, chunk: Chunk) -> Chunk:
         _enter(chunk[0])
         if any(FILE_MARK in attempt.job.payload for attempt in chunk):
-            # Reading from a file storage would block the loop.
+            # Some arguments are in a file storage, and reading them would block the loop.
             ready = await asyncio.to_thread(_decode_all, definition, chunk)
             set_running_job(chunk[0].handler_context)
         elif may_validate_arguments(definition, chunk):
@@ -357,6 +360,7 @@ class AsyncExecution(_Driver):
             self._decide(chunk, result, error)
         await asend_signals(chunk)
         if chunk[0].is_cut_short:
+            # Stop the calls that the handler still has running in other threads.
             await end_calls(chunk[0].handler_context)
 
 
@@ -432,6 +436,7 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
             arguments,
             built,
             lambda: definition.rebuilt(_read_current(definition, attempt)),
+            # The arguments come from upcast or from a schedule, and not from an enqueue.
             is_converted=is_outdated or attempt.context.slot is not None,
         )
         attempt.context.arguments = built
@@ -439,12 +444,14 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
     if job.meta and (error := find_rerun_error(job.job_name, job.meta)):
         mark_final_error(attempt.context, error)
         raise error
+    # Keep what is needed to detect such a loop, in case this attempt enqueues its own key.
     reruns = rerun_state(attempt.context)
     reruns.has_key = job.has_key
     reruns.payload = job.payload
     reruns.started_at = monotonic()
     start_timeouts(attempt.context, definition.effective_timeout, definition.progress_timeout)
-    # A handler that acknowledges early records its own start, and never runs again after that.
+    # A job that is acknowledged before it runs, as a Celery task can be, records its own start,
+    # and never runs again after that.
     if definition.lifecycle.acknowledges_early(definition.max_attempts):
         attempt.context.max_attempts = 1
 

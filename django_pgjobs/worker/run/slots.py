@@ -54,6 +54,8 @@ def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
         # others in their place.
         close_connections()
         return_connections(also_of=threading.current_thread())
+        # A loop without a task factory hasn't been suspended before. The factory restores the mark
+        # when a later job creates a task.
         if loop.get_task_factory() is None:
             loop.set_task_factory(_resume_loop)
             message = "suspended an event loop that a job has left running: id=%s name=%s"
@@ -99,8 +101,9 @@ def return_connections(also_of: threading.Thread | None = None) -> int:
     alive = set(threading.enumerate()) - {also_of}
     count = 0
     for connection, thread in borrowers.items():
-        is_ours = thread not in alive and _borrowers.pop(connection, None) is not None
-        if is_ours and connection.connection and not connection.allow_thread_sharing:
+        # Several threads may be here. The one that pops the entry returns the connection.
+        must_return = thread not in alive and _borrowers.pop(connection, None) is not None
+        if must_return and connection.connection and not connection.allow_thread_sharing:
             with errors_logged("Could not return a connection to its pool"):
                 connection.inc_thread_sharing()
                 close_connection(connection)

@@ -91,4 +91,5 @@ def take_snapshot(attempt: Attempt, stack: str) -> Snapshot:
     contexts = [member.context for member in attempt.chunk_members]
     stack = next(filter(None, map(stack_of_noted_task, contexts)), stack)
     log = next(filter(None, map(captured_log, contexts)), None)
+    # has_failed=True returns the log even if only failed attempts keep theirs.
     return Snapshot(storable(stack, MAX_TRACEBACK), log.text(has_failed=True) if log else None)

@@ -114,6 +114,7 @@ def refresh_connections() -> None:
     kept = _thread.kept
     if kept is None:
         _install_drivers()
+    # Clean before the thread's first job, and later only if an open connection needs it.
     if kept is None or (kept and any(map(needs_cleaning, kept))):
         clean_connections()
 
@@ -139,6 +140,7 @@ def clean_connections() -> None:
             is_left_open = connection.in_atomic_block or not connection.autocommit
             # After an error, Django would keep any connection that still answers SELECT 1.
             must_drop = is_left_open or connection.errors_occurred
+            # keep_session() closes the connection, and saves its session for a later job.
             if not must_drop and keep_session(connection):
                 continue
             _close_if_spoiled(connection)
@@ -170,6 +172,7 @@ def needs_cleaning(connection: BaseDatabaseWrapper) -> bool:
     is_obsolete = connection.close_at is not None and monotonic() >= connection.close_at
     # django-stubs lacks the health check attributes.
     wrapper: Any = connection
+    # Cleaning resets health_check_done, so that Django checks the connection again.
     was_checked = wrapper.health_check_enabled and wrapper.health_check_done
     is_left_open = connection.in_atomic_block or not connection.autocommit
     return is_obsolete or was_checked or is_left_open or connection.errors_occurred
@@ -262,6 +265,7 @@ def _cut_off(wrapper: Any, connection: psycopg.Connection[Any], job: JobContext)
         # Use the socket directly. psycopg's own methods would wait for the lock that the handler's
         # thread holds.
         with socket.socket(fileno=os.dup(connection.fileno())) as sock:
+            # Check again, because another job may have taken the connection meanwhile.
             if wrapper in _connections_used_by(job):
                 _cancel_query(connection)
                 sock.shutdown(socket.SHUT_RDWR)
@@ -371,6 +375,9 @@ def _note_session_state(
     connection: BaseDatabaseWrapper, query: str, params: object, job: JobContext
 ) -> None:
     """Keep what a query changes in its session from reaching later jobs."""
+    # A custom parameter, such as app.tenant_id, survives even the reset before a reuse
+    # (outlasts_reset). Other state, such as a SET or an advisory lock, stays until the session is
+    # reset or closed (leaves_state).
     if is_stateless(query, params):
         return
     if sets_parameter := outlasts_reset(query):

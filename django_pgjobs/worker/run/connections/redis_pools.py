@@ -1,5 +1,4 @@
-"""Let the jobs of a worker thread or an ORM thread share ``RedisCache`` connections.
-
+"""Let jobs share the ``RedisCache`` connections of the thread that runs them or their ORM calls.
 Django keeps cache backends in a context variable, so each job gets new ones. A new ``RedisCache``
 would open a connection, which only the garbage collector closes.
 
@@ -59,6 +58,7 @@ def _with_active_pools(create: Callable[..., BaseCache]) -> Callable[..., BaseCa
     def create_connection(handler: CacheHandler, alias: str) -> BaseCache:
         backend = create(handler, alias)
         by_alias = _active.get(None)
+        # REDIS_POOLS.holds: this version of Django has the internals that sharing needs.
         if by_alias is not None and type(backend) is RedisCache and REDIS_POOLS.holds:
             take_redis_pools_from(backend, partial(_find_pools, by_alias, alias))
         return backend

@@ -96,6 +96,7 @@ class _Session:
         """Move to a new psycopg connection, and start resetting the session. Does not wait."""
         # The old connection now looks closed to Django, and to any cursor that the job has kept.
         self.connection = renew(self.connection, AdaptersMap(self._adapters))
+        # Register it, so that a forked child detaches from its socket.
         track(self.connection)
         for name, value in self._attributes.items():
             setattr(self.connection, name, value)
@@ -244,7 +245,7 @@ class _Driver:
         return connection
 
     def _open(self, *args: Any, **params: Any) -> psycopg.Connection[Any]:
-        """Open a new session. If it is watched, notice when the server stops answering it."""
+        """Open a new session. With ``is_watched``, notice when the server stops answering it."""
         if not self._is_watched:
             return psycopg.connect(*args, **params)
         if self._alias in get_shards():
@@ -273,8 +274,9 @@ def _can_reset(connection: psycopg.Connection[Any]) -> bool:
 
 
 def start_reusing(watch: DeadlineWatch) -> None:
-    """Reuse sessions in this process if the settings allow it. ``watch`` closes the idle ones."""
+    """Reuse sessions if the settings allow it. The timer thread ``watch`` closes the idle ones."""
     stop_reusing()
+    # REUSE.holds: this version of psycopg has the internals that reuse needs.
     if get_settings().reuse_connections and REUSE.holds:
         _idle.watch = watch
 
@@ -293,6 +295,7 @@ def close_idle_sessions() -> None:
 
 def keep_session(wrapper: BaseDatabaseWrapper) -> bool:
     """Close a connection after a job, but keep its session. Return False if it can't be reused."""
+    # Without the timer thread, reuse is off.
     if _idle.watch is None or wrapper.settings_dict["CONN_MAX_AGE"] != 0:
         return False
     install_driver(wrapper)
@@ -307,6 +310,8 @@ def recycle_session(wrapper: BaseDatabaseWrapper) -> bool:
         return False
     session = driver.session
     driver.session = None
+    # Keep it only if reuse wasn't forbidden, Django still uses it, it has no open transaction, and
+    # it isn't too old.
     if (
         session is None
         or session.connection is not wrapper.connection

@@ -122,6 +122,8 @@ class _Watch:
         # Skip the _connection property, to save a call: this runs several times per transaction.
         connection: Any = self._reference()
         self._was_missing = False
+        # gen is psycopg's generator that does the I/O. bounded() calls _is_lost at each interval
+        # without a response, and closes the connection if that returns True.
         watched = bounded(connection, gen, self._seconds, self._is_lost)
         was_open = not connection.closed
         try:
@@ -159,6 +161,8 @@ class _Watch:
     def _is_missing(self) -> bool:
         """Ask the server, and return whether the session is gone or isn't working on a query."""
         with self._inquiry(self._comment()) as (inspector, pid, comment):
+            # Behind a pooler, the query may be running on a replica, so not finding it proves
+            # nothing.
             if pid is None and may_use_replica.get():
                 return False
             return not is_session_working(inspector, pid, comment, age=self._interval / 2)
@@ -181,13 +185,15 @@ class _Watch:
             """Return the time since the connection was opened, and since it was lost."""
             return _since(self._opened_at), _since(lost_at)
 
-        with self._inquiry(comment) as session:
-            if not cancel_orphaned_query(*session, *ages()):
+        # inquiry is a new connection, followed by the pid and the comment to find the session by.
+        # cancel_orphaned_query() returns whether it has found the session.
+        with self._inquiry(comment) as inquiry:
+            if not cancel_orphaned_query(*inquiry, *ages()):
                 return
         sleep(_ENDS_WITHIN)
-        with self._inquiry(comment) as session:
-            if cancel_orphaned_query(*session, *ages()) and not is_pgpool(session[0]):
-                end_orphaned_session(*session, *ages())
+        with self._inquiry(comment) as inquiry:
+            if cancel_orphaned_query(*inquiry, *ages()) and not is_pgpool(inquiry[0]):
+                end_orphaned_session(*inquiry, *ages())
 
     @contextmanager
     def _inquiry(self, comment: str | None) -> Iterator[tuple[Any, int | None, str | None]]:

@@ -49,7 +49,7 @@ def isolate_failure(
         return failure
     split = read_split(attempt.job.meta)
     if split and split.verdict:
-        # The job is a sample and has run alone, so the failure is its own.
+        # Only a sample's split has a verdict. It has run alone, so the failure is its own.
         return replace(failure, split=replace(split, verdict=Verdict.FAILED).as_json())
     failed = _list_failed_together(attempt)
     # Don't split if the handler asks for a delay. It is then reporting on the service, as after an
@@ -57,11 +57,13 @@ def isolate_failure(
     names_delay = isinstance(error, Retry) and error.delay is not None
     if job.id not in failed or names_delay or is_final_error(job, error):
         return failure
-    # The branches are steps 1, 3 and 2 of the module's docstring. An error that allows no retry is
-    # no outage, so it needs no samples. job.verdict is the best verdict of the part's samples.
+    # An error that allows no retry is no outage, so it needs no samples, and the part is halved.
     if failure.may_retry and split is None:
+        # This is the chunk's first failure.
         ending = _requeue_with_samples(failure, failed)
     elif failure.may_retry and split and attempt.job.verdict in {Verdict.UNTRIED, Verdict.FAILED}:
+        # None of this part's samples has passed: attempt.job.verdict is the best of their
+        # verdicts.
         return _retry_together(attempt, failure, split)
     else:
         ending = _requeued(failure, timedelta(0), halve(failure.id, failed))
@@ -96,7 +98,8 @@ def _retry_together(
 ) -> UnsuccessfulEnding:
     """Retry jobs in one call, because the service may be down."""
     retry = count_retry(attempt.context, UNSAMPLED)
-    # While the samples have yet to run, a limited number of retries don't count as attempts.
+    # While the samples have yet to run, a limited number of retries don't count as attempts. The
+    # ending's ``outages`` field stores how many there have been.
     if attempt.job.verdict == Verdict.UNTRIED and retry.is_allowed:
         delay = max(failure.delay or timedelta(0), slowdown(retry.number, after=0))
         return replace(_requeued(failure, delay, split), outages=retry.counts)

@@ -4,8 +4,8 @@ The handler's thread, a watchdog and a shutdown can all try to end the same atte
 first call of ``decide`` sets the outcome. Any of those threads may then send the signals or submit
 the outcome, but each happens only once.
 
-An outcome is a ``Success`` or an *ending*, which is the record of any other attempt (failures.py).
-A job is *external* if it is the task of another framework, such as Celery.
+An attempt's outcome is an object: a ``Success``, or else an ``UnsuccessfulEnding`` (failures.py).
+That object's own ``outcome`` attribute is only its *kind*, such as ``Outcome.FAILED``.
 """
 
 from __future__ import annotations
@@ -126,6 +126,7 @@ def success(attempt: Attempt, result: Any) -> Success:
     job = attempt.job
     outcome = Success(job.id, job.fence_token, None)
     outcome.has_done_all = _has_done_all(attempt)
+    # With PGJOBS["EXACT_OUTCOMES"], finished work counts even if the job was cancelled meanwhile.
     outcome.overrides_cancellation = outcome.has_done_all and has_exact_outcomes()
     outcome.has_replaced_itself = attempt.context._has_replaced_itself  # noqa: SLF001
     try:
@@ -160,29 +161,33 @@ def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
     """Return whether an outcome may be only the handler's response to a request to stop."""
     if isinstance(outcome, UnsuccessfulEnding):
         return outcome.outcome is Outcome.CANCELLED
+    # The success of another framework's task, such as Celery's, stands.
     if not isinstance(outcome, Success) or attempt.lifecycle.is_external:
         return False
-    job = attempt.definition
+    definition = attempt.definition
     # Without PGJOBS["EXACT_OUTCOMES"], assume that any handler that can see its context has seen
     # the request.
     if not has_exact_outcomes():
-        return job is None or bool(job.takes_context or job.chunk)
-    if job is not None and job.atomic:
+        return definition is None or bool(definition.takes_context or definition.chunk)
+    if definition is not None and definition.atomic:
         # Its success has been committed with its work, so it stands. See atomic.py.
         return False
     # An outage tells all jobs of a chunk to stop, but the handler may have checked only one.
     is_seen = any(has_seen_stop(member.context) for member in attempt.chunk)
+    # overrides_cancellation is False unless the handler is known to have done all its work.
     return is_seen or not outcome.overrides_cancellation
 
 
 def _with_start(attempt: Attempt, ending: UnsuccessfulEnding) -> UnsuccessfulEnding:
     """Set ``has_started`` on an ending whose effect depends on whether the handler was called."""
-    is_cut_short = attempt.runs_once and ending.outcome in {Outcome.LOST, Outcome.TIMEOUT}
-    if not (is_cut_short or ending.outcome is Outcome.RELEASED):
+    # It matters for any requeue, and for a job that must not start twice (runs_once): if its
+    # handler was never called, it may still run. has_begun means that it may have been called.
+    has_lost_only_attempt = attempt.runs_once and ending.outcome in {Outcome.LOST, Outcome.TIMEOUT}
+    if not (has_lost_only_attempt or ending.outcome is Outcome.RELEASED):
         return ending
     if ending.has_started is False or not attempt.has_begun:
         return replace(ending, has_started=False)
-    # Only the job's row tells how far a child process got.
+    # Only the job's row tells how far a child process got. None lets the database decide.
     is_unknown = attempt.runs_once and attempt.pool in CHILD_POOLS
     return replace(ending, has_started=None) if is_unknown else ending
 
@@ -191,10 +196,10 @@ def _signals(
     attempt: Attempt, decided: AttemptOutcome, error: BaseException | None
 ) -> Iterator[tuple[Signal, dict[str, Any]]]:
     """Yield the signals to send for an outcome, each with its arguments."""
-    outcome, will_retry = _forecast(attempt, decided)
+    kind, will_retry = _forecast(attempt, decided)
     arguments = {
         "context": attempt.context,
-        "outcome": outcome,
+        "outcome": kind,
         "error": error,
         "duration": attempt.seconds,
         "will_retry": will_retry,
@@ -202,37 +207,39 @@ def _signals(
     yield signals.job_finished, arguments
     # isinstance() would read the error's __class__, which the project can override.
     is_requested_retry = will_retry and issubclass(type(error), Retry)
-    if outcome in FAILURES and decided.outcome in FAILURES and not is_requested_retry:
+    if kind in FAILURES and decided.outcome in FAILURES and not is_requested_retry:
         yield signals.job_failed, arguments
 
 
 def _forecast(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]:
-    """Return the outcome that the database should record, and whether the job should run again.
+    """Predict the kind of outcome that the database will record, and whether the job runs again.
 
     Only signals may use this: they are sent in the handler's thread, before the write.
     """
     context = attempt.context
     definition = attempt.definition
-    outcome = decided.outcome
+    kind = decided.outcome
     reason = context._stop_reason
     has_attempts = context.attempt < context.max_attempts
-    # A success is irrevocable if a cancellation can no longer replace it.
+    # A success is irrevocable if a cancellation can no longer replace it. That includes an atomic
+    # job's, and that of another framework's task, such as Celery's (is_external).
     is_committed = attempt.lifecycle.is_external or (definition and definition.atomic)
     overrides_cancellation = isinstance(decided, Success) and decided.overrides_cancellation
-    is_irrevocable = overrides_cancellation or (outcome is Outcome.COMPLETED and is_committed)
+    is_irrevocable = overrides_cancellation or (kind is Outcome.COMPLETED and is_committed)
     if reason is StopReason.LEASE_LOST:
         return Outcome.LOST, has_attempts
-    if reason is StopReason.FORCE_STOP or outcome is Outcome.CANCELLED:
+    if reason is StopReason.FORCE_STOP or kind is Outcome.CANCELLED:
         return Outcome.CANCELLED, False
     if reason is StopReason.CANCELLED and not is_irrevocable:
         return Outcome.CANCELLED, False
     # A success finishes the job. If the handler was never called, the job runs again.
     if not isinstance(decided, UnsuccessfulEnding) or decided.has_started is False:
-        return outcome, outcome is not Outcome.COMPLETED
+        return kind, kind is not Outcome.COMPLETED
     # A job with max_attempts=1 can't be requeued once it has started.
-    if outcome is Outcome.RELEASED and attempt.runs_once:
+    if kind is Outcome.RELEASED and attempt.runs_once:
         return Outcome.LOST, False
-    return outcome, outcome not in FAILURES or (decided.may_retry and has_attempts)
+    will_retry = kind not in FAILURES or (decided.may_retry and has_attempts)
+    return kind, will_retry
 
 
 def send_signals(attempts: Sequence[Attempt]) -> None:

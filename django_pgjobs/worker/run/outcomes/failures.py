@@ -91,9 +91,10 @@ def classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     """
     try:
         ending = _interrupted(attempt, error) or _classify(attempt, error)
-    except BaseException as failure:
-        ending = _uninspectable(attempt, failure)
+    except BaseException as inspection_error:
+        ending = _uninspectable(attempt, inspection_error)
     with suppress(BaseException):
+        # Let the kind of job, such as a Celery task, adjust the ending.
         ending = attempt.lifecycle.amend(ending, attempt.context, error)
     stored_log = log_to_store(attempt.context, has_failed=ending.outcome in FAILURES)
     return ending if stored_log is None else replace(ending, log=stored_log)
@@ -102,9 +103,10 @@ def classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
 def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     """Return the ending for an exception: first the special kinds, then an ordinary failure."""
     job_id, fence_token = attempt.key
+    # A workflow's suspension or an exhausted limit may be wrapped in an exception group.
     match error := suspension_in(error) or exhaustion_in(error) or error:
         case LimitExhausted():
-            return _exhausted(attempt, error)
+            return _limit_exhausted(attempt, error)
         case Snooze() | Suspended():
             return _with_step_failure(attempt, _snoozed(attempt, error), error)
         case Cancel():
@@ -120,7 +122,9 @@ def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
             return for_newer_code(attempt, class_path(error), str(error))
         case StorageUnavailable():
             return _until_storage_works(attempt, error)
-    return _unbuilt(attempt, error) or isolate_failure(attempt, _failed(attempt, error), error)
+    return _if_arguments_not_rebuilt(attempt, error) or isolate_failure(
+        attempt, _failed(attempt, error), error
+    )
 
 
 def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> UnsuccessfulEnding:
@@ -130,7 +134,7 @@ def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> UnsuccessfulEnding:
         id=job_id, fence_token=fence_token, outcome=Outcome.SNOOZED, delay=delay
     )
     if isinstance(error, Postponed):
-        ending = _slowed(attempt, ending, "postponed")
+        ending = _with_free_retry(attempt, ending, "postponed")
     return _with_error(ending, error.__cause__)
 
 
@@ -161,14 +165,16 @@ def _with_error(ending: UnsuccessfulEnding, error: BaseException | None) -> Unsu
     return replace(ending, error_class=class_path(error), error_message=error_message_text(error))
 
 
-def _slowed(attempt: Attempt, ending: UnsuccessfulEnding, cause: str) -> UnsuccessfulEnding:
+def _with_free_retry(
+    attempt: Attempt, ending: UnsuccessfulEnding, cause: str
+) -> UnsuccessfulEnding:
     """Count a free retry, and lengthen its delay if the job has had many."""
     retry = count_retry(attempt.context, cause)
     delay = max(ending.delay or timedelta(0), slowdown(retry.number))
     return replace(ending, delay=delay, outages=retry.counts)
 
 
-def _exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnding:
+def _limit_exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnding:
     """Return an ending that snoozes the job, and blocks the other jobs under the same limit."""
     job = attempt.job
     name = error.limit_name
@@ -187,7 +193,7 @@ def _exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnding:
         id=job.id,
         fence_token=job.fence_token,
         outcome=Outcome.SNOOZED,
-        # Without a delay, admission blocks the job with the others, and they all resume together.
+        # Under its own limit, the job needs no delay: it is blocked and resumes with the others.
         delay=delay if own_gate else max(delay, duration),
         error_class=None if error.__cause__ is None else class_path(error.__cause__),
         error_message=storable(error_message_text(error) + cause, MAX_MESSAGE),
@@ -234,6 +240,7 @@ def _failed(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
         backoff_base=backoff.base if backoff else None,
         backoff_cap=backoff.cap if backoff else None,
         **_describe(attempt, definition, error),
+        # For emails and events: what is to blame, and an extra attempt if that is a setting.
         fault=find_fault(error),
         max_attempts=extended_attempts(error, max_attempts=attempt.context.max_attempts),
     )
@@ -272,7 +279,7 @@ def _until_upcast(attempt: Attempt, error_class: str, problem: str) -> Unsuccess
     return replace(_postponed(attempt, error_class, problem), has_started=False)
 
 
-def _unbuilt(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | None:
+def _if_arguments_not_rebuilt(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | None:
     """Return the ending of an attempt whose arguments could not be rebuilt, or None if they were.
 
     The job is requeued, because a deploy may fix that. But a validator may always reject the
@@ -324,13 +331,13 @@ def _under_breaker(
     A failed probe doesn't count as an attempt, so the job's usual backoff would never grow.
     """
     retry = count_retry(attempt.context, "breaker")
-    number = attempt.context.attempt
-    # Only the database knows whether a failure counts as an attempt. So count every failure, and
-    # subtract the earlier attempts, which did count.
-    minimum_delay = slowdown(retry.number - (number - 1))
+    attempt_number = attempt.context.attempt
+    # Only the database knows whether a failure was a probe's. So retry.number includes every
+    # failure. Subtracting the earlier attempts leaves those that weren't counted as one.
+    minimum_delay = slowdown(retry.number - (attempt_number - 1))
     usual_delay = failure.delay
     if usual_delay is None:
-        usual_delay = longest_backoff(*backoff_bounds(definition.backoff), number)
+        usual_delay = longest_backoff(*backoff_bounds(definition.backoff), attempt_number)
     return replace(
         failure,
         delay=minimum_delay if minimum_delay > usual_delay else failure.delay,
@@ -368,18 +375,18 @@ def _checked_delay(delay: timedelta) -> timedelta:
     return min(max(delay, timedelta(0)), LONGEST_DURATION)
 
 
-def _uninspectable(attempt: Attempt, failure: BaseException) -> UnsuccessfulEnding:
-    """Return the ending of an attempt whose exception raised ``failure`` when inspected."""
+def _uninspectable(attempt: Attempt, inspection_error: BaseException) -> UnsuccessfulEnding:
+    """Return the ending of an attempt whose exception raised another one when inspected."""
     job_id, fence_token = attempt.key
     # Bypass attribute lookup, because the class may override __traceback__.
-    frames = vars(BaseException)["__traceback__"].__get__(failure)
+    frames = vars(BaseException)["__traceback__"].__get__(inspection_error)
     return UnsuccessfulEnding(
         id=job_id,
         fence_token=fence_token,
         outcome=Outcome.FAILED,
-        error_class=class_path(failure),
+        error_class=class_path(inspection_error),
         error_message=(
-            f"The handler's exception cannot be inspected: {error_message_text(failure)}"
+            f"The handler's exception cannot be inspected: {error_message_text(inspection_error)}"
         ),
         traceback=storable("".join(traceback.format_tb(frames)), MAX_TRACEBACK),
     )
@@ -396,7 +403,7 @@ def requeued(
     if error is None and not attempt.has_begun:
         # It was only waiting for a slot.
         return ending
-    return _slowed(attempt, _with_error(ending, error), "requeued")
+    return _with_free_retry(attempt, _with_error(ending, error), "requeued")
 
 
 def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:

@@ -191,11 +191,14 @@ def send(signal: Signal, sender: object, **named: Any) -> None:
 
 def cancel_lost(attempt: Attempt, reason: StopReason) -> None:
     """Mark an attempt whose lease this worker has lost as cancelled, and send ``lease_lost``."""
+    # This is set once the handler has returned. It ends the subprocesses, tasks and queries that
+    # the handler has left running.
     if (end_leftovers := attempt.end_leftovers) is not None:
         attempt.end_leftovers = None
         run_in_thread(end_leftovers, attempt.handler_context)
     was_lost = attempt.is_lost
-    # After an outage, the server's answer replaces ISOLATED, so that the handler stops sooner.
+    # Do this even if the attempt was already lost. During an outage its reason is only that the
+    # database is unreachable (ISOLATED). The server's answer makes the handler stop sooner.
     tell_to_stop(attempt.context, reason)
     if was_lost:
         return

@@ -43,7 +43,7 @@ _CHECK_EVERY: Final = 0.05
 #: Seconds before the exception is sent again.
 _REPEAT_AFTER: Final = 1.0
 
-#: The ``Haltable`` blocks that are running in this process.
+#: The ``Haltable`` blocks that have been entered in this process, and not yet left.
 _blocks: Final[set[Haltable]] = set()
 
 
@@ -129,6 +129,7 @@ class Haltable:
 
     def _raise_if_safe(self, frame: FrameType) -> None:
         """The trace hook's callback: raise Halted if the frame is at a safe point."""
+        # may_raise_in() lets a finally or except clause finish first, for a limited time.
         is_safe = can_raise(frame) and may_raise_in(frame, self._first_caught_at)
         if is_safe and self._trace_hook and self.is_executing():
             self._trace_hook.set(())
@@ -176,6 +177,7 @@ class _HaltableCoroutine(Haltable):
 
 async def await_haltable(job: JobContext, awaitable: Awaitable[Any]) -> Any:
     """Await an async handler, or one of its steps, so that it can be halted."""
+    # Have the steps of a workflow awaited through this function too.
     call_wrapper.set(partial(await_haltable, job))
     if not iscoroutine(awaitable):
         return await awaitable
@@ -203,7 +205,7 @@ class HaltableExecutor(ThreadPoolExecutor):
 
 
 def halt(job: JobContext) -> None:
-    """Raise Halted in the code of a fenced attempt, until that has ended. May block briefly."""
+    """Raise Halted in the code of a fenced attempt, until that has ended. May take a moment."""
 
     def repeat() -> None:
         while _halt_blocks(job):
@@ -223,30 +225,31 @@ async def end_calls(job: JobContext) -> None:
     grace = get_settings().timeout_grace.total_seconds()
     if has_timed_out(job):
         with suppress(asyncio.CancelledError):
-            while _running_blocks(job):
+            while _open_blocks(job):
                 if has_timed_out(job, since=grace):
                     await asyncio.wrap_future(run_in_thread(halt, job))
                     return
                 await asyncio.sleep(_CHECK_EVERY)
-    if _running_blocks(job):
+    if _open_blocks(job):
         asyncio.get_running_loop().call_later(grace, run_in_thread, halt, job)
 
 
 def is_running(job: JobContext) -> bool:
     """Return whether this process is still running an attempt's handler, or one of its calls."""
-    return bool(_running_blocks(job))
+    return bool(_open_blocks(job))
 
 
-def _running_blocks(job: JobContext) -> list[Haltable]:
+def _open_blocks(job: JobContext) -> list[Haltable]:
+    # is_in() leaves out the blocks in asyncio tasks that other jobs use too.
     return [block for block in _blocks.copy() if block.job is job and block.origin.is_in(job)]
 
 
 def _halt_blocks(job: JobContext) -> bool:
     """Halt the attempt's fenced blocks, except any that were halted a moment ago.
 
-    Return whether the attempt still has any running blocks.
+    Return whether the attempt still has any open blocks.
     """
-    for block in (blocks := _running_blocks(job)):
+    for block in (blocks := _open_blocks(job)):
         if block.origin.is_fenced(job) and monotonic() - block.halted_at > _REPEAT_AFTER:
             block.halt()
     return bool(blocks)

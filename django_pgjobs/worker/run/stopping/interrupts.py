@@ -1,29 +1,29 @@
 """Have another thread raise an exception in the project's code, where that skips no cleanup.
 
-Two threads take part. The *sender* creates an ``Interrupt`` and calls ``send``, which *looks* at
-the other thread's stack at short intervals. The exception gets into that thread in two ways:
+Two threads take part. The *sender* creates an ``Interrupt`` and calls ``send``, which inspects the
+other thread's stack at short intervals. The exception gets into that thread in two ways:
 
 - The thread raises it itself, in a *trace hook*: a callback that Python runs before each
-  instruction of the *watched* frames (trace_hooks.py).
-- The sender raises it *from outside*, through CPython's API for asynchronous exceptions.
+  instruction of the frames that the hook watches (trace_hooks.py).
+- If the thread is blocked in C code, where no hook runs, the sender raises it *from outside*,
+  through CPython's API for asynchronous exceptions. It arrives as the C call returns.
 
-A *safe point* is an instruction at which an exception skips no ``with``, ``finally`` or ``except``
-(safe_points.py). Code in those clauses is *cleanup*, and gets ``CLEANUP_WITHIN`` seconds to end.
-Libraries, which are all code that isn't the project's own, are *spared* at first.
+The exception is raised at a *safe point*: an instruction at which it skips no ``with``,
+``finally`` or ``except`` (safe_points.py). Code that is already in such a clause is *cleanup*, and
+gets ``CLEANUP_WITHIN`` seconds to end.
 
-A library would mistake the exception for a failure of its own. It might then retry a request,
-reject valid input or keep a lock that other jobs need. So a library call may finish, and a trace
-hook raises the exception at the next safe point after it. The exception is raised
-inside a library only in these cases:
+Libraries, which are all code that isn't the project's own, are spared at first. A library would
+mistake the exception for a failure of its own. It might then retry a request, reject valid input
+or keep a lock that other jobs need. So a library call may finish, and the exception is raised at
+the next safe point after it. It is raised inside a library only in these cases:
 
 - The library call runs for too long (library_calls.py), or sleeps before its next try.
 - It waits for something that the worker is about to end, and would mistake that for a result.
-- The exception is *final*: it isn't a subclass of ``Exception``. Only those interrupt an import.
+- The exception isn't a subclass of ``Exception``, so it is meant to end the code at any cost. Only
+  such a *forced* one interrupts an import.
 
 If the library then wraps or discards the exception, its caller gets a second one in place of the
 library's result.
-
-A thread that waits in C code triggers no trace hook. It gets the exception as that call returns.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ CLEANUP_WITHIN: Final = 1.0
 #: These exceptions are control flow and not failures, so an interrupt doesn't replace them.
 _CONTROL_FLOW: Final = (StopIteration, StopAsyncIteration, Snooze, Retry, Cancel)
 
-#: The interrupt that each thread has yet to raise, by thread id.
+#: Each thread's pending interrupt, which it has yet to raise, by thread id.
 _waiting: Final[dict[int, Interrupt]] = {}
 
 # Delay interrupts while a thread is in the following functions, except in the two that are marked
@@ -108,9 +108,9 @@ class Interrupt:
         self.trace_hook = TraceHook(
             self.thread_id, self._on_instruction, self._on_error, self._on_return
         )
-        self._is_final = not issubclass(self.kind, Exception)
+        self._is_forced = not issubclass(self.kind, Exception)
         #: When the exception became due in library code too. None while libraries are spared.
-        self._anywhere_since: float | None = None
+        self._due_in_libraries_since: float | None = None
         self._library_call = LibraryCall()
         self._last_seen: list[Frame] = []
         self._second: _SecondInterrupt | None = None
@@ -126,7 +126,7 @@ class Interrupt:
         thread.
         """
         _waiting[self.thread_id] = self
-        self._anywhere_since = self.since
+        self._due_in_libraries_since = self.since
         self._set_trace_hook(own_frames(frame))
 
     def send(self) -> None:
@@ -162,7 +162,7 @@ class Interrupt:
             if not ((frames := frames_of_thread(self.thread_id)) and self.is_wanted()):
                 return True
             if not spares_libraries:
-                self._anywhere_since = self.since
+                self._due_in_libraries_since = self.since
             should_send = self._prepare(frames)
             if self.on_set:
                 self.on_set()
@@ -179,19 +179,19 @@ class Interrupt:
             return is_same and frames[0].live.f_lasti == frames[0].f_lasti
 
         # Set up the second interrupt beforehand, so that it can't miss the first exception.
-        second = self._second_for(frames)
+        second = self._prepare_second(frames)
         if is_sent := raise_in_thread(self.thread_id, self.kind, is_due):
             self._hand_over_to(second)
         elif second:
             second.trace_hook.remove()
         return is_sent
 
-    def _second_for(self, frames: list[Frame]) -> _SecondInterrupt | None:
+    def _prepare_second(self, frames: list[Frame]) -> _SecondInterrupt | None:
         """Return a second interrupt, if the exception is about to be raised in a library.
 
         It watches the project's frames, in case the library discards the first exception.
         """
-        if self._is_final or is_project_code(frames[0]):
+        if self._is_forced or is_project_code(frames[0]):
             return None
         second = _SecondInterrupt(self.thread_id, self.kind, self.lock, self.is_wanted, self.since)
         second.watch(frames, in_libraries=False)
@@ -204,23 +204,28 @@ class Interrupt:
             _waiting[self.thread_id] = second
 
     def _prepare(self, frames: list[Frame]) -> bool:
-        """Set the trace hook. Return whether to send the exception from outside too."""
+        """Set the trace hook. Return whether to send the exception from outside too.
+
+        ``frames`` is the thread's stack, with the innermost frame first.
+        """
         # First, track how long the current call has been running. Stop sparing libraries if it has
-        # used up its time, or if the exception is final and the thread isn't moving.
+        # used up its time, or if the exception is forced and the thread isn't moving.
         has_moved = frames != self._last_seen
         self._last_seen = frames
-        exposed = _interruptible_frames(frames, in_imports=self._is_final)
-        if (stack := without_trace_hook(frames))[0] in exposed:
+        interruptible_frames = _interruptible_frames(frames, in_imports=self._is_forced)
+        if (stack := without_trace_hook(frames))[0] in interruptible_frames:
             self._library_call.note(stack, has_moved=has_moved)
-        if self._library_call.is_overdue() or (self._is_final and not has_moved):
+        if self._library_call.is_overdue() or (self._is_forced and not has_moved):
             self._stop_sparing()
 
         # Next, find out whether the thread is blocked in a C call, where no trace hook runs. A
-        # library isn't spared if there is no point in letting its wait finish.
-        may_send = frames[0] in exposed and _spares_cleanup(frames, self.since)
-        is_waiting = may_send and not has_moved and safe_points.is_in_call(frames[0])
-        if is_waiting and is_futile_wait(frames):
-            self._anywhere_since = self.since
+        # library isn't spared if it only sleeps, or waits for a query, subprocess or executor.
+        may_send = frames[0] in interruptible_frames and _cleanup_permits_raising(
+            frames, self.since
+        )
+        is_blocked = may_send and not has_moved and safe_points.is_in_call(frames[0])
+        if is_blocked and is_futile_wait(frames):
+            self._due_in_libraries_since = self.since
         if not self._set_trace_hook(frames):
             # Without a trace hook, the handler would go on after the library call.
             return may_send
@@ -228,31 +233,31 @@ class Interrupt:
         # Finally, send from outside only to a blocked thread, and only if the exception is due in
         # its innermost frame and would skip no cleanup there.
         since = self._due_since(frames[0])
-        if since is None or not (is_waiting and _spares_cleanup(frames, since)):
+        if since is None or not (is_blocked and _cleanup_permits_raising(frames, since)):
             return False
         return safe_points.can_receive(frames[0], is_late=_is_late(since))
 
     def _set_trace_hook(self, frames: list[Frame]) -> bool:
         """Watch the project's frames, and later those of libraries. Return whether that works."""
-        is_anywhere = self._anywhere_since is not None
+        is_due_in_libraries = self._due_in_libraries_since is not None
         # Watch libraries only after a while: watched code is slow, so a short loop in a library
         # would become a long one.
-        is_slow = monotonic() - self.since > self._library_call.patience
-        return self.watch(frames, in_libraries=is_anywhere or is_slow)
+        has_taken_long = monotonic() - self.since > self._library_call.patience
+        return self.watch(frames, in_libraries=is_due_in_libraries or has_taken_long)
 
     def watch(self, frames: list[Frame], *, in_libraries: bool) -> bool:
         """Set the trace hook on the frames that may be interrupted. Return whether that works."""
         watched = _interruptible_frames(
-            frames, in_imports=self._is_final and self._anywhere_since is not None
+            frames, in_imports=self._is_forced and self._due_in_libraries_since is not None
         )
         if not in_libraries:
             watched = list(filter(is_project_code, watched))
         # Also watch the return of each function that a watched frame has called.
         calls = [callee for callee, caller in pairwise(frames) if caller in watched]
-        self._pause_while_waiting(frames)
+        self._pause_during_call(frames)
         return self.trace_hook.set(watched, calls)
 
-    def _pause_while_waiting(self, frames: list[Frame]) -> None:
+    def _pause_during_call(self, frames: list[Frame]) -> None:
         """While the thread is in a call, watch only its innermost frame.
 
         Watching a function slows it down in all threads, so a long wait would slow down other
@@ -260,8 +265,10 @@ class Interrupt:
         """
         # Don't pause while the thread is inside the trace hook. Python reports no events from
         # there, so nothing would end the pause.
-        may_wait = self.thread_id != threading.get_ident() and frames == without_trace_hook(frames)
-        if may_wait and safe_points.is_in_call(frames[0]):
+        may_pause = self.thread_id != threading.get_ident() and frames == without_trace_hook(
+            frames
+        )
+        if may_pause and safe_points.is_in_call(frames[0]):
             self.trace_hook.pause_in(frames[0])
         else:
             self.trace_hook.resume()
@@ -269,11 +276,11 @@ class Interrupt:
     def _stop_sparing(self) -> None:
         """Make the exception due in library code too."""
         # Count from now, so that the library's cleanup code gets its full time.
-        self._anywhere_since = self._anywhere_since or monotonic()
+        self._due_in_libraries_since = self._due_in_libraries_since or monotonic()
 
     def _due_since(self, frame: Frame | FrameType) -> float | None:
         """Return since when the exception is due in a frame, or None if the frame is spared."""
-        return self.since if is_project_code(frame) else self._anywhere_since
+        return self.since if is_project_code(frame) else self._due_in_libraries_since
 
     def _on_instruction(self, frame: FrameType) -> None:
         """Called before each watched instruction: raise the exception if it is due and safe."""
@@ -283,7 +290,7 @@ class Interrupt:
             elif self._library_call.is_retrying(frame):
                 # Stop sparing the library, but give it no new time for cleanup. A retry is often
                 # made in an except block, where it would be mistaken for cleanup.
-                self._anywhere_since = self.since
+                self._due_in_libraries_since = self.since
         if self._due_since(frame) and safe_points.can_raise(frame):
             self.raise_here(frame)
 
@@ -307,7 +314,7 @@ class Interrupt:
                     self._stop_waiting()
                     return
                 self.is_raised = True
-                self._hand_over_to(self._second_for(own_frames(frame)))
+                self._hand_over_to(self._prepare_second(own_frames(frame)))
                 if cause is None:
                     raise self.kind
                 raise self.kind from cause
@@ -320,26 +327,27 @@ class Interrupt:
         # Drop all references to frames, which would keep the handler's variables alive.
         self._last_seen, self._library_call = [], LibraryCall()
         self.trace_hook.frames = self.trace_hook.calls = frozenset()
-        is_waiting = _waiting.get(self.thread_id) is self
-        if is_waiting:
+        is_pending = _waiting.get(self.thread_id) is self
+        if is_pending:
             _waiting.pop(self.thread_id, None)
-        return is_waiting
+        return is_pending
 
 
 class _SecondInterrupt(Interrupt):
-    """Waits in the project's code for an exception that was raised in a library.
+    """The fallback for an exception that was raised in a library, which may discard it.
 
-    It is raised only if the library returns, or fails with an error of its own. Its trace hook
-    stays where it is, so that neither the library's cleanup nor its callbacks are interrupted
-    again.
+    It is raised in the project's code, and only if the library returns, or fails with an error of
+    its own. Its trace hook stays where it is, so that neither the library's cleanup nor its
+    callbacks are interrupted again.
     """
 
     def look(self, *, spares_libraries: bool = True) -> bool:
         """Return True when done."""
-        is_waiting = _waiting.get(self.thread_id) is self and bool(self.trace_hook.frames)
-        return not (is_waiting and self.is_wanted())
+        is_pending = _waiting.get(self.thread_id) is self and bool(self.trace_hook.frames)
+        return not (is_pending and self.is_wanted())
 
     def _on_error(self, frame: FrameType, error: BaseException) -> None:
+        # If the first exception has reached the project's code, this one isn't needed.
         if isinstance(error, self.kind):
             self._stop_waiting()
         else:
@@ -357,9 +365,9 @@ def may_raise_in(frame: FrameType, since: float) -> bool:
     if safe_points.is_in_cleanup_block(frame) and not _is_late(since):
         return False
     frames = own_frames(frame)
-    return frames[0] in _interruptible_frames(frames, in_imports=True) and _spares_cleanup(
-        frames[1:], since
-    )
+    return frames[0] in _interruptible_frames(
+        frames, in_imports=True
+    ) and _cleanup_permits_raising(frames[1:], since)
 
 
 def _interruptible_frames(frames: list[Frame], *, in_imports: bool) -> list[Frame]:
@@ -368,13 +376,13 @@ def _interruptible_frames(frames: list[Frame], *, in_imports: bool) -> list[Fram
     A frame inherits the answer from its caller, unless its function is marked as ``interruptible``
     or ``uninterruptible``. Without ``in_imports``, everything that an import runs is left out.
     """
-    exposed, is_allowed = [], True
+    allowed_frames, is_allowed = [], True
     for frame in reversed(frames):
         if is_import(frame) and not in_imports:
             break
         if is_allowed := MAY_INTERRUPT.get(frame.f_code, is_allowed):
-            exposed.append(frame)
-    return exposed
+            allowed_frames.append(frame)
+    return allowed_frames
 
 
 def _is_late(since: float) -> bool:
@@ -382,7 +390,7 @@ def _is_late(since: float) -> bool:
     return monotonic() - since > CLEANUP_WITHIN
 
 
-def _spares_cleanup(frames: list[Frame], since: float) -> bool:
+def _cleanup_permits_raising(frames: list[Frame], since: float) -> bool:
     """Return whether raising now is fine for cleanup code: none is running, or its time is up."""
     return _is_late(since) or not safe_points.is_cleaning_up(frames)
 

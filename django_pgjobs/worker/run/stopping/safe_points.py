@@ -59,7 +59,7 @@ _CONDITIONAL: Final = ("POP_JUMP", "NOT_TAKEN")
 _UNLISTED: Final = ("NOP", "EXTENDED_ARG", *_CONDITIONAL)
 
 
-class _Guard(NamedTuple):
+class _AcquireCall(NamedTuple):
     """A call whose result decides whether a ``try`` with a ``finally`` begins.
 
     That is how locks are taken, as in ``if lock.acquire(timeout=5):``.
@@ -69,7 +69,7 @@ class _Guard(NamedTuple):
     #: The conditional jump that tests the call's result.
     jump: int
     #: The first instructions of the branches that skip the ``try`` and stay in the call's block.
-    others: list[int]
+    branches_without_try: list[int]
 
 
 class _Layout:
@@ -110,7 +110,7 @@ class _Layout:
             or (step.opname, step.argval) == ("LOAD_GLOBAL", code.co_qualname)
         }
         calls = [at for at, name in self.names.items() if name in _CALLS]
-        self.guards = list(filter(None, map(self._find_guard, calls)))
+        self.acquire_calls = list(filter(None, map(self._find_acquire_call, calls)))
 
     def _is_handling(self, at: int | None) -> bool:
         """Return whether an instruction runs while an exception is being handled."""
@@ -144,22 +144,21 @@ class _Layout:
         at = self._step_after(call)
         if self.names[at].startswith(_PASSING) or self._has_more_cleanup(at, than=call):
             return True
-        return self._find_guard(call) is not None
+        return self._find_acquire_call(call) is not None
 
-    def _find_guard(self, call: int) -> _Guard | None:
-        """Return the ``_Guard`` of a call, or None if no ``try`` depends on the call's result."""
+    def _find_acquire_call(self, call: int) -> _AcquireCall | None:
+        """Describe a call whose result decides whether a ``try`` begins, or else return None."""
         if (jump := self._find_test(call)) is None:
             return None
         # Find where the code continues if the jump isn't taken, and if it is.
         branches = [self._step_after(jump), self._step_after(self.arguments[jump] - 1)]
-        others = [at for at in branches if not self._has_more_cleanup(at, than=call)]
-        in_block = [at for at in others if self.is_same_block(call, at)]
-        # It is no guard if neither branch begins a try. Nor is it treated as one if a branch
-        # leaves the call's block at once: raising there would bypass an except clause around the
-        # call.
-        if others == branches or (self.may_catch_timeout and in_block != others):
+        without_try = [at for at in branches if not self._has_more_cleanup(at, than=call)]
+        in_block = [at for at in without_try if self.is_same_block(call, at)]
+        # Return None if neither branch begins a try. Also do so if a branch leaves the call's
+        # block at once: raising there would bypass an except clause around the call.
+        if without_try == branches or (self.may_catch_timeout and in_block != without_try):
             return None
-        return _Guard(call, jump, in_block)
+        return _AcquireCall(call, jump, in_block)
 
     def _find_test(self, call: int) -> int | None:
         """Return the jump that tests a call's result, directly or in a variable."""
@@ -214,6 +213,8 @@ class _Layout:
 
     def is_cleanup(self, at: int) -> bool:
         """Return whether ``at`` is in cleanup. A loop's jump back to a ``with`` is outside it."""
+        # For a backward jump, judge by the line that it leads to. But the line of a with statement
+        # counts as cleanup, because its exit is there too, so then use the jump's own line.
         own_line, line = self.lines.get(at), self.line_at(at)
         return (own_line if own_line and line in self.with_lines else line) in self.cleanup_lines
 
@@ -241,6 +242,7 @@ def is_in_call(frame: Frame) -> bool:
     names = _layout_of(frame.f_code).names
     at = frame.f_lasti
     is_call = names.get(at, "").startswith(("CALL", "PRECALL"))
+    # A call right after LOAD_SPECIAL is that of __enter__(), on Python 3.14.
     return is_call and names.get(at - 2) != "LOAD_SPECIAL"
 
 
@@ -261,8 +263,10 @@ def can_receive(frame: Frame, *, is_late: bool) -> bool:
     layout, call = _layout_of(frame.f_code), frame.f_lasti
     # Since 3.13, the exception may arrive after the call, so the next instruction must be in the
     # same block. That is waived with is_late, when the interrupt has waited long enough.
-    is_exact = sys.version_info < (3, 13) or layout.is_same_block(call, next(layout.after(call)))
-    return (is_exact or is_late) and not layout.may_need_release(call)
+    meets_same_handler = sys.version_info < (3, 13) or layout.is_same_block(
+        call, next(layout.after(call))
+    )
+    return (meets_same_handler or is_late) and not layout.may_need_release(call)
 
 
 def can_raise(frame: FrameType) -> bool:
@@ -274,13 +278,13 @@ def can_raise(frame: FrameType) -> bool:
     if layout.lines.get(at) is None:
         return False
     # A lock may just have been acquired, and the try that releases it hasn't begun.
-    if any(guard.call < at <= guard.jump for guard in layout.guards):
+    if any(acquire.call < at <= acquire.jump for acquire in layout.acquire_calls):
         return False
     if at in layout.jumps:
         return layout.has_right_handler(at)
-    # It is safe where a guard has skipped its try, and before reading a variable.
-    is_other_branch = any(at in guard.others for guard in layout.guards)
-    if is_other_branch or layout.names.get(at, "").startswith(_READING):
+    # It is safe in the branch where the lock wasn't acquired, and before reading a variable.
+    has_skipped_try = any(at in acquire.branches_without_try for acquire in layout.acquire_calls)
+    if has_skipped_try or layout.names.get(at, "").startswith(_READING):
         return True
     # Otherwise, raise only directly after a call, as if the call itself had failed.
     call = layout.previous.get(frame.f_lasti, at)

@@ -1,9 +1,8 @@
 """Have a thread call a function before each instruction of some of its frames.
 
 The worker uses this to stop a handler: the function raises an exception once the thread has
-reached a place where that is safe (interrupts.py). Those frames are *watched*. A *watched call* is
-a frame of which only the return is reported.
-
+reached a place where that is safe (interrupts.py). A hook's ``frames`` are watched in that way.
+Its ``calls`` are further frames, of which only the return is reported.
 There are two implementations. ``sys.monitoring`` reports *events* to a registered *tool*, and they
 arrive in ``_on_event``. On Python 3.11, or if no tool id is free, a trace function is used
 instead, which is ``_trace``. Both end in ``_interrupt_here``, which calls the hooks. See
