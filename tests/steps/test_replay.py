@@ -358,7 +358,7 @@ def test_a_step_that_would_not_fit_the_timeout_gets_a_new_attempt(declare):
     @declare(max_attempts=1, timeout="1 hour")
     def handler(context: JobContext) -> int:
         context.step("a", int)
-        context._journal._longest = timedelta(minutes=50)
+        context._journal._longest_step = timedelta(minutes=50)
         return context.step("b", lambda: context.claims)
 
     job = handler.enqueue()
