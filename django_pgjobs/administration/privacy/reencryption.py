@@ -4,9 +4,8 @@ A *pass* reads every table once, and rewrites the values that are *outdated*: en
 older key, or in plain text although their job now declares them as encrypted. Passes are repeated
 until one finds nothing outdated.
 
-Each ``_change_…`` function yields the changes for one kind of value, and ``_Pass.write`` stores
-them. A ``Holder`` describes a table with results, cursors, output or logs. Its ``key`` is not an
-encryption key, but the name of an indexed column by which its rows are found.
+Each ``_…_changes`` function yields the changes for one kind of value, and ``_Pass.write`` stores
+them.
 """
 
 from __future__ import annotations
@@ -138,7 +137,10 @@ def reencrypt() -> Reencryption:
 
 
 def survey_encryption() -> EncryptionSurvey:
-    """Read what ``reencrypt`` would on the current shard, and change nothing. Raises likewise."""
+    """Report what ``reencrypt`` would find on the current shard, and change nothing.
+
+    Raises the same errors as ``reencrypt``.
+    """
     require_all_rows()
     current_pass = _Pass(is_dry_run=True)
     _visit_tables(current_pass)
@@ -165,14 +167,15 @@ class _Pass:
     """The counts of one pass over the tables.
 
     Attributes:
-        unreadable: for each row that can't be read, whether it is a schedule, and its id.
+        unreadable: for each row that can't be decrypted, whether it is a schedule, and its id.
         private: the ids of the jobs that encrypt arguments. Their steps, messages, results and
             logs are to be encrypted too.
         outdated: the rows that needed a change. ``changed`` counts those that were written.
-        plain: by job name, the rows with plaintext arguments that are to be encrypted.
-        readable: the rows that keep a plaintext argument, by job name, argument and reason.
+        plain: plaintext that this pass encrypts: the number of rows, by job name.
+        readable: plaintext that stays unencrypted: the number of rows, by job name, argument and
+            reason. It is only reported, and is not the opposite of ``unreadable``.
         key_ids: the encryption keys that the stored values use.
-        get_coverage: given a job name, returns what decides which of its arguments to encrypt.
+        get_coverage: returns a job name's policy on which arguments to encrypt, cached.
     """
 
     changed: int = 0
@@ -209,34 +212,38 @@ def _visit_tables(current_pass: _Pass) -> None:
     for model in (CronSchedule, ActiveJob, CompletedJob):
         _visit_jobs(model, current_pass)
     if not current_pass.is_dry_run:
-        # Read the unfinished jobs again, but don't count their readable arguments twice.
+        # Read the unfinished jobs again, but don't count their unencrypted arguments twice.
         counted_once = current_pass.readable.copy()
         _visit_jobs(ActiveJob, current_pass)
         current_pass.readable = counted_once
-    # PLACES lists the tables that may hold personal data.
-    for model in (place.model for place in PLACES if place.encrypted):
+    # Of the tables that may hold personal data (PLACES), visit those with other encrypted values.
+    for model in (table.model for table in PLACES if table.encrypted):
         if model not in _ONLY_ARGUMENTS:
-            holder = _HOLDERS_BY_MODEL[model]
-            current_pass.write(_change_results_and_logs(holder, current_pass), holder.key)
+            table = _HOLDERS_BY_MODEL[model]
+            current_pass.write(_result_and_log_changes(table, current_pass), table.key)
 
 
 def _visit_jobs(model: type[Any], current_pass: _Pass) -> None:
-    step = f"Checking {model._meta.verbose_name_plural}"
-    for ids in page_keys(model.objects.all(), _BATCH, step=step):
-        current_pass.write(_change_payloads(model, ids, current_pass), "id")
+    progress_label = f"Checking {model._meta.verbose_name_plural}"
+    for ids in page_keys(model.objects.all(), _BATCH, step=progress_label):
+        current_pass.write(_payload_changes(model, ids, current_pass), "id")
         if model is not CronSchedule:
             _reencrypt_steps(ids, current_pass)
 
 
-def _change_payloads(model: type[Any], ids: list[int], current_pass: _Pass) -> Iterator[Change]:
-    """Yield the changes to the arguments of some jobs or schedules, and note the private jobs."""
+def _payload_changes(model: type[Any], ids: list[int], current_pass: _Pass) -> Iterator[Change]:
+    """Yield the changes to the arguments of some jobs or schedules.
+
+    Also note which jobs encrypt arguments, so that their other values are encrypted later.
+    """
     is_schedule = model is CronSchedule
     columns = ["payload", "job_name", "tenant_id"]
     if is_schedule:
         rows = model.objects.filter(pk__in=ids).only(*columns)
     else:
-        # An on_failure job gets another job's arguments, and must encrypt the same ones. So mark
-        # those jobs. KEY_COLUMNS may have plaintext copies of arguments, which are reported.
+        # An on_failure job gets another job's arguments, and must encrypt the same ones. So
+        # annotate those jobs with is_hook. Also load the unique key, group key and meta
+        # (KEY_COLUMNS): they may contain plaintext copies of arguments, which are reported.
         rows = mark_hooks(model.objects.filter(pk__in=ids).only(*columns, *KEY_COLUMNS))
     for row in rows:
         if not is_schedule and is_encrypted(row.job_name):
@@ -256,10 +263,10 @@ def _reencrypt_steps(ids: list[int], current_pass: _Pass) -> None:
     """Encrypt the step results and messages of some jobs."""
     for model, column in VALUE_COLUMNS:
         rows = model.objects.filter(job_id__in=ids).exclude(**{column: None})
-        current_pass.write(_change_steps(rows, column, current_pass), "job_id")
+        current_pass.write(_step_changes(rows, column, current_pass), "job_id")
 
 
-def _change_steps(rows: Iterable[Any], column: str, current_pass: _Pass) -> Iterator[Change]:
+def _step_changes(rows: Iterable[Any], column: str, current_pass: _Pass) -> Iterator[Change]:
     """Yield the changes to one column of steps or messages."""
     for row in rows:
         try:
@@ -289,14 +296,17 @@ def _encrypted_step_value(row: Any, stored: str, current_pass: _Pass) -> str | N
     return owner.encrypt(row.name, encode(owner.decrypt(row.name, stored)))
 
 
-def _change_results_and_logs(holder: Holder, current_pass: _Pass) -> Iterator[Change]:
-    """Yield the changes to a table's results, cursors, output or logs."""
+def _result_and_log_changes(table: Holder, current_pass: _Pass) -> Iterator[Change]:
+    """Yield the changes to a table's results, saved cursors, output or logs.
+
+    ``table.key`` is the name of the indexed column by which its rows are found.
+    """
     visit = partial(_reencrypted_result_or_log, current_pass)
-    for row in holder.read():
+    for row in table.read():
         try:
-            columns = holder.rewrite(row, visit)
+            columns = table.rewrite(row, visit)
         except UNREADABLE:
-            current_pass.unreadable.add((False, getattr(row, holder.key)))
+            current_pass.unreadable.add((False, getattr(row, table.key)))
             continue
         if changed := {name: new for name, new in columns.items() if new != getattr(row, name)}:
             yield Change(row, changed)
@@ -309,8 +319,8 @@ def _reencrypted_result_or_log(current_pass: _Pass, value: Value) -> Any:
     # Skip an empty value, a note on why a result wasn't stored, and a value that is up to date.
     if stored is None or unkept_reason(stored) is not None or has_first_key(stored):
         return stored
-    is_private = job_id in current_pass.private or (job_name and is_encrypted(job_name))
-    if is_ciphertext(stored) or (is_private and encrypts_results()):
+    encrypts_arguments = job_id in current_pass.private or (job_name and is_encrypted(job_name))
+    if is_ciphertext(stored) or (encrypts_arguments and encrypts_results()):
         return cipher.encrypt(job_id, cipher.decrypt(job_id, stored))
     return stored
 
@@ -325,11 +335,13 @@ def _reencrypt_for_celery(row: Any, visit: Visit) -> dict[str, Any]:
     return {} if reencrypted == ciphertext else {"result": dump_bytes(reencrypted)}
 
 
+# A Holder describes a table with encrypted values: its model, an indexed column, which rows have a
+# value, and how to rewrite a row.
 _CELERY_HOLDERS: Final = (
     Holder(CeleryResult, "key", ~models.Q(result=b""), _reencrypt_for_celery),
     Holder(CeleryChordPart, "group_id", ~models.Q(result=b""), _reencrypt_for_celery),
 )
-_HOLDERS_BY_MODEL: Final = {holder.model: holder for holder in (*HOLDERS, *_CELERY_HOLDERS)}
+_HOLDERS_BY_MODEL: Final = {table.model: table for table in (*HOLDERS, *_CELERY_HOLDERS)}
 
 #: The tables that have no encrypted values besides arguments and messages.
 _ONLY_ARGUMENTS: Final = (CronSchedule, ActiveJob, JobMessage)
@@ -354,14 +366,15 @@ def _encrypted_payload(
     if not isinstance(row.payload, dict) or is_erased(row.payload):
         return None
     stored = ordered_payload(row)
-    # Remove the marker for old workers, and read the large arguments that are stored in files.
+    # Remove the extra argument that makes older workers requeue a job that they can't read. Then
+    # load the large arguments that are stored in files.
     payload, file_problems = read_remaining_files(unguard_payload(stored))
     current_pass.lost_files.update(f"Job {row.pk}: {problem}" for problem in file_problems)
-    coverage = current_pass.get_coverage(row.job_name)
+    policy = current_pass.get_coverage(row.job_name)
     # An argument that is already encrypted stays so, even if the job no longer declares that.
-    names_to_encrypt = encrypted_names(payload) | coverage.select(row, payload)
+    names_to_encrypt = encrypted_names(payload) | policy.select(row, payload)
     current_pass.readable.update(
-        (row.job_name, *why) for why in coverage.explain(row, payload, names_to_encrypt)
+        (row.job_name, *why) for why in policy.explain(row, payload, names_to_encrypt)
     )
     current_pass.key_ids |= key_ids_in(payload)
     if names_to_encrypt and list_key_ids() and not isinstance(row, CronSchedule):

@@ -3,8 +3,9 @@
 ``88412`` is a number for ``order_id: int`` and a string for ``code: str``. Without an annotation,
 the type of the current value or the default is used. Without these, valid JSON is read as JSON.
 
-``options`` are the types that a value may have: the members of a union, or a single type.
-``Typed`` wraps the stored data of a pydantic model, a dataclass or an enum member.
+There are two kinds of input. ``read_argument`` and ``read_alternatives`` parse the text of one
+argument. ``read_arguments`` and ``read_value`` convert values that ``read_json`` has already
+parsed. Both kinds end in ``_read``, which tries each type that the annotation allows.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ def _keep_digits(text: str) -> float:
     """Parse a JSON float and keep its text, so that it can still become an exact Decimal."""
     number = EnteredFloat(text)
     number.text = text
-    # Beyond the range of floats, the exponent may be too large to calculate with.
+    # Drop the text of 1e999999 or 1e-999999: an exact number could be too large to calculate with.
     return number if 0 < abs(number) < math.inf or "e" not in text.lower() else float(text)
 
 
@@ -69,39 +70,47 @@ def format_input_text(value: Any) -> str:
 def display(value: Any) -> str:
     """Return text for reading only. Tuples, sets and integer keys appear as in Python."""
     text = format_input_text(value)
+    # needs_guard() finds the type tags of those values, such as {"$tuple": …}, which read badly.
     return repr(value) if not isinstance(value, str) and needs_guard(text) else text
 
 
 def read_argument(function: Callable[..., Any], name: str, text: str, current: Any = None) -> Any:
     """Read the text of one argument, or raise ParseError. ``function`` may be a schema."""
+    # Typed wraps the data of a pydantic model, a dataclass or an enum member. Parse the text as
+    # such data and wrap it again, so that the object is still rebuilt from its annotation.
     if isinstance(current, Typed):
         return Typed(read_argument(function, name, text, current.data))
-    options = _argument_types(function, name, current)
-    if not options or text.startswith(f'{{"{TYPED}"'):
+    allowed_types = _argument_types(function, name, current)
+    if not allowed_types or text.startswith(f'{{"{TYPED}"'):
         return _guess(text)
     # Try the type of the current value first.
-    if type(current) in options and len(options) > 1:
-        options.sort(key=lambda option: option is not type(current))
-    if str in options and type(current) is not str:
+    if type(current) in allowed_types and len(allowed_types) > 1:
+        allowed_types.sort(key=lambda allowed_type: allowed_type is not type(current))
+    if str in allowed_types and type(current) is not str:
         # In a union with str, 7 is a number, but 007 would lose its zeros.
         with suppress(ParseError):
             value = _read(
-                text, [option for option in options if option not in {str, types.NoneType}]
+                text,
+                [
+                    allowed_type
+                    for allowed_type in allowed_types
+                    if allowed_type not in {str, types.NoneType}
+                ],
             )
             if format_input_text(value) == text:
                 return value
-    return _read(text, options)
+    return _read(text, allowed_types)
 
 
 def read_alternatives(function: Callable[..., Any], name: str, text: str) -> list[Any]:
     """Return each value that the text of an argument could mean, or raise ParseError.
 
-    Unlike ``read_argument``, this doesn't guess. Where a string is allowed, text in double quotes
-    is one, and "007" is nothing else, because no number is written that way.
+    Unlike ``read_argument``, this doesn't guess. If str is allowed, text in double quotes is only
+    a string. So is 007, because no number is formatted like that.
     """
-    options = _argument_types(function, name) or [*_READERS, list, dict, types.NoneType]
-    if str not in options:
-        return [_read(text, options)]
+    allowed_types = _argument_types(function, name) or [*_READERS, list, dict, types.NoneType]
+    if str not in allowed_types:
+        return [_read(text, allowed_types)]
     with suppress(ParseError):
         if text.startswith('"') and isinstance(quoted := read_json(text), str):
             return [quoted]
@@ -112,22 +121,22 @@ def read_alternatives(function: Callable[..., Any], name: str, text: str) -> lis
         )
         raise ParseError(template, text)
     values: list[Any] = [text]
-    if int in options and _DISPLAYED_ID.fullmatch(text):
+    if int in allowed_types and _DISPLAYED_ID.fullmatch(text):
         values.append(int(re.sub("[#, ]", "", text)))
-    for option in options:
+    for allowed_type in allowed_types:
         with suppress(ParseError, InvalidPayload):
-            value = _read(text, [option])
-            if option is UUID or format_input_text(value) == text:
+            value = _read(text, [allowed_type])
+            if allowed_type is UUID or format_input_text(value) == text:
                 values.append(value)
     return values
 
 
 def _argument_types(function: Callable[..., Any], name: str, current: Any = None) -> list[Any]:
     """Return an argument's types: from its annotation, or else its current value or default."""
-    if options := _readable_types(annotation_of(function, name)):
-        return options
+    if allowed_types := _supported_types(annotation_of(function, name)):
+        return allowed_types
     parameter = read_signature(function).parameters.get(name)
-    return _readable_types(type(parameter.default if parameter and current is None else current))
+    return _supported_types(type(parameter.default if parameter and current is None else current))
 
 
 def read_arguments(function: Callable[..., Any], values: Mapping[str, Any]) -> dict[str, Any]:
@@ -141,16 +150,17 @@ def read_arguments(function: Callable[..., Any], values: Mapping[str, Any]) -> d
     return arguments
 
 
-def _readable_types(annotation: Any) -> list[Any]:
-    """Return the members of a union, or the one type. Empty unless we can read all of them."""
+def _supported_types(annotation: Any) -> list[Any]:
+    """Return the members of a union, or the one type. Empty unless all are supported."""
     annotation = unwrapped(annotation)
     origin = get_origin(annotation)
     members = get_args(annotation)
     if origin in {Union, types.UnionType}:
         nested = [
-            [member] if member is types.NoneType else _readable_types(member) for member in members
+            [member] if member is types.NoneType else _supported_types(member)
+            for member in members
         ]
-        return [option for options in nested for option in options] if all(nested) else []
+        return [kind for kinds in nested for kind in kinds] if all(nested) else []
     kind = origin or annotation
     is_known = kind in (*_READERS, *_LISTS, dict, Mapping, Literal) or isinstance(kind, EnumType)
     return [annotation] if is_known else []
@@ -158,30 +168,34 @@ def _readable_types(annotation: Any) -> list[Any]:
 
 def read_value(value: Any, annotation: Any) -> Any:
     """Convert a value from JSON to a plain annotated type, or raise ParseError."""
-    options = _readable_types(annotation)
+    allowed_types = _supported_types(annotation)
     # A parameter with a default of None often lacks "| None".
-    return _read(value, options) if options and not isinstance(value, Typed | None) else value
+    return (
+        _read(value, allowed_types)
+        if allowed_types and not isinstance(value, Typed | None)
+        else value
+    )
 
 
-def _read(value: Any, options: list[Any]) -> Any:
-    """Convert a value to the first of ``options`` that accepts it, or raise the first error."""
-    if isinstance(value, EnteredFloat) and float in options:
+def _read(value: Any, allowed_types: list[Any]) -> Any:
+    """Convert a value to the first allowed type that accepts it, or raise the first error."""
+    if isinstance(value, EnteredFloat) and float in allowed_types:
         return float(value)
-    if type(value) in options and (type(value) is not datetime or value.tzinfo):
+    if type(value) in allowed_types and (type(value) is not datetime or value.tzinfo):
         return value
-    if types.NoneType in options and isinstance(value, str) and value.strip() in _NULLS:
+    if types.NoneType in allowed_types and isinstance(value, str) and value.strip() in _NULLS:
         return None
     errors = []
-    for option in options:
+    for allowed_type in allowed_types:
         try:
-            if option is not types.NoneType:
-                return _read_as(value, option)
+            if allowed_type is not types.NoneType:
+                return _convert_to_type(value, allowed_type)
         except ParseError as error:
             errors.append(error)
     raise errors[0] if errors else _mismatch(value, "None")
 
 
-def _read_as(value: Any, annotation: Any) -> Any:
+def _convert_to_type(value: Any, annotation: Any) -> Any:
     """Convert a value to a single type: a scalar, a choice, a list or a dict."""
     kind = get_origin(annotation) or annotation
     members = get_args(annotation)
@@ -191,24 +205,30 @@ def _read_as(value: Any, annotation: Any) -> Any:
         return _READERS[kind](value)
     if kind is Literal or isinstance(kind, EnumType):
         return _choose(value, members or tuple(annotation))
-    member = members[-1] if members else None
+    # The type of a list's items, or of a dict's values.
+    item_type = members[-1] if members else None
     if kind in _LISTS:
-        items = _split(value, member) if isinstance(value, str) else value
+        items = _split(value, item_type) if isinstance(value, str) else value
         if not isinstance(items, list | tuple | set | frozenset):
             raise _mismatch(value, "list")
-        return type(items)(read_value(element, member) for element in items)
+        return type(items)(read_value(element, item_type) for element in items)
     items = _decode(value) if isinstance(value, str) else value
     if not isinstance(items, dict):
         raise _mismatch(value, "dict")
-    return {key: read_value(element, member) for key, element in items.items()}
+    return {key: read_value(element, item_type) for key, element in items.items()}
 
 
-def _split(text: str, member: Any) -> Any:
-    """Read a JSON list, or items with commas where a comma cannot be part of an item."""
-    has_thousands = member is int and re.search(r"(?<!\d)\d\d?,\d{3}(?!\d)", text)
-    if text.lstrip().startswith(("[", '{"$')) or member not in (str, int, UUID) or has_thousands:
+def _split(text: str, item_type: Any) -> Any:
+    """Parse the text of a list, as JSON or as items with commas between them.
+
+    Split at commas only for str, int and UUID items. Require JSON for other types, and for an
+    ambiguous 1,000. Text that starts with a bracket or a type tag, as a tuple does, is JSON too.
+    """
+    has_thousands = item_type is int and re.search(r"(?<!\d)\d\d?,\d{3}(?!\d)", text)
+    is_json = text.lstrip().startswith(("[", '{"$'))
+    if is_json or item_type not in (str, int, UUID) or has_thousands:
         return _decode(text)
-    return parsing.parse_list(text, spaces=member is not str)
+    return parsing.parse_list(text, spaces=item_type is not str)
 
 
 def _choose(value: Any, choices: tuple[Any, ...]) -> Any:
@@ -263,6 +283,7 @@ def _read_string(value: Any) -> str:
 
 
 def _read_float(value: Any) -> float:
+    # An int is valid for a float parameter, and converting a large one would lose digits.
     return value if type(value) is int else float(parsing.parse_decimal(value))
 
 
@@ -275,6 +296,7 @@ def _read_uuid(value: Any) -> UUID:
 
 def _read_datetime(value: Any) -> datetime:
     instant = parsing.parse_datetime(value)
+    # Without USE_TZ, return a naive datetime, unless the value has a time zone of its own.
     is_local = not settings.USE_TZ and instant.tzinfo is get_current_timezone()
     return instant.replace(tzinfo=None) if is_local else instant
 

@@ -1,9 +1,12 @@
 """Live output, on the handler's side. docs/internals/output.md describes the whole path.
 
-A workflow's output is divided into *sections*: one inside each step, and one after it. ``Output``
-passes text to the worker's *sink*, which stores it. It also passes two kinds of *marks*, as writes
-without text: that a section is *closed*, because the workflow has moved past it, or that its text
-is to be *discarded*.
+A workflow's output is divided into *sections*: one for the text written during each step, and one
+for the text between that step and the next. ``Output`` passes text to the worker's *sink*, which
+stores it. It also passes two kinds of *marks*, as writes without text:
+
+- *Close* a section between steps, once the workflow has moved past it. Its text then survives a
+  retry. The replay runs that code again, and the worker drops the repeated text.
+- *Discard* a section: delete its text.
 """
 
 from __future__ import annotations
@@ -29,6 +32,7 @@ class Section(NamedTuple):
     # The position of the step that the text is inside or after, or 0 before the first step.
     step: int = 0
     in_step: bool = False
+    # These two aren't part of the location. Each turns a write into a mark.
     is_closed: bool = False
     is_discard: bool = False
 
@@ -56,12 +60,15 @@ class Output:
     ) -> None:
         self.encrypts = encrypts
         self.key = (JobId(key[0]), FenceToken(key[1]))
+        # How often the job has been claimed. Above 1, the worker looks for earlier output.
         self.claims = claims
         self._sink = sink
+        # The sections between steps that have text, and are yet to be closed.
         self._open_sections: set[Section] = set()
         self._writes = 0
         self._flushed = 0
-        # This only bounds memory. The worker applies the limit, after dropping replayed text.
+        # This only bounds memory. The worker applies MAX_OUTPUT after it has dropped the text that
+        # a replay repeats, so leave room for both that text and new text.
         self._characters_left = 2 * MAX_OUTPUT
         # The characters written to each section, by section[:2], which is (step, in_step).
         self._sizes: dict[tuple[int, bool], int] = {}
@@ -88,6 +95,7 @@ class Output:
 
     def discard(self, section: Section) -> None:
         """Delete a section's text, including that of earlier attempts."""
+        # 0 means already discarded. A section with no entry may have text from an earlier attempt.
         if self._sizes.get(section[:2]) == 0:
             return
         if self._discarded >= _MAX_DISCARDED:
@@ -98,7 +106,7 @@ class Output:
         self.write(section._replace(is_discard=True), "")
 
     def close_sections(self, *, but_after: int | None = None) -> None:
-        """Keep the text that was written between steps, so that a replay doesn't repeat it."""
+        """Close the sections between steps, except the one after the step at ``but_after``."""
         for section in list(self._open_sections):
             if section.step != but_after:
                 self._open_sections.discard(section)

@@ -6,6 +6,8 @@ the job's meta.
 
 A row that advances through its states looks just like one that is saved in an endless loop. So
 reruns are counted, and a long streak ends with a dead job, which operators see and can redrive.
+
+A job's *requested start* is the ``at`` that it was enqueued with, if any.
 """
 
 from __future__ import annotations
@@ -30,12 +32,13 @@ class RerunState:
     """What an attempt remembers, to decide what an enqueue of its own unique key means.
 
     Attributes:
-        has_key: The job has a unique key. Without one, it can't enqueue its own.
+        has_key: The job has a unique key. Only such a job can cause a rerun.
         payload: The claimed payload.
         started_at: When the attempt began, on the monotonic clock.
         hook_ids: The ``id()`` of each commit hook that the handler's code has registered.
         cancelled_ids: The running jobs that the handler has cancelled, which may include its own.
-        replaced_ids: Its own jobs for which it has enqueued a debounced or replacing next run.
+        replaced_ids: The jobs of this attempt (several in a chunk) that the handler has enqueued
+            again with debounce or replace.
         arguments: The claimed arguments, once they have been read for a comparison.
         has_rerun: A save in this attempt has already asked for a rerun.
     """
@@ -56,10 +59,12 @@ class Streak:
 
     Attributes:
         count: How many of them count toward the limit. A redrive resets it.
-        at: The latest time that one was enqueued for, in seconds since 1970.
-        lag: How many seconds overdue that time was when the count began.
-        period: The seconds between that time and the one before it.
-        enqueued_for: The time that the first job was given, which a retry overwrites in its row.
+        at: The latest requested start of a rerun, in seconds since 1970.
+        lag: How many seconds in the past the first counted rerun's requested start was.
+        period: The seconds between the last two requested starts.
+        enqueued_for: The requested start of the job before the first rerun. It is kept here,
+            because a retry overwrites it in the row. producer/keys/next_runs.py reads it to tell
+            whether the first rerun asks for the same start again.
     """
 
     count: int = 0
@@ -82,7 +87,7 @@ def streak_in(meta: str | None) -> Streak:
 
 
 def meta_with_time(meta: str | None, at: datetime | None) -> str | None:
-    """Return a job's JSON meta with the time that it is enqueued for, if it was given one."""
+    """Return a job's JSON meta with its requested start added, if it has one."""
     if at is None:
         return meta
     entries = parse_meta(meta)
@@ -98,14 +103,14 @@ def extend_streak(
     Args:
         streak: The running job's streak.
         is_changed: Whether the rerun has other arguments.
-        at: The time that the rerun is enqueued for, if any.
+        at: The rerun's requested start, if any.
         now: The current time.
         run_time: Seconds since the attempt began.
     """
-    # A rerun for a future time is no tight loop, so the count starts over.
+    # A rerun that starts in the future is no tight loop, so the count starts over.
     if at is not None and at > now:
         return Streak(at=at)
-    # The time has passed, but is later than that of the previous rerun.
+    # The requested start is in the past, but is later than that of the previous rerun.
     if at is not None and (streak.at is None or at > streak.at):
         return _extend_overdue(streak, at=at, lag=now - at, run_time=run_time)
     if is_changed:
@@ -114,19 +119,20 @@ def extend_streak(
 
 
 def _extend_overdue(streak: Streak, *, at: float, lag: float, run_time: float) -> Streak:
-    """Count a rerun for a later, overdue time only if that time seems to follow the clock.
+    """Count a rerun whose requested start is in the past only if that seems to come from now().
 
-    A time that is computed from the clock stays equally overdue, and advances unevenly. A time
-    from a row's schedule catches up, falls behind, or keeps its period to the microsecond.
+    A loop that enqueues with ``at=now() - timedelta(hours=1)`` always lags by an hour, and its
+    periods are irregular, so it is counted. A job that works through missed billing dates has a
+    changing lag, or periods that are equal to the microsecond, so it doesn't reach the limit.
     """
     period = None if streak.at is None else round(at - streak.at, 6)
-    # If the lag has changed, the time doesn't follow the clock, so restart the count. Allow for
-    # the run time, because the handler may have read the clock at any point of the attempt.
+    # If the lag has changed, the start doesn't come from now(), so restart the count. Allow for
+    # run_time, because the handler may have called now() at any point of the attempt.
     if streak.lag is None or abs(lag - streak.lag) > run_time + _CLOCK_SKEW:
         return Streak(count=1, at=at, lag=lag, period=period)
     if period == streak.period:
-        # The same gap as last time suggests a schedule, so don't count this rerun. Don't reset the
-        # count either, because times from a rounded clock often repeat a gap too.
+        # An equal period suggests a schedule, so don't count this rerun. Don't reset the count
+        # either, because a rounded now() often repeats a period too.
         return replace(streak, at=at)
     return replace(streak, count=streak.count + 1, at=at, period=period)
 

@@ -1,9 +1,11 @@
 """Store a tenant's key with its schedules.
 
-The column is not a field of the model. Otherwise the model's queries would fail until ``migrate``
-has added it, as in a project's data migration that creates a schedule.
+A tenant that is identified by a UUID or a string, its *key*, gets a hash of that key as its id.
+In memory, such an id is a ``HashedTenant``: an int that also carries the key. An integer tenant is
+its own key, which is stored only if the integer could be mistaken for a hash. See keys.py.
 
-The *key* is the UUID or string of which the tenant's id is a hash. See keys.py.
+The key's column is deliberately not a field of ``CronSchedule``. Otherwise the model's queries
+would fail until ``migrate`` has added it, as in a data migration that creates a schedule.
 """
 
 from __future__ import annotations
@@ -20,21 +22,26 @@ from .keys import key_to_store
 
 def keep_schedule_key(alias: str, name: str, tenant: int, job_name: str) -> None:
     """Store a tenant's key with its schedule, which passes it on to its jobs."""
+    # stored_key() formats the key for the column. None means that there is nothing to store.
     if stored_key(tenant) is None:
         return
     connection = connections[alias]
-    stored = key_to_store(tenant, registry.find(job_name))
-    if stored and may_set_tenant_key(connection):
-        set_tenant_key(connection, name=name, tenant_id=int(tenant), key=stored)
+    # The same text, unless the job encrypts its arguments and the key may be personal data.
+    key = key_to_store(tenant, registry.find(job_name))
+    # Skip the write if the column hasn't been migrated, or granted to this database role.
+    if key and may_set_tenant_key(connection):
+        set_tenant_key(connection, name=name, tenant_id=int(tenant), key=key)
 
 
 def keep_key_on_save(
     *, instance: Any, using: str, created: bool, raw: bool, **kwargs: Any
 ) -> None:
     """Store the key that was assigned to a schedule's ``tenant_id``. Receives ``post_save``."""
+    # The field keeps a plain int, and puts the last HashedTenant assigned to it here (fields.py).
     tenant = getattr(instance, "_hashed_tenant", None)
     if tenant is not None and tenant == instance.tenant_id:
         keep_schedule_key(using, instance.name, tenant, instance.job_name)
     elif created and not raw:
-        # The id in a fixture or in an existing row may be a hash.
+        # A plain integer was assigned, so it is its own key. Don't assume that for a fixture (raw)
+        # or an existing row: their id may be a hash that was loaded without its key.
         keep_schedule_key(using, instance.name, instance.tenant_id, instance.job_name)

@@ -1,11 +1,11 @@
 """Record which job is the latest one with its unique key, after an enqueue with ``replace``.
 
-The *record* of a key is a row in ``job_keys``. It names the job that has the newest arguments, and
-so supersedes the key's other jobs, which are its *duplicates*. *Peers* are exempt: they are
-duplicates that hadn't started, and got the same arguments.
+The *record* of a key is a row in ``job_keys``. It names the job that has the newest arguments.
+The other jobs with that key (``duplicates``) are then superseded, except those that hadn't
+started: the enqueue gave them the new arguments too (``peer_ids``).
 
-Every replace that supersedes writes that row, so the row also serves as a lock on the key. See
-replacement.py.
+Every enqueue that supersedes a job writes the key's record, so concurrent ones wait for each other
+there. See replacement.py.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class LatestRecord:
 
 
 def latest_record(request: EnqueueRequest, duplicates: Sequence[Duplicate]) -> LatestRecord:
-    """Return the record that makes a resolved request's job the latest one with its key."""
+    """Return the record that names the job that an enqueue has inserted or updated."""
     job_id = request.handle.id
     peer_ids = [other.id for other in unstarted(duplicates) if other.id != job_id]
     return LatestRecord(request.job, job_id, peer_ids)
@@ -54,13 +54,16 @@ def write_records(connection: BaseDatabaseWrapper, records: Sequence[LatestRecor
 def record_new(
     connection: BaseDatabaseWrapper, records: Sequence[LatestRecord], contended: set[str]
 ) -> None:
-    """Record jobs that took free keys as the latest jobs of those keys.
+    """Write the records of new jobs, whose unique keys no other job held.
 
-    If a record is locked, add the keys to ``contended``, so that the next try waits for them.
+    These writes don't follow the lock order (key_order.py), so waiting could deadlock. If another
+    transaction has locked a record, raise ``ContendedKeyError`` instead, and add the keys to
+    ``contended``. When the enqueue is tried again, it first waits for those keys.
     """
     if not records:
         return
     try:
+        # giving_way() turns a wait for a lock into ContendedKeyError.
         with giving_way(connection):
             write_records(connection, records)
     except ContendedKeyError:
@@ -69,5 +72,6 @@ def record_new(
 
 
 def lock_keys(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:
-    """Keep other calls of replace out, by writing the record that each of them writes."""
+    """Write these keys' records, so that other enqueues with replace wait for this transaction."""
+    # Only the row lock matters, and the latest job isn't known yet, so 0 stands in for its id.
     write_records(connection, [LatestRecord(job, JobId(0), peer_ids=[]) for job in jobs])

@@ -62,7 +62,7 @@ def end(
 ) -> bool:
     """End attempts from outside their handler; by default, requeue them.
 
-    Return False if the first of them had already ended.
+    Return whether this call submitted the first attempt's outcome, and no earlier call had.
 
     Args:
         outcome_of: Returns the outcome of an attempt that has none yet.
@@ -73,6 +73,8 @@ def end(
         if not _copy_scope(attempt).run(apply_chunk_outcome, attempt):
             decide(attempt, outcome_of(attempt), error)
     if with_signals := [attempt for attempt in attempts if attempt.unsent_signals]:
+        # Another thread sends the signals. The third argument is how long it first leaves them to
+        # the handler's thread, and ``within`` is how long this call waits for it.
         if is_running:
             run_in_thread(_send_later, with_signals, _RETURN_WITHIN, within=0.0)
         else:
@@ -111,7 +113,7 @@ def decide(attempt: Attempt, outcome: AttemptOutcome, error: BaseException | Non
         if attempt.outcome is not None:
             return
         if isinstance(outcome, UnsuccessfulEnding):
-            outcome = _with_start(attempt, outcome)
+            outcome = _with_has_started(attempt, outcome)
         if attempt.started_at is not None:
             attempt.seconds = attempt.seconds or perf_counter() - attempt.started_at
             attempt.report = report
@@ -140,6 +142,7 @@ def success(attempt: Attempt, result: Any) -> Success:
         # The work is done, so this must not cause a retry.
         message = "The job's result was not stored: %s id=%s name=%s"
         log(logging.ERROR, message, reason := error_message_text(error), job.id, job.job_name)
+        # In place of the result, store a note on why it is missing.
         outcome.result = encode_unkept(reason)
     outcome.log = log_to_store(attempt.context, has_failed=False)
     return outcome
@@ -148,8 +151,8 @@ def success(attempt: Attempt, result: Any) -> Success:
 def _has_done_all(attempt: Attempt) -> bool:
     """Return whether a handler that returned has done all of its work, irreversibly.
 
-    One that timed out or saw a request to stop may have returned early. The work of an atomic job
-    can still be rolled back.
+    It may have returned early if it saw a request to stop, or if it timed out or the worker
+    interrupted or abandoned it (``_is_cut_short``). An atomic job's work can still be rolled back.
     """
     is_atomic = attempt.definition is not None and attempt.definition.atomic
     return not (
@@ -165,29 +168,33 @@ def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
     if not isinstance(outcome, Success) or attempt.lifecycle.is_external:
         return False
     definition = attempt.definition
-    # Without PGJOBS["EXACT_OUTCOMES"], assume that any handler that can see its context has seen
-    # the request.
+    # Without PGJOBS["EXACT_OUTCOMES"], ignore whether the handler has checked for a request to
+    # stop. Assume that it has if it could: if it takes a context, or runs a chunk.
     if not has_exact_outcomes():
         return definition is None or bool(definition.takes_context or definition.chunk)
     if definition is not None and definition.atomic:
         # Its success has been committed with its work, so it stands. See atomic.py.
         return False
     # An outage tells all jobs of a chunk to stop, but the handler may have checked only one.
-    is_seen = any(has_seen_stop(member.context) for member in attempt.chunk)
-    # overrides_cancellation is False unless the handler is known to have done all its work.
-    return is_seen or not outcome.overrides_cancellation
+    has_any_seen_stop = any(has_seen_stop(member.context) for member in attempt.chunk)
+    # With EXACT_OUTCOMES, success() sets overrides_cancellation to the result of _has_done_all().
+    ran_to_end = outcome.overrides_cancellation
+    return has_any_seen_stop or not ran_to_end
 
 
-def _with_start(attempt: Attempt, ending: UnsuccessfulEnding) -> UnsuccessfulEnding:
+def _with_has_started(attempt: Attempt, ending: UnsuccessfulEnding) -> UnsuccessfulEnding:
     """Set ``has_started`` on an ending whose effect depends on whether the handler was called."""
-    # It matters for any requeue, and for a job that must not start twice (runs_once): if its
-    # handler was never called, it may still run. has_begun means that it may have been called.
-    has_lost_only_attempt = attempt.runs_once and ending.outcome in {Outcome.LOST, Outcome.TIMEOUT}
-    if not (has_lost_only_attempt or ending.outcome is Outcome.RELEASED):
+    # That matters for any requeue (RELEASED). It also matters when a job that must not start twice
+    # (runs_once) is lost or times out: if its handler was never called, the job may still run.
+    is_sole_attempt_lost = attempt.runs_once and ending.outcome in {Outcome.LOST, Outcome.TIMEOUT}
+    if not (is_sole_attempt_lost or ending.outcome is Outcome.RELEASED):
         return ending
+    # The handler was certainly not called if the ending says so, or if the attempt never reached
+    # the phase in which handlers are called (has_begun).
     if ending.has_started is False or not attempt.has_begun:
         return replace(ending, has_started=False)
-    # Only the job's row tells how far a child process got. None lets the database decide.
+    # Only the job's row tells whether a child process has called the handler. None leaves the
+    # decision to the database.
     is_unknown = attempt.runs_once and attempt.pool in CHILD_POOLS
     return replace(ending, has_started=None) if is_unknown else ending
 
@@ -220,14 +227,14 @@ def _forecast(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]
     definition = attempt.definition
     kind = decided.outcome
     reason = context._stop_reason
-    has_attempts = context.attempt < context.max_attempts
+    has_attempts_left = context.attempt < context.max_attempts
     # A success is irrevocable if a cancellation can no longer replace it. That includes an atomic
     # job's, and that of another framework's task, such as Celery's (is_external).
     is_committed = attempt.lifecycle.is_external or (definition and definition.atomic)
     overrides_cancellation = isinstance(decided, Success) and decided.overrides_cancellation
     is_irrevocable = overrides_cancellation or (kind is Outcome.COMPLETED and is_committed)
     if reason is StopReason.LEASE_LOST:
-        return Outcome.LOST, has_attempts
+        return Outcome.LOST, has_attempts_left
     if reason is StopReason.FORCE_STOP or kind is Outcome.CANCELLED:
         return Outcome.CANCELLED, False
     if reason is StopReason.CANCELLED and not is_irrevocable:
@@ -238,7 +245,7 @@ def _forecast(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]
     # A job with max_attempts=1 can't be requeued once it has started.
     if kind is Outcome.RELEASED and attempt.runs_once:
         return Outcome.LOST, False
-    will_retry = kind not in FAILURES or (decided.may_retry and has_attempts)
+    will_retry = kind not in FAILURES or (decided.may_retry and has_attempts_left)
     return kind, will_retry
 
 
