@@ -78,6 +78,7 @@ def test_the_link_needs_the_permission_to_view_jobs(client_of):
 
     assert "1 run of &lt;b&gt; " in page
     assert "q=schedule" not in page
+    assert "View runs" not in page
 
 
 def test_a_paused_schedule_shows_no_future_runs(operator):
