@@ -93,7 +93,7 @@ def give_back(connection, *, in_flight=(), worker=WORKER):
     """Release orphaned claims; return their jobs."""
     orphans = OrphanedClaims(worker, PgJobsSettings(**BACKOFF))
     orphans.note_error()
-    return orphans.release(connection, in_flight)
+    return orphans.requeue(connection, in_flight)
 
 
 def reap(connection, **values):

@@ -26,7 +26,7 @@ def claim_by_name(limit, tenant=1):
     return ids(by_name.claim_jobs_by_name(connection, picks=picks, **CLAIM))
 
 
-@pytest.mark.parametrize("take", [chunk, by_name])
+@pytest.mark.parametrize("take", [chunk, claim_by_name])
 def test_a_claim_takes_only_unexpired_jobs_of_its_name_queue_and_tenant(take):
     job = pending_job(tenant_id=1)
     pending_job(tenant_id=1, job_name="other")
@@ -39,7 +39,7 @@ def test_a_claim_takes_only_unexpired_jobs_of_its_name_queue_and_tenant(take):
     assert take(10) == [job.id]
 
 
-@pytest.mark.parametrize("take", [chunk, lambda limit: chunk(limit, reach=1), by_name])
+@pytest.mark.parametrize("take", [chunk, lambda limit: chunk(limit, reach=1), claim_by_name])
 def test_the_most_urgent_job_is_claimed_first(take):
     first = rows.first_of_three(tenant_id=1)
 
@@ -73,7 +73,7 @@ def test_of_several_names_the_job_that_was_enqueued_first_is_claimed():
     assert ids(found) == [jobs[0].id]
 
 
-@pytest.mark.parametrize("take", [chunk, by_name])
+@pytest.mark.parametrize("take", [chunk, claim_by_name])
 def test_a_claim_stays_under_the_cap_of_its_tenant(take):
     factories.TenantConfigFactory(tenant_id=1, max_concurrent_jobs=2)
     running_job(tenant_id=1)
@@ -90,7 +90,7 @@ def test_a_job_with_another_context_joins_no_chunk(meta):
     assert chunk(10) == [job.id]
 
 
-@pytest.mark.parametrize("take", [chunk, by_name])
+@pytest.mark.parametrize("take", [chunk, claim_by_name])
 def test_claimed_jobs_are_returned_by_priority(take):
     low, high = (pending_job(tenant_id=1, priority=priority) for priority in (-1, 1))
 
