@@ -281,6 +281,9 @@ class Protocol(RuleBasedStateMachine):
         if job.is_asked or action == "cancel":
             MACHINE.met["a cancelled job's attempt ends"] += 1
             status = JobStatus.CANCELLED
+        elif action == "release" and job.max_attempts == 1:
+            # It has started, and must not run twice.
+            status = JobStatus.DEAD
         elif action == "release":
             status = JobStatus.PENDING
             job.attempt -= 1
@@ -464,8 +467,11 @@ class Protocol(RuleBasedStateMachine):
         is_taken = job.key and any(
             other.key == job.key and other.status not in FINAL for other in self.jobs.values()
         )
-        pill = "SELECT error_class LIKE '%%PoisonPill' FROM jobs_completed WHERE id = %s"
-        (is_pill,) = self.connection.execute(pill, [job_id]).fetchone()
+        is_pill, is_early = self.connection.execute(
+            "SELECT error_class LIKE '%%PoisonPill', started_at IS NULL "
+            "AND scheduled_at > statement_timestamp() FROM jobs_completed WHERE id = %s",
+            [job_id],
+        ).fetchone()
 
         answer = [row.is_redriven for row in redrive_jobs(self.connection, [job_id])]
 
@@ -479,6 +485,10 @@ class Protocol(RuleBasedStateMachine):
             MACHINE.met["a job is redriven"] += 1
             job.status, job.attempt, job.expires = JobStatus.PENDING, 0, None
             job.losses = 2 if is_pill else 0
+            if is_early:
+                # A redrive keeps a start time that is ahead of the server's clock.
+                job.status = JobStatus.SCHEDULED
+                job.due = self.due(job_id)
 
     # What must be true
 
