@@ -89,6 +89,9 @@ def _waits_for_redrive(history, life, moment):
     ran_until = max(run.owned_until for run in life.runs if run.started < moment)
     parents = life.creator.parents
     members = [one.job for batch in parents for one in history.members(batch)]
+    # A batch also waits for the existing job that held a member's key. Only handlers see its id.
+    for seen in history.events("parents", job=life.job):
+        members += [job for job, _, _ in seen.parents]
     return ran_until < moment and any(
         ran_until < redrive.at and redrive.began < moment
         for job in (*parents, *members)
