@@ -69,10 +69,11 @@ class Admission:
         self._strays.look(connection)
 
     def room(self, queue: str, share: Callable[[int], int] = lambda room: room) -> int:
-        """Return how many jobs to claim from ``queue``, which gets its ``share`` of the room.
+        """Return how many jobs to claim from ``queue``.
 
-        If no job of the last claim could start, this is more than the worker has slots for.
-        Otherwise it would work through thousands of jobs to be blocked one at a time.
+        That is usually the worker's room, reduced by ``share`` to the part that this queue may
+        fill. If no job of the last claim could start, it is more than the worker has slots for.
+        Otherwise the worker would get through thousands of jobs to be blocked one at a time.
         """
         room = share(self.room_in(queue))
         return max(room, self._enlarged_size) if room > 0 else room
@@ -90,19 +91,19 @@ class Admission:
         check_claim(claim)
         jobs = claim.jobs
         admitted = [job for job in jobs if job.id not in claim.refusals]
-        if self._enlarged_size and admitted and not is_by_name:
+        was_enlarged = self._enlarged_size > 0 and not is_by_name
+        if was_enlarged and admitted:
             room = self.room_in(admitted[0].queue_name)
-            # The claim was enlarged, so leave the jobs that have no room to other workers. Keep
-            # those that already hold a permit or their turn in a group.
+            # Leave the jobs beyond the room to other workers. Keep those that already hold a
+            # permit or their turn in a group, which ``job.gates`` shows.
             admitted = admitted[:room] + [job for job in admitted[room:] if job.gates]
-        # Also leave them the jobs that would wait too long for a slot here.
+        # Also leave to other workers the jobs that would wait too long for a slot here.
         if slow := self.find_slow(admitted):
             admitted = admitted[: -len(slow)]
         if len(admitted) < len(jobs):
             admitted_ids = {job.id for job in admitted}
-            self._unclaim(
-                connection, [job for job in jobs if job.id not in admitted_ids], claim.refusals
-            )
+            not_admitted = [job for job in jobs if job.id not in admitted_ids]
+            self._unclaim(connection, not_admitted, claim.refusals)
             self.unblocker.wake_others(connection, jobs[0].queue_name, len(slow))
         # Double the next claim if no job of this one could start.
         if self.prefetches and not is_by_name:
@@ -114,7 +115,7 @@ class Admission:
 
     def requeue(self, connection: Connection, jobs: list[ClaimedJob]) -> None:
         """Return jobs of one queue to pending for other workers, before any gate counts them."""
-        self._unclaim(connection, jobs, {})
+        self._unclaim(connection, jobs, refusals={})
         settle_claim(self._new_claim(connection, jobs))
         self.unblocker.wake_others(connection, jobs[0].queue_name, len(jobs))
 
@@ -126,7 +127,7 @@ class Admission:
             has_one_thread=self.has_one_thread,
             integrations=self._integrations,
             gate_locks=self._gate_locks,
-            undo=lambda dropped: self._unclaim(connection, dropped, {}),
+            undo=lambda dropped: self._unclaim(connection, dropped, refusals={}),
             # The claim's statement refuses jobs whose name is paused or has an open breaker.
             refusals={job.id: Refusal(job.id, job.refused_by) for job in jobs if job.refused_by},
         )

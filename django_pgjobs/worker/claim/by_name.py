@@ -1,9 +1,11 @@
 """Claims by name: keep one kind of job from holding up the rest in a saturated worker.
 
-The ordinary claim takes the front of a queue, and only if all of the queue's pools have *room*,
-which means that they can start or prefetch more jobs. While that leaves jobs waiting,
-``ByNameClaimer`` *searches*: it lists the first pending job of each queue, tenant and job name.
-From that list, ``_plan`` chooses one of three kinds of claim, and shares.py chooses the jobs:
+The ordinary claim takes the front of a queue, and only if all of the queue's pools have *room*:
+they can start or prefetch more jobs. So an email would wait behind a thousand video jobs.
+
+While jobs are left waiting, ``ByNameClaimer`` *searches* at intervals: it lists the first pending
+job (a ``NextJob``) of each queue, tenant and job name. From that list, ``_plan`` chooses one of
+three kinds of claim, and shares.py chooses the jobs:
 
 - An *express* claim takes one job for a full pool. The job runs ahead of the prefetched jobs, or
   in one of the *spare* threads that the worker keeps for this purpose.
@@ -77,6 +79,8 @@ class _Backlog(NamedTuple):
 
 
 class _Plan(NamedTuple):
+    """The next claim by name. It has an ``express_pool`` if it is an express claim."""
+
     backlog: _Backlog
     #: Whether to share the slots among the job names, instead of claiming in order of urgency.
     shares_slots: bool
@@ -134,40 +138,41 @@ class ByNameClaimer:
             self._start_searching()
         while self._search_at < until:
             # A search stays due while no pool has room for what it might find.
-            pause = (
-                max(0.0, self._search_at - monotonic())
-                if self._could_take_a_job()
-                else SEARCH_EVERY
-            )
+            if self._could_take_a_job():
+                pause = max(0.0, self._search_at - monotonic())
+            else:
+                pause = SEARCH_EVERY
             if pause >= timeout or not in_flight.times_out(condition, timeout=pause):
                 break
             self._search_if_due()
             timeout = max(0.0, until - monotonic())
         return in_flight.wait_for(condition, timeout=timeout)
 
-    def claim(self, *, refills_cap: bool) -> tuple[list[ClaimedJob], str | None]:
+    def claim(self, *, has_freed_cap: bool) -> tuple[list[ClaimedJob], str | None]:
         """Return newly claimed jobs of one queue, and their express pool if they have one.
 
-        ``refills_cap`` means that a capped tenant's job has ended since the last list. That list
+        ``has_freed_cap`` means that a capped tenant's job has ended since the last list. That list
         may then show the tenant at its cap although it no longer is.
         """
         context = self.context
         order = self.context.order
         self._search_if_due()
-        follows_search = self._has_fresh_list
+        is_list_fresh = self._has_fresh_list
         self._has_fresh_list = False
-        if not follows_search:
+        if not is_list_fresh:
             # Between searches, query only if the old list suggests that a claim is worthwhile.
-            if not (self._listed and self._plan(follows_search=False, ignores_caps=refills_cap)):
+            if not self._listed:
+                return [], None
+            if self._plan(is_list_fresh=False, ignores_caps=has_freed_cap) is None:
                 return [], None
             # List again, or a job could overtake one of a higher priority that has arrived since.
             # A worker with many queues first asks which of them have jobs.
             self._list(self.poller.list_pending() if order.has_many else order.names)
         for _ in range(_MAX_TRIES):
-            if not (plan := self._plan(follows_search=follows_search)):
+            if not (plan := self._plan(is_list_fresh=is_list_fresh)):
                 return [], None
             queue = plan.backlog.queue
-            picks = self._pick(plan)
+            picks = self._choose_picks(plan)
             # Count the picks as failed in advance. The claimer clears them if a job starts.
             self.failed_picks |= {
                 (queue, pick.tenant_id, name) for pick in picks for name in pick.names
@@ -230,7 +235,7 @@ class ByNameClaimer:
         if started_at < self._search_at or not self._could_take_a_job():
             return
         self.failed_picks.clear()
-        self._move_to_next_tenants()
+        self._advance_tenant_cursors()
         queues = self.poller.list_pending()
         self._list(queues)
         longest = context.settings.poll_interval.total_seconds()
@@ -238,7 +243,7 @@ class ByNameClaimer:
         pause = min(_PAUSE_FACTOR * (monotonic() - started_at), longest)
         pause = max(pause, context.stretch(SEARCH_EVERY))
         self._search_at = monotonic() + pause if queues or self._is_full() else inf
-        self._has_fresh_list = self._plan(follows_search=True) is not None
+        self._has_fresh_list = self._plan(is_list_fresh=True) is not None
 
     def _list(self, queues: list[str]) -> None:
         """Read the next jobs of these queues into ``_listed``, for a limited number of tenants."""
@@ -262,7 +267,7 @@ class ByNameClaimer:
                 by_queue = self._listed.setdefault(context.pool_of(job.job_name), {})
                 by_queue.setdefault(queue, []).append(job)
 
-    def _move_to_next_tenants(self) -> None:
+    def _advance_tenant_cursors(self) -> None:
         """Start each queue's next list after the tenants that were last listed."""
         served = self.context.order.served
         pools = self._listed.values()
@@ -272,37 +277,39 @@ class ByNameClaimer:
         for queue in set[str]().union(*pools):
             after = self._after_tenants.get(queue, -1)
             tenants = {job.tenant_id for queues in pools for job in queues.get(queue, ())}
-            # Sort the tenants as the statement reads them: upward from ``after``, and then from
-            # the lowest ID again.
-            walked = sorted((tenant <= after, tenant) for tenant in tenants)[:MAX_TENANTS]
-            _, self._after_tenants[queue] = walked[-1]
+            # The statement reads upward from ``after``, and then from the lowest ID again.
+            in_read_order = sorted((tenant <= after, tenant) for tenant in tenants)
+            _, last_tenant = in_read_order[:MAX_TENANTS][-1]
+            self._after_tenants[queue] = last_tenant
 
-    def _plan(self, *, follows_search: bool, ignores_caps: bool = False) -> _Plan | None:
+    def _plan(self, *, is_list_fresh: bool, ignores_caps: bool = False) -> _Plan | None:
         """Choose the next claim from the last list, or None to leave it to the ordinary claim."""
         capacity = self.context.capacity
         in_flight = self.context.in_flight
         pools = self._random.sample(list(self._listed), len(self._listed))
         backlogs = {pool: self._build_backlogs(pool, ignores_caps=ignores_caps) for pool in pools}
         full_pools = [pool for pool in pools if not capacity.room_in(pool)]
-        express = (
-            self._plan_express(backlogs[pool], follows_search=follows_search) for pool in pools
-        )
-        plan = next(filter(None, express), None)
+        plan = None
+        for pool in pools:
+            plan = self._plan_express(backlogs[pool], is_list_fresh=is_list_fresh)
+            if plan:
+                break
         if plan is None:
             with_room = [
                 backlog for pool in pools if pool not in full_pools for backlog in backlogs[pool]
             ]
             plan = self._plan_for_pools_with_room(with_room)
-        # The list stays worth a claim if it has a plan now. It becomes so when a full pool gets
-        # room, a spare thread is freed, or a capped tenant's job ends.
         spare = capacity.loads.get(SPARE)
         spare_jobs = spare.in_flight if spare else 0
-        self.is_ready = lambda: bool(
-            plan
-            or any(map(capacity.room_in, full_pools))
-            or (spare and spare.in_flight < spare_jobs)
-            or (pools and in_flight.below_caps)
-        )
+
+        def is_ready() -> bool:
+            """Return whether the list has a plan, or something has changed that may allow one."""
+            if plan or any(map(capacity.room_in, full_pools)):
+                return True
+            has_freed_spare = spare is not None and spare.in_flight < spare_jobs
+            return has_freed_spare or bool(pools and in_flight.below_caps)
+
+        self.is_ready = is_ready
         return plan
 
     def _build_backlogs(self, pool: str, *, ignores_caps: bool) -> list[_Backlog]:
@@ -328,40 +335,43 @@ class ByNameClaimer:
                 backlogs.append(_Backlog(pool, queue, jobs, candidates))
         return backlogs
 
-    def _plan_express(self, backlogs: list[_Backlog], *, follows_search: bool) -> _Plan | None:
-        """Plan one job for a full pool, of a name that holds no slot and isn't known to be slow.
+    def _plan_express(self, backlogs: list[_Backlog], *, is_list_fresh: bool) -> _Plan | None:
+        """Plan an express claim: one job for a full pool.
 
-        A pool that isn't stalled will soon have room. So it gets only one express job for each
-        search, and none whose name has never run. If no name qualifies, a tenant that holds no
-        thread may get a spare thread.
+        The job's name must hold no slot, and must not be known to be slow. If no name qualifies, a
+        tenant that holds no thread may get a spare thread.
+
+        A pool that isn't stalled will soon have room anyway. So it gets only one express job for
+        each search, and none whose name has never run.
         """
         capacity = self.context.capacity
         eligible = backlogs[:1] if self.context.order.is_strict else backlogs
         for backlog in eligible:
             pool_to_use = capacity.find_express_pool(backlog.pool)
             load = capacity.loads[backlog.pool]
-            if pool_to_use is None or not (follows_search or load.is_stalled):
+            if pool_to_use is None or not (is_list_fresh or load.is_stalled):
                 return None
-            # A name that has never run is assumed to be fast only if the pool is stalled.
-            jobs = [
+            without_slot = [
                 job
                 for job in backlog.candidates
-                if not (
-                    load.names[job.job_name] or capacity.loads[pool_to_use].names[job.job_name]
-                )
-                and load.times.seconds_of(job.job_name, 0.0 if load.is_stalled else inf) < SLOW
+                if not load.names[job.job_name]
+                and not capacity.loads[pool_to_use].names[job.job_name]
+            ]
+            # A name that has never run is assumed to be fast only if the pool is stalled.
+            unknown = 0.0 if load.is_stalled else inf
+            jobs = [
+                job for job in without_slot if load.times.seconds_of(job.job_name, unknown) < SLOW
             ]
             if not jobs and pool_to_use == SPARE:
                 jobs = self._find_jobs_of_threadless_tenants(backlog)
             # Outside a spare thread, the job overtakes the prefetched ones, so its priority must
             # be at least theirs.
-            lowest = (
-                self._find_priority_to_go_first(backlog) if jobs and pool_to_use != SPARE else -inf
-            )
-            if jobs := [job for job in jobs if job.priority >= lowest]:
-                return _Plan(
-                    backlog._replace(candidates=jobs), shares_slots=True, express_pool=pool_to_use
-                )
+            if jobs and pool_to_use != SPARE:
+                lowest_priority = self._find_priority_to_go_first(backlog)
+                jobs = [job for job in jobs if job.priority >= lowest_priority]
+            if jobs:
+                narrowed = backlog._replace(candidates=jobs)
+                return _Plan(narrowed, shares_slots=True, express_pool=pool_to_use)
         return None
 
     def _find_jobs_of_threadless_tenants(self, backlog: _Backlog) -> list[NextJob]:
@@ -404,25 +414,30 @@ class ByNameClaimer:
 
         All of the backlogs belong to pools that have room.
         """
+        if not backlogs:
+            return None
         # Slots can be shared by name where some tenant has candidates with several names. In a
         # crowd, that also has to wait for _share_crowd_at.
-        shareable = [
-            backlog
-            for backlog in backlogs
-            if len(backlog.candidates) > len({job.tenant_id for job in backlog.candidates})
-            and (monotonic() >= self._share_crowd_at or not backlog.is_crowded)
-        ]
+        shareable = []
+        for backlog in backlogs:
+            tenants = {job.tenant_id for job in backlog.candidates}
+            has_several_names = len(backlog.candidates) > len(tenants)
+            if has_several_names and (
+                monotonic() >= self._share_crowd_at or not backlog.is_crowded
+            ):
+                shareable.append(backlog)
+        first = backlogs[0]
+        if first in shareable:
+            return _Plan(first, shares_slots=True)
         # The ordinary claim skips a queue if another of its pools is full. Then claim from all
         # backlogs by name. Otherwise the other backlogs would lose their turns.
         skips_a_queue = not all(self.context.capacity.room(backlog.queue) for backlog in backlogs)
-        # Also claim by name if any backlog is shareable, unless the first is a crowd that isn't.
-        if skips_a_queue or (
-            shareable and (backlogs[0] in shareable or not backlogs[0].is_crowded)
-        ):
-            return _Plan(backlogs[0], shares_slots=backlogs[0] in shareable)
+        # Do the same if a later backlog is shareable, but leave a crowd to the ordinary claim.
+        if skips_a_queue or (shareable and not first.is_crowded):
+            return _Plan(first, shares_slots=False)
         return None
 
-    def _pick(self, plan: _Plan) -> list[Pick]:
+    def _choose_picks(self, plan: _Plan) -> list[Pick]:
         """Return how many jobs to claim for each tenant, and with which names."""
         context = self.context
         backlog = plan.backlog

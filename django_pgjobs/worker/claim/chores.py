@@ -34,7 +34,7 @@ _CHECK_LIMITS_EVERY: Final = 0.05
 
 #: Seconds after which a statement sent before an error can no longer reach the server. Longer than
 #: the sessions' tcp_user_timeout.
-_ARRIVED_AFTER: Final = 30.0
+_LATEST_ARRIVAL: Final = 30.0
 
 _MAX_ORPHANS: Final = 1_000
 
@@ -93,24 +93,24 @@ class OrphanedClaims:
 
     worker_id: WorkerId
     settings: PgJobsSettings
-    _search_at: list[float] = field(default_factory=list)
+    _search_times: list[float] = field(default_factory=list)
 
     def note_error(self) -> None:
         """Note that a statement failed, and may have claimed jobs anyway."""
         now = monotonic()
         statement_timeout = self.settings.statement_timeout.total_seconds()
-        self._search_at = [now, now + _ARRIVED_AFTER + statement_timeout]
+        self._search_times = [now, now + _LATEST_ARRIVAL + statement_timeout]
 
     def requeue_if_due(self, session: Session, in_flight: AttemptsInFlight) -> None:
         """Requeue the orphans if it is time to search. After a database error, it stays due."""
-        if not self._search_at or monotonic() < self._search_at[0]:
+        if not self._search_times or monotonic() < self._search_times[0]:
             return
         requeued_ids = self.requeue(session.connection, in_flight.tokens())
         if len(requeued_ids) < _MAX_ORPHANS:
-            del self._search_at[0]
+            del self._search_times[0]
 
     def requeue(self, connection: Executor, in_flight: Sequence[FenceToken]) -> list[int]:
-        """Requeue the worker's other jobs without counting the attempts, and return their IDs."""
+        """Requeue the jobs that the worker owns but doesn't have in flight. Return their IDs."""
         orphans = find_orphaned_claims(
             connection, worker_id=self.worker_id, fence_tokens=in_flight, limit=_MAX_ORPHANS
         )

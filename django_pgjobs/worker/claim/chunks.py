@@ -23,7 +23,7 @@ from ...store.execute import Executor, JobId, WorkerId
 from ..attempts import Attempt
 
 #: How many pending jobs are scanned for each job that a chunk is missing.
-_REACH: Final = 10
+_SCANNED_PER_MISSING_JOB: Final = 10
 
 
 class ChunkKey(NamedTuple):
@@ -70,14 +70,15 @@ class Chunks:
         )
         extra_jobs: list[ClaimedJob] = []
         for chunk_key, count in counts.items():
-            # The number of jobs that would fill the last, incomplete chunk.
-            if missing := -count % (sizes[chunk_key.job_name] or 1):
+            size = sizes[chunk_key.job_name] or 1
+            if jobs_in_last_chunk := count % size:
+                missing = size - jobs_in_last_chunk
                 extra_jobs += claim_chunk(
                     connection,
                     **chunk_key._asdict(),
                     worker_id=self.worker_id,
                     limit=missing,
-                    reach=missing * _REACH,
+                    reach=missing * _SCANNED_PER_MISSING_JOB,
                     lease=self.lease,
                 )
         _note_verdicts(connection, [*jobs, *extra_jobs])

@@ -45,7 +45,9 @@ class IdlePools:
             load.note_claim()
             if pool in self._ignored:
                 pool_jobs = [job for job in jobs if pools[job.job_name] == pool]
-                surplus += _alternate_tenants(pool_jobs)[max(1, load.room) :]
+                in_fair_order = _alternate_tenants(pool_jobs)
+                jobs_to_keep = max(1, load.room)
+                surplus += in_fair_order[jobs_to_keep:]
         return surplus
 
 

@@ -99,8 +99,9 @@ class IdleBackoff:
     def should_mark(self, queues: frozenset[str]) -> bool:
         """Return whether to mark the worker idle for ``queues``, which have slots but no jobs."""
         now = monotonic()
-        is_due = self._marked != queues or now - self._marked_at >= MARK_EVERY
-        return self._listens and bool(queues) and is_due and now - self._worked_at >= IDLE_AFTER
+        is_mark_outdated = self._marked != queues or now - self._marked_at >= MARK_EVERY
+        is_idle = now - self._worked_at >= IDLE_AFTER
+        return self._listens and bool(queues) and is_mark_outdated and is_idle
 
     def note_marked(self, queues: frozenset[str]) -> None:
         """Note that the mark was just set to exactly ``queues``."""
@@ -129,9 +130,14 @@ class IdleBackoff:
         return self.is_marked and self._worked_at - self._busy_since >= BUSY_AFTER
 
     def next_wait(self, queues: frozenset[str]) -> float:
-        """Return the seconds to sleep. Long only if the mark covers the queues with free slots."""
-        is_covered = self._marked == queues and monotonic() - self._queue_added_at >= POLL_ON_FOR
-        may_sleep = is_covered and not self._polls_left
+        """Return the seconds until the next poll, given the ``queues`` that have free slots.
+
+        That is the whole poll interval if producers are sure to notify the worker of a new job.
+        """
+        will_be_notified = (
+            self._marked == queues and monotonic() - self._queue_added_at >= POLL_ON_FOR
+        )
+        may_sleep = will_be_notified and not self._polls_left
         wait = self._longest if may_sleep else min(self._wait, self._longest)
         self._polls_left = max(self._polls_left - 1, 0)
         if not self._listens:
@@ -155,7 +161,7 @@ class Sleeper(IdleBackoff):
 
     def sleep(self, longest: float, on_sleep: Callable[[], None]) -> None:
         """Sleep until woken, or until a full pool frees a slot. Calls ``on_sleep`` first."""
-        self._follow_pooler()
+        self._adapt_to_pooler()
         capacity = self._context.capacity
         order = self._context.order
         free_queues = capacity.with_free_slots(order.served)
@@ -190,7 +196,7 @@ class Sleeper(IdleBackoff):
             if queues := list_queues(connection):
                 wake_idle_workers(connection, queues, count=1)
 
-    def _follow_pooler(self) -> None:
+    def _adapt_to_pooler(self) -> None:
         """Switch to polling while a pooler drops notifications, so that producers wake others."""
         settings = self._context.settings
         alias = settings.listen_database or settings.database

@@ -36,7 +36,8 @@ class QueueOrder:
     Proportional-Share Resource Management", MIT, 1995.
 
     Only the ``active`` queues are tried. Those are all of them, until ``note_listed`` is called.
-    A claim that ``expects`` its jobs in the ``refilled`` queues tries those first.
+    A claimer that has just woken up knows which queues have got jobs, and says so with
+    ``expects``. The ``refilled`` queues are then tried first.
     """
 
     def __init__(self, weights: Mapping[str, int], *, is_strict: bool = False) -> None:
@@ -47,7 +48,7 @@ class QueueOrder:
         #: Until when the last list of the queues that have jobs counts as current.
         self._listed_until = 0.0
         #: Each queue's index in the order of ``weights``, which breaks ties.
-        self._ranks = {queue: rank for rank, queue in enumerate(self._weights)}
+        self._indexes_as_given = {queue: rank for rank, queue in enumerate(self._weights)}
         self.is_strict = is_strict
         #: Whether the queue whose next job has the highest priority goes before all others.
         self.compares_priorities = False
@@ -100,13 +101,15 @@ class QueueOrder:
         # A preferred queue goes first whatever the list says, so a woken worker need not wait.
         # Nor need one that knows which queues have got new jobs (``expects``).
         has_preferred = self._preferred and not self._last_claim_was_preferred
-        knows_first_queue = (has_preferred or (expects and self.refilled)) and not self.is_strict
+        has_refilled = expects and self.refilled
+        knows_first_queue = (has_preferred or has_refilled) and not self.is_strict
         return self.has_many and monotonic() >= self._listed_until and not knows_first_queue
 
     def was_empty(self, queue: str) -> bool:
         """Return whether ``queue`` was recently empty, so that a claim may skip it."""
         # In strict order, skipping must not favor a later queue for longer than EMPTY_FOR.
-        return monotonic() < self._empty_until[queue] + (0.0 if self.is_strict else EMPTY_FOR)
+        extra_seconds = 0.0 if self.is_strict else EMPTY_FOR
+        return monotonic() < self._empty_until[queue] + extra_seconds
 
     def candidates(self, *, expects: bool = False) -> list[str]:
         """Return the active queues in the order to try them. Recently empty ones come last."""
@@ -115,6 +118,7 @@ class QueueOrder:
         preferred, self._preferred = self._preferred, None
         while self.woken:
             self.note_refilled(self.woken.pop())
+        # Both sorts are stable, and put False first.
         queues = sorted(self.rank(self.active), key=lambda queue: now < self._empty_until[queue])
         if self.is_strict:
             return queues
@@ -135,7 +139,7 @@ class QueueOrder:
             key=lambda queue: (
                 self.at_fair_share.get(queue, 0.0),
                 0.0 if self.is_strict else self._positions[queue],
-                self._ranks[queue],
+                self._indexes_as_given[queue],
             ),
         )
 
@@ -188,8 +192,8 @@ class QueueOrder:
             if is_new or queue in self._last_had_jobs:
                 self._last_had_jobs[queue] = monotonic()
             if is_new:
-                last_rank = next(reversed(self._ranks.values()), -1)
-                self._ranks[queue] = last_rank + 1
+                last_rank = next(reversed(self._indexes_as_given.values()), -1)
+                self._indexes_as_given[queue] = last_rank + 1
                 self._weights[queue] = DEFAULT_WEIGHT
                 self._positions[queue] = self._virtual_time
                 self.note_refilled(queue)
@@ -205,7 +209,7 @@ class QueueOrder:
         if unused:
             for queue in unused.difference(in_flight()):
                 del self._weights[queue]
-                del self._ranks[queue]
+                del self._indexes_as_given[queue]
                 del self._positions[queue]
                 del self._empty_until[queue]
                 del self._last_had_jobs[queue]
@@ -215,7 +219,7 @@ class QueueOrder:
     def replace(self, queues: Collection[str]) -> None:
         """Serve only these queues, with equal weights. A claim in another thread may go on."""
         for rank, queue in enumerate(queues):
-            self._ranks[queue] = rank
+            self._indexes_as_given[queue] = rank
             self._positions.setdefault(queue, self._virtual_time)
             self._empty_until[queue] = 0.0
         self._weights = dict.fromkeys(queues, DEFAULT_WEIGHT)

@@ -24,9 +24,9 @@ class QueueShares:
 
     context: ClaimContext
     #: The name of each queue's latest job, which predicts the pool and the run time of its next.
-    _names: dict[str, str] = field(default_factory=dict)
+    _latest_job_names: dict[str, str] = field(default_factory=dict)
     #: How many jobs would fill the share of each queue that competes with others for its pool.
-    _room: dict[str, int] = field(default_factory=dict)
+    _jobs_to_fill_share: dict[str, int] = field(default_factory=dict)
     #: The queues that have a backlog, by pool.
     _queues_by_pool: dict[str, list[str]] = field(default_factory=dict)
 
@@ -34,14 +34,16 @@ class QueueShares:
         """Work out which queues hold their shares, and how much the others lack."""
         order = self.context.order
         order.at_fair_share.clear()
-        self._room.clear()
+        self._jobs_to_fill_share.clear()
         if not self.context.settings.protect_shares or order.is_strict:
             return
         # A claim that finds a queue empty ends its backlog.
         backlogged = order.backlogged & order.served
-        self._names = {queue: name for queue, name in self._names.items() if queue in backlogged}
+        self._latest_job_names = {
+            queue: name for queue, name in self._latest_job_names.items() if queue in backlogged
+        }
         self._queues_by_pool = defaultdict(list)
-        for queue, name in self._names.items():
+        for queue, name in self._latest_job_names.items():
             self._queues_by_pool[self.context.pool_of(name)].append(queue)
         for pool, queues in self._queues_by_pool.items():
             if len(queues) > 1:
@@ -50,12 +52,12 @@ class QueueShares:
     def after_claim(self, jobs: list[ClaimedJob]) -> None:
         """Note the jobs that a claim has taken from one queue."""
         if self.context.settings.protect_shares:
-            self._names[jobs[-1].queue_name] = jobs[-1].job_name
+            self._latest_job_names[jobs[-1].queue_name] = jobs[-1].job_name
 
     def limit(self, queue: str, room: int) -> int:
         """Return how much of a pool's ``room`` one claim may fill from ``queue``."""
-        if queue in self._names:
-            return min(room, self._room.get(queue, room))
+        if queue in self._latest_job_names:
+            return min(room, self._jobs_to_fill_share.get(queue, room))
         # The queue's backlog is new, so its jobs may be long and may need any pool. Allow it only
         # the smallest share that it would have in any pool that other backlogs use.
         shares = [
@@ -85,5 +87,5 @@ class QueueShares:
             lacking = self._count_share(queue, pool, total_weight) - slots
             if lacking <= 0:
                 order.at_fair_share[queue] = (slots + 1) / order.weight_of(queue)
-            jobs_per_slot = load.jobs_per_slot(self._names[queue])
-            self._room[queue] = ceil(max(1, lacking) * jobs_per_slot)
+            jobs_per_slot = load.jobs_per_slot(self._latest_job_names[queue])
+            self._jobs_to_fill_share[queue] = ceil(max(1, lacking) * jobs_per_slot)

@@ -47,11 +47,11 @@ class RefusedJobStager:
         self._registry = registry
         self._search_at = 0.0
         #: The fingerprints of the worker's own refusals of jobs whose names it knows.
-        self._refused: set[str | None] = set()
+        self._own_refusals: set[str | None] = set()
         #: The names in the last search that the worker doesn't know.
-        self._unknown: set[str] = set()
+        self._unknown_names: set[str] = set()
         #: The queues in which the last search has found jobs, and may have left some.
-        self._unfinished: set[str] = set()
+        self._queues_with_more: set[str] = set()
         self._has_new_outcome = False
 
     def note_outcome(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
@@ -60,7 +60,7 @@ class RefusedJobStager:
         if not (isinstance(outcome, UnsuccessfulEnding) and was_refused(outcome.fingerprint)):
             return
         if self._registry.peek(attempt.job.job_name):
-            self._refused.add(outcome.fingerprint)
+            self._own_refusals.add(outcome.fingerprint)
 
     def stage_if_due(self) -> bool:
         """Stage refused jobs for the worker's next claim. Return whether there were any."""
@@ -70,7 +70,7 @@ class RefusedJobStager:
         self._has_new_outcome = False
         context = self._context
         by_queue = self._search()
-        self._unfinished = set(by_queue)
+        self._queues_with_more = set(by_queue)
         chosen = [
             job for queue, jobs in by_queue.items() for job in jobs[: context.capacity.room(queue)]
         ]
@@ -94,7 +94,9 @@ class RefusedJobStager:
         # Search early for the jobs that the last search has left, but only after an attempt has
         # ended. Room alone isn't enough: a tenant at its cap would have all of its jobs staged,
         # for other workers to refuse again.
-        return self._has_new_outcome and any(map(self._context.capacity.room, self._unfinished))
+        return self._has_new_outcome and any(
+            map(self._context.capacity.room, self._queues_with_more)
+        )
 
     def _search(self) -> dict[str, list[RefusedJob]]:
         """Return the refused jobs that the worker may be able to run, by queue."""
@@ -107,10 +109,15 @@ class RefusedJobStager:
             walked=_MAX_JOBS_READ,
         )
         jobs = [job for job in listed if self._serves(job.queue_name) and _is_backing_off(job)]
-        self._unknown = {name for name in {job.job_name for job in jobs} if not self._knows(name)}
+        self._unknown_names = {
+            name for name in {job.job_name for job in jobs} if not self._knows(name)
+        }
         by_queue = defaultdict[str, list[RefusedJob]](list)
         for job in jobs:
-            if job.job_name not in self._unknown and job.fingerprint not in self._refused:
+            if (
+                job.job_name not in self._unknown_names
+                and job.fingerprint not in self._own_refusals
+            ):
                 by_queue[job.queue_name].append(job)
         return by_queue
 
@@ -120,7 +127,7 @@ class RefusedJobStager:
 
     def _knows(self, name: str) -> bool:
         # Load a name only once, because an import that fails is slow and is logged.
-        find = self._registry.peek if name in self._unknown else self._registry.load
+        find = self._registry.peek if name in self._unknown_names else self._registry.load
         return find(name) is not None
 
 

@@ -49,13 +49,15 @@ def share_slots(
     """Hand out the free slots one by one, and return picks for up to ``room`` jobs in all."""
     # ``room`` limits the whole claim, while ``job.room`` is what one tenant's cap still allows.
     free_slots = min(room, max(1, ceil(load.size - load.taken)))
-    needs = _find_needs(candidates, in_flight, free_slots, load.jobs_per_slot)
+    needs = _compute_tenant_needs(candidates, in_flight, free_slots, load.jobs_per_slot)
     slots_by_name = {job.job_name: load.slots_of(job.job_name) for job in candidates}
     jobs_to_claim: Counter[NextJob] = Counter()
     tenant_slots: Counter[int] = Counter()
     for _ in range(free_slots):
         # Draw a tenant in proportion to its need, and then take its name with the fewest slots.
-        (tenant,) = random.choices(list(needs), [max(need, 1e-9) for need in needs.values()])
+        # The weights must not all be zero.
+        weights = [max(need, 1e-9) for need in needs.values()]
+        (tenant,) = random.choices(list(needs), weights)
         tenant_jobs = (job for job in candidates if job.tenant_id == tenant)
         job = min(
             tenant_jobs,
@@ -66,7 +68,8 @@ def share_slots(
         )
         # Unless the tenant has reached its cap, claim enough jobs of that name to fill the slot.
         if job.room is None or tenant_slots[tenant] < job.room:
-            max_jobs = max(1, min(room, job.room or room) // free_slots)
+            tenant_room = room if job.room is None else min(room, job.room)
+            max_jobs = max(1, tenant_room // free_slots)
             jobs_to_claim[job] += min(round(load.jobs_per_slot(job.job_name)), max_jobs)
             slots_by_name[job.job_name] += 1
         tenant_slots[tenant] += 1
@@ -85,7 +88,7 @@ def share_in_order(
     next_jobs: Sequence[NextJob], in_flight: JobsInFlight, room: int, random: Random
 ) -> list[Pick]:
     """Divide ``room`` among the tenants. Each gets its most urgent jobs, whatever their names."""
-    needs = _find_needs(next_jobs, in_flight, room, lambda name: 1)
+    needs = _compute_tenant_needs(next_jobs, in_flight, room, lambda name: 1)
     jobs_by_tenant = Counter(random.choices(list(needs), list(needs.values()), k=room))
     picks = {tenant: Pick(tenant, [], jobs) for tenant, jobs in jobs_by_tenant.items()}
     for job in next_jobs:
@@ -94,7 +97,7 @@ def share_in_order(
     return list(picks.values())
 
 
-def _find_needs(
+def _compute_tenant_needs(
     next_jobs: Sequence[NextJob],
     in_flight: JobsInFlight,
     more: int,
@@ -110,5 +113,6 @@ def _find_needs(
     used: defaultdict[int, float] = defaultdict(float)
     for (tenant, name), jobs in in_flight.items():
         used[tenant] += jobs / per_unit(name)
-    per_weight = (sum(used[tenant] for tenant in weights) + more) / sum(weights.values())
+    total = sum(used[tenant] for tenant in weights) + more
+    per_weight = total / sum(weights.values())
     return {tenant: max(0.0, per_weight * weights[tenant] - used[tenant]) for tenant in weights}

@@ -1,7 +1,9 @@
 """The site's share: keep jobs without a tenant from waiting while many tenants take turns.
 
-Those jobs are the *site's*, and have tenant ID 0. A *crowd* is more waiting tenants than a small
-claim sees at once. Without a share, the site would get one turn in each round through the crowd.
+Jobs without a tenant, such as a password reset email, are the *site's*, and have tenant ID 0. A
+*crowd* is more waiting tenants than a small claim sees at once. As an ordinary tenant, the site
+would get only one turn in each round through the crowd. So it gets extra turns, in proportion to
+the jobs that the crowd has got.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ from .queue_order import EMPTY_FOR
 from .tenant_walk import TenantWalk
 
 #: The largest fraction of a pool that the share may fill. Long jobs would otherwise fill it all.
-_MOST_SLOTS: Final = 0.25
+_MAX_POOL_FRACTION: Final = 0.25
 
 
 @dataclass
@@ -31,14 +33,13 @@ class SiteShare:
     def claim(self, queue: str, walk: TenantWalk, limit: int) -> list[ClaimedJob]:
         """Claim ``SITE_SHARE`` site jobs for each job of the crowd since the site's last turn."""
         context = self.context
-        jobs_due = int(walk.crowd_jobs * SITE_SHARE)
-        if (
-            not (jobs_due and context.settings.protect_shares)
-            or monotonic() < walk.site_empty_until
-        ):
+        jobs_due = int(walk.jobs_since_site_turn * SITE_SHARE)
+        if not jobs_due or not context.settings.protect_shares:
             return []
-        walk.crowd_jobs = 0
-        if self._holds_enough(queue, context.pool_of(walk.crowd_name)):
+        if monotonic() < walk.site_empty_until:
+            return []
+        walk.jobs_since_site_turn = 0
+        if self._holds_enough(queue, context.pool_of(walk.last_crowd_job_name)):
             return []
         jobs = claim_jobs_of_tenant(
             context.session.connection,
@@ -64,7 +65,7 @@ class SiteShare:
         # in a process, would use up its share of the threads.
         load = capacity.loads[pool]
         slots = count_slots((attempt for attempt in site_attempts if attempt.pool == pool), load)
-        return slots >= ceil(load.size * _MOST_SLOTS)
+        return slots >= ceil(load.size * _MAX_POOL_FRACTION)
 
 
 def add_site_jobs(context: ClaimContext, crowd: list[NextJob]) -> list[NextJob]:

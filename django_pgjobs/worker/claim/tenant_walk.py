@@ -35,17 +35,17 @@ from .queue_order import QueueOrder
 
 #: Tenant IDs are bigints, and the walk wraps around from the highest to the lowest.
 _LOWEST_TENANT: Final = -(2**63)
-_TENANTS: Final = 2**64
+_RING_SIZE: Final = 2**64
 
 #: The step by which the offset advances. Multiples of the golden ratio fill [0, 1) more evenly
 #: than random numbers do.
-_GOLDEN: Final = (5**0.5 - 1) / 2
+_OFFSET_STEP: Final = (5**0.5 - 1) / 2
 
 #: The most walks in a round that finds no job, so that the other queues get their turn.
 _MAX_WALKS: Final = 50
 
-#: A claim of at most this size may start long jobs. So it takes the single-tenant fast path only
-#: while no other tenant has work, or a tenant that has just got work would wait for those jobs.
+#: Slow jobs aren't prefetched, so a claim of at most this size may be for long jobs. It takes the
+#: single-tenant fast path only if no other tenant has work, which would wait for those jobs.
 _SMALL_CLAIM: Final = 16
 
 
@@ -62,8 +62,8 @@ class TenantWalk:
         is_drained: The last claim left no pending job, not even a locked one.
         has_caps: Some tenant with work has a cap.
         has_full_round: ``mean_weight`` covers a full round.
-        crowd_jobs: The jobs that a crowd has got since the site's last turn. See site_share.py.
-        crowd_name: The name of the latest of them.
+        jobs_since_site_turn: How many jobs a crowd of tenants has got. See site_share.py.
+        last_crowd_job_name: The name of the latest of them.
         site_empty_until: The site had no job, and gets no turn before this time.
     """
 
@@ -75,14 +75,14 @@ class TenantWalk:
     is_drained: bool = False
     has_caps: bool = False
     #: How many tenant IDs the current round has passed. It ends when that is all of them.
-    _distance: int = 0
+    _ids_passed: int = 0
     #: The sum of the mean weights that this round's walks have seen, and the number of those
     #: walks.
-    _weights: float = 0.0
-    _walks: int = 0
+    _weight_sum: float = 0.0
+    _walk_count: int = 0
     has_full_round: bool = False
-    crowd_jobs: int = 0
-    crowd_name: str = ""
+    jobs_since_site_turn: int = 0
+    last_crowd_job_name: str = ""
     site_empty_until: float = 0.0
 
     def advance(self, claim: Claim, random: Random) -> None:
@@ -92,34 +92,34 @@ class TenantWalk:
         self.carry = claim.carry if claim.jobs else 0
         # With a carry, stop one ID before the last tenant, so that the next walk includes it
         # again.
-        before_last = (claim.last_tenant - 1 - _LOWEST_TENANT) % _TENANTS + _LOWEST_TENANT
+        before_last = (claim.last_tenant - 1 - _LOWEST_TENANT) % _RING_SIZE + _LOWEST_TENANT
         self.after_tenant = before_last if self.carry else claim.last_tenant
         self.sole_tenant = claim.sole_tenant
         self.is_drained = claim.is_drained
         self.has_caps = bool(claim.capped)
         if claim.mean_weight is not None:
-            self._weights += claim.mean_weight
-            self._walks += 1
+            self._weight_sum += claim.mean_weight
+            self._walk_count += 1
         if claim.is_truncated:
             # More tenants follow. ``reach`` is the sum of the shares so far. Adding its fraction
             # to the offset rounds the next shares as if a single claim had seen all tenants.
             self.offset = (self.offset + max(0.0, claim.reach)) % 1.0
-            distance = (self.after_tenant - start) % _TENANTS
+            distance = (self.after_tenant - start) % _RING_SIZE
             # A walk that ends where it started, without a carry, has gone all the way around.
-            self._distance += distance if distance or self.carry else _TENANTS
+            self._ids_passed += distance if distance or self.carry else _RING_SIZE
         else:
-            self.offset = (self.offset + _GOLDEN) % 1.0
-        ends_round = self._distance >= _TENANTS
+            self.offset = (self.offset + _OFFSET_STEP) % 1.0
+        ends_round = self._ids_passed >= _RING_SIZE
         # Update the mean weight only between rounds, once the first round is complete. Otherwise a
         # tenant whose neighbors have low weights would get more than one whose neighbors have high
         # ones.
-        if self._walks and (ends_round or not self.has_full_round):
-            self.mean_weight = self._weights / self._walks
+        if self._walk_count and (ends_round or not self.has_full_round):
+            self.mean_weight = self._weight_sum / self._walk_count
             self.has_full_round = ends_round
         if ends_round:
-            self._distance = 0
-            self._weights = 0.0
-            self._walks = 0
+            self._ids_passed = 0
+            self._weight_sum = 0.0
+            self._walk_count = 0
             # A new offset, so that different tenants have their shares rounded up next.
             self.offset = random.random()
 
@@ -226,9 +226,11 @@ class TenantWalker:
                 if claim.jobs:
                     return claim.jobs
                 some_tenant_may_start = some_tenant_may_start or claim.has_room
-                distance += (walk.after_tenant - start) % _TENANTS or _TENANTS
+                ids_passed = (walk.after_tenant - start) % _RING_SIZE
+                # A walk that ends where it started has gone all the way around.
+                distance += ids_passed or _RING_SIZE
                 # The round is over once the walks have passed every tenant.
-                if not claim.is_truncated or distance >= _TENANTS:
+                if not claim.is_truncated or distance >= _RING_SIZE:
                     break
             # No tenant may start a job, so ignoring the weights wouldn't help.
             if not some_tenant_may_start:
@@ -285,7 +287,7 @@ class TenantWalker:
             first_takes_all=first_takes_all,
         )
         if claim.is_truncated and claim.jobs:
-            walk.crowd_jobs += len(claim.jobs)
-            walk.crowd_name = claim.jobs[-1].job_name
+            walk.jobs_since_site_turn += len(claim.jobs)
+            walk.last_crowd_job_name = claim.jobs[-1].job_name
         walk.advance(claim, self.random)
         return claim
