@@ -197,7 +197,7 @@ class Finisher(ServiceThread):
             self._note_progress()
             with self._session.lock:
                 self._check_first_connection()
-                self._write_first()
+                self._write_first_batch()
 
     def _save_output(self) -> None:
         """Store the handlers' output if that is due, or if an attempt to be written has any."""
@@ -218,7 +218,7 @@ class Finisher(ServiceThread):
             except psycopg.Error as error:
                 self._session.note_error(error)
 
-    def _write_first(self) -> None:
+    def _write_first_batch(self) -> None:
         """Write the first batch. If the server rejects it, replace it with smaller batches."""
         batch = self._batches[0]
         try:
@@ -236,12 +236,12 @@ class Finisher(ServiceThread):
             replacements = self._replace_rejected_batch(batch, error)
         else:
             self._batches.popleft()
-            self._hand_off([attempt for attempt, _ in batch])
+            self._unblock_and_free_slots([attempt for attempt, _ in batch])
             return
         self._batches.popleft()
         self._batches.extendleft(reversed(replacements))
 
-    def _hand_off(self, ended: Sequence[Attempt]) -> None:
+    def _unblock_and_free_slots(self, ended: Sequence[Attempt]) -> None:
         """Unblock the jobs that waited for these attempts, then free the attempts' slots.
 
         In the other order, the claimer would wake before those jobs are pending, and find nothing.
@@ -266,9 +266,9 @@ class Finisher(ServiceThread):
         with suppress(Empty):
             entry = self._submitted.get(timeout=timeout)
             if isinstance(entry, tuple):
-                # Wait briefly for more outcomes, if this one can wait. Decide that again, because
-                # the last write has left fewer jobs in flight, so a claim may now be waiting for
-                # it.
+                # It is an outcome. Wait briefly for more, if this one can wait. submit() has asked
+                # that already, but the last write has since left fewer jobs in flight, so a claim
+                # may now be waiting for this one's slot.
                 self._batcher.note_outcome(*entry, queued=self._submitted.qsize() + 1)
                 self._batcher.wait()
             while entry is not None:
@@ -278,6 +278,7 @@ class Finisher(ServiceThread):
                     self._batcher.hurry()
                     return batch
                 entry = self._submitted.get_nowait()
+            # The loop has reached the None that stop() queues. An empty queue skips this line.
             self._stop_requested = True
         return batch
 
@@ -311,9 +312,10 @@ class Finisher(ServiceThread):
     def _write(self, batch: Sequence[Submission]) -> None:
         """Write a batch of successes or of other endings, never both. See ``split_batch``."""
         _, first = batch[0]
-        ended = (
-            self._end(batch) if isinstance(first, UnsuccessfulEnding) else self._complete(batch)
-        )
+        if isinstance(first, UnsuccessfulEnding):
+            ended = self._write_endings(batch)
+        else:
+            ended = self._write_successes(batch)
         stored = {job.id: job for job in ended}
         # The statement has skipped these attempts. Either the fencing check has rejected them, or
         # an earlier try has already written them. resolve_rejected() finds out which.
@@ -328,11 +330,11 @@ class Finisher(ServiceThread):
         self.deaths += sum(attempt.reported_status == JobStatus.DEAD for attempt in recorded)
         after_write(self._finish_context, recorded)
 
-    def _complete(self, batch: Sequence[Submission]) -> list[EndedJob]:
+    def _write_successes(self, batch: Sequence[Submission]) -> list[EndedJob]:
         """Write successes. Return the jobs whose success is now recorded."""
         successes = [outcome for _, outcome in batch if isinstance(outcome, Success)]
         recorded = []
-        # Atomic jobs record their own success.
+        # An atomic job's success is already ``Recorded``, in its handler's transaction.
         if len(successes) < len(batch):
             recorded = [
                 EndedJob(outcome.id, JobStatus.COMPLETED, outcome.batch_id)
@@ -344,7 +346,7 @@ class Finisher(ServiceThread):
         connection = self._session.connection
         return recorded + complete_jobs(connection, successes, worker_id=self._worker_id)
 
-    def _end(self, batch: Sequence[Submission]) -> list[EndedJob]:
+    def _write_endings(self, batch: Sequence[Submission]) -> list[EndedJob]:
         """Write unsuccessful endings. Return the jobs whose ending is now recorded."""
         connection = self._session.connection
         endings = [
@@ -373,22 +375,23 @@ class Finisher(ServiceThread):
         if len(batch) > 1:
             return [[submission] for submission in batch]
         ((attempt, outcome),) = batch
-        if isinstance(error, errors.UntranslatableCharacter) and _escaped(outcome) != outcome:
-            return [[(attempt, _escaped(outcome))]]
+        if isinstance(error, errors.UntranslatableCharacter):
+            in_ascii = _with_ascii_texts(outcome)
+            if in_ascii != outcome:
+                return [[(attempt, in_ascii)]]
         logger.error(
             "The database rejected the outcome of job id=%s: %s", attempt.job.id, describe(error)
         )
         if isinstance(outcome, Success) and outcome.result not in {None, _REJECTED_RESULT}:
             # The success can still be recorded without its result.
             return [[(attempt, replace(outcome, result=_REJECTED_RESULT, log=None))]]
-        if isinstance(outcome, UnsuccessfulEnding) and outcome.error_message not in {
-            None,
-            _REJECTED_ERROR,
-        }:
-            attempt.outcome = replace(
-                outcome, error_message=_REJECTED_ERROR, traceback=None, log=None
-            )
-            return [[(attempt, attempt.outcome)]]
+        if isinstance(outcome, UnsuccessfulEnding):
+            has_own_text = outcome.error_message not in {None, _REJECTED_ERROR}
+            if has_own_text:
+                attempt.outcome = replace(
+                    outcome, error_message=_REJECTED_ERROR, traceback=None, log=None
+                )
+                return [[(attempt, attempt.outcome)]]
         self.reports.submit(attempt, None)
         self._in_flight.give_up(attempt)
         return []
@@ -403,7 +406,7 @@ def _split_by_lock(
     return deferred, others
 
 
-def _escaped(outcome: AttemptOutcome) -> AttemptOutcome:
+def _with_ascii_texts(outcome: AttemptOutcome) -> AttemptOutcome:
     """Return an outcome with its texts in ASCII, for a database that is not UTF-8."""
     texts: dict[str, Any] = {
         name: as_ascii(text)

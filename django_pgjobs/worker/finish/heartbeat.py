@@ -49,7 +49,7 @@ from .measurements import Measurements
 _STOP_TIMEOUT: Final = 5.0
 
 #: Seconds between progress writes. One small statement covers all of a worker's handlers.
-_REPORT_EVERY: Final = 1.0
+_PROGRESS_EVERY: Final = 1.0
 
 #: Seconds within which a stop signal is noticed. It has to be recorded before SIGKILL follows.
 _NOTICE_WITHIN: Final = 0.25
@@ -118,7 +118,8 @@ class Heartbeat(ServiceThread):
         self._check_interval = check_interval.total_seconds()
         # The seconds without a renewal after which the worker is isolated. The tolerance gets an
         # extra interval, because the last renewal can be that long before the outage.
-        self._patience = max(lease, tolerance + interval if tolerance else lease).total_seconds()
+        patience = max(lease, tolerance + interval) if tolerance else lease
+        self._patience = patience.total_seconds()
         self._queues = queues
         self._concurrency = concurrency
         self._slots = slots
@@ -126,11 +127,12 @@ class Heartbeat(ServiceThread):
         self._release = release
         self._measurements = measurements
         self._is_draining = False
+        # The ``_recorded_…`` attributes hold what the last beat has written to the worker's row.
         self._recorded_queues: Sequence[str] = ()
         self._busy_pools = busy_pools
-        self._recorded_busy: frozenset[str] = frozenset()
+        self._recorded_busy_pools: frozenset[str] = frozenset()
         self._is_told_to_stop = is_told_to_stop
-        self._recorded_stop = False
+        self._recorded_told_to_stop = False
         self._inspect = inspect
         self._listener = listener
         self._on_drain = on_drain
@@ -140,11 +142,11 @@ class Heartbeat(ServiceThread):
         self._warned_at = 0.0
         self._beat_at = 0.0
         self._check_at = 0.0
-        self._report_at = 0.0
+        self._progress_at = 0.0
         #: The attempts that the last check saw.
-        self._checked: frozenset[FenceToken] = frozenset()
+        self._tokens_at_last_check: frozenset[FenceToken] = frozenset()
         #: The progress that is in the database, for each attempt.
-        self._stored: dict[tuple[JobId, FenceToken], str] = {}
+        self._stored_progress: dict[tuple[JobId, FenceToken], str] = {}
 
     @property
     def is_failing(self) -> bool:
@@ -163,13 +165,15 @@ class Heartbeat(ServiceThread):
         elif monotonic() >= self._check_at:
             self.check()
             self._check_at = monotonic() + self._check_interval
-        if monotonic() >= self._report_at:
+        if monotonic() >= self._progress_at:
             self.report()
-            self._report_at = monotonic() + _REPORT_EVERY
-        due_at = min(self._beat_at, self._check_at, self._report_at)
+            self._progress_at = monotonic() + _PROGRESS_EVERY
+        due_at = min(self._beat_at, self._check_at, self._progress_at)
         pause = max(0.0, due_at - monotonic())
-        if not (self._listener and self._listener.listen_on(self._session.connection, pause)):
-            self._stopping.wait(min(pause, _NOTICE_WITHIN))
+        # Spend the pause listening for notifications if possible, and otherwise asleep.
+        if self._listener and self._listener.listen_on(self._session.connection, pause):
+            return
+        self._stopping.wait(min(pause, _NOTICE_WITHIN))
 
     def _is_row_outdated(self) -> bool:
         """Return whether the worker's row would mislead its readers until the next beat."""
@@ -177,9 +181,9 @@ class Heartbeat(ServiceThread):
             # A newly discovered queue would be shown as having no worker.
             self._queues() != self._recorded_queues
             # A backlog would be blamed on a worker that leaves its slots free.
-            or not self._busy_pools() <= self._recorded_busy
+            or not self._busy_pools() <= self._recorded_busy_pools
             # The reaper wouldn't know that the worker was stopping on request.
-            or self._is_told_to_stop() != self._recorded_stop
+            or self._is_told_to_stop() != self._recorded_told_to_stop
         )
 
     def beat(self) -> None:
@@ -187,8 +191,8 @@ class Heartbeat(ServiceThread):
         attempts = self._in_flight.all()
         queues = self._queues()
         self._recorded_queues = queues
-        self._recorded_busy = self._busy_pools()
-        self._recorded_stop = self._is_told_to_stop()
+        self._recorded_busy_pools = self._busy_pools()
+        self._recorded_told_to_stop = self._is_told_to_stop()
         connection = self._session.connection
         started_at = monotonic()
         if attempts:
@@ -210,7 +214,7 @@ class Heartbeat(ServiceThread):
                 memory_bytes=resident_bytes(),
                 is_draining=self._is_draining,
             )
-            if self._recorded_stop:
+            if self._recorded_told_to_stop:
                 # Stale grants, which the worker warns of at its start, must not fail a heartbeat.
                 with suppress(errors.InsufficientPrivilege):
                     mark_stopping(connection, worker_id=self._worker_id)
@@ -225,9 +229,11 @@ class Heartbeat(ServiceThread):
         """
         attempts = [attempt for attempt in self._in_flight.all() if not attempt.has_ended]
         long_running = [
-            attempt for attempt in attempts if attempt.job.fence_token in self._checked
+            attempt
+            for attempt in attempts
+            if attempt.job.fence_token in self._tokens_at_last_check
         ]
-        self._checked = frozenset(attempt.job.fence_token for attempt in attempts)
+        self._tokens_at_last_check = frozenset(attempt.job.fence_token for attempt in attempts)
         if long_running:
             self.check_now(long_running)
 
@@ -236,7 +242,7 @@ class Heartbeat(ServiceThread):
         connection = self._session.connection
         keys = [attempt.key for attempt in attempts]
         renewals = check_leases(connection, keys, worker_id=self._worker_id)
-        self._apply(connection, attempts, renewals)
+        self._act_on_renewals(connection, attempts, renewals)
 
     def report(self) -> None:
         """Store the progress that has changed since the last call."""
@@ -247,14 +253,16 @@ class Heartbeat(ServiceThread):
             progress = reported_progress(attempt.context)
             if progress is not None and (encoded := progress.encode()) is not None:
                 reported[attempt.key] = encoded
-        stored = {key: text for key, text in reported.items() if self._stored.get(key) == text}
+        stored = {
+            key: text for key, text in reported.items() if self._stored_progress.get(key) == text
+        }
         changed = {key: text for key, text in reported.items() if key not in stored}
         if changed:
             written = report_progress(self._session.connection, changed, worker_id=self._worker_id)
             for (job_id, token), text in changed.items():
                 if token in written:
                     stored[job_id, token] = text
-        self._stored = stored
+        self._stored_progress = stored
 
     def _renew(self, connection: Executor, attempts: Sequence[Attempt]) -> None:
         """Renew the attempts' leases, except where a handler's progress has stalled."""
@@ -270,9 +278,9 @@ class Heartbeat(ServiceThread):
                 and progress.has_stalled
             },
         )
-        self._apply(connection, attempts, renewals)
+        self._act_on_renewals(connection, attempts, renewals)
 
-    def _apply(
+    def _act_on_renewals(
         self, connection: Executor, attempts: Sequence[Attempt], renewals: Sequence[Renewal]
     ) -> None:
         """Interrupt the handlers of lost or cancelled attempts, and report on inspected ones."""
@@ -338,12 +346,13 @@ class Heartbeat(ServiceThread):
             )
 
     def _may_have_expired(self, attempt: Attempt, now: float) -> bool:
-        """Return whether a whole lease has passed since the attempt's was granted or renewed."""
+        """Return whether the attempt's lease has run out, counted from its claim or renewal."""
         lease = self._lease.total_seconds()
         # Count from the claim if that came long after the last renewal. At the end of a long
         # outage, the claimer can get through before this thread does.
         is_new = attempt.claimed_at > self._renewed_at + lease
-        return now - (attempt.claimed_at if is_new else self._renewed_at) > lease
+        leased_at = attempt.claimed_at if is_new else self._renewed_at
+        return now - leased_at > lease
 
     def _before_end(self) -> None:
         delete_worker(self._session.connection, worker_id=self._worker_id)
@@ -353,10 +362,13 @@ class Heartbeat(ServiceThread):
 def resolve_rejected(
     connection: Executor, attempts: Sequence[Attempt], worker_id: WorkerId
 ) -> dict[JobId, EndedJob]:
-    """Treat attempts that no longer own their job as lost, unless their outcome is recorded.
+    """Find out what became of attempts that have failed the fencing check.
 
-    It can be recorded without the worker knowing yet: the response to the write was lost, or an
-    atomic job has just committed its own success. Return what is recorded, including force stops.
+    Usually such an attempt has lost its lease or was force stopped, and its handler is told so.
+    But its outcome may also be recorded without the worker knowing yet: the response to the write
+    was lost, or an atomic job has just committed its own success.
+
+    Return the outcomes that are recorded, including force stops, by job ID.
     """
     if not attempts:
         return {}

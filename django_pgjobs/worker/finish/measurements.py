@@ -31,17 +31,17 @@ from ...store.monitoring.statistics import (
 from ..attempts import Attempt
 
 #: The chart column for each status that an attempt can leave its job in. Others are not counted.
-_COLUMNS: Final[Mapping[str, str]] = {
+_CHART_COLUMNS: Final[Mapping[str, str]] = {
     JobStatus.COMPLETED: "completed",
     JobStatus.FAILED: "failed",
     JobStatus.DEAD: "dead",
 }
 
-#: The kind of a statistic, the queue and the job.
+#: The kind of a statistic, the queue and the job name.
 _Key = tuple[str, str, str]
 
 
-class _Times:
+class _Histogram:
     """A histogram: the number of durations in each bucket, and their sum in seconds."""
 
     __slots__ = ("counts", "seconds")
@@ -69,7 +69,7 @@ class Measurements:
         self._release = release_or_checksum()
         self._lock = threading.Lock()
         self._minutes: Counter[tuple[str, str]] = Counter()
-        self._times: defaultdict[_Key, _Times] = defaultdict(_Times)
+        self._times: defaultdict[_Key, _Histogram] = defaultdict(_Histogram)
         self._counts: Counter[_Key] = Counter()
         self._unwritten: list[Statistic] = []
 
@@ -101,7 +101,7 @@ class Measurements:
                     self._times[outcome, queue, job_name].add(times)
                 if status == JobStatus.DEAD:
                     self._counts[DEAD, queue, job_name] += len(seconds)
-                if (column := _COLUMNS.get(status)) is not None:
+                if (column := _CHART_COLUMNS.get(status)) is not None:
                     self._minutes[queue, column] += len(seconds)
 
     def write(self, connection: psycopg.Connection[Any]) -> None:
@@ -109,7 +109,7 @@ class Measurements:
         self._write_minutes(connection)
         with self._lock:
             times = self._times
-            self._times = defaultdict(_Times)
+            self._times = defaultdict(_Histogram)
             counts = self._counts
             self._counts = Counter()
         self._unwritten += _build_statistics(times, counts)
@@ -141,7 +141,7 @@ class Measurements:
 
 
 def _build_statistics(
-    times: Mapping[_Key, _Times], counts: Mapping[_Key, int]
+    times: Mapping[_Key, _Histogram], counts: Mapping[_Key, int]
 ) -> Iterable[Statistic]:
     for key, histogram in times.items():
         for bound, count, seconds in zip(BOUNDS, histogram.counts, histogram.seconds, strict=True):

@@ -32,7 +32,6 @@ from ...conf import get_settings
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.breakers import (
     Breaker,
-    RetryBudget,
     change_to_pacing,
     due_change,
     exceeds_failure_ratio,
@@ -71,6 +70,8 @@ _KEYS_AT_MOST: Final = 1_000
 
 @dataclass(slots=True)
 class _Count:
+    """This worker's calls for one subject since the last exchange."""
+
     successes: int = 0
     failures: int = 0
     #: When the first failure happened, on the monotonic clock.
@@ -115,7 +116,7 @@ class OutcomeCounter:
             if definition.breaker is not None or definition.retry_budget is not None
             for name in definition.names
         }
-        self._periods = dict(_periods(self._definitions.values()))
+        self._periods = _find_periods(self._definitions.values())
         self._version = version
 
     def _counted_definitions(self) -> Mapping[str, JobDefinition]:
@@ -130,7 +131,8 @@ class OutcomeCounter:
         The breaker is left out if the project's own code or setup is at fault, not the service.
         """
         if job.breaker is not None:
-            ending = replace(ending, breaker=None if ending.fault in OWN_FAULTS else job.breaker)
+            is_own_fault = ending.fault in OWN_FAULTS
+            ending = replace(ending, breaker=None if is_own_fault else job.breaker)
         definition = self._counted_definitions().get(job.job_name)
         if definition is None or definition.retry_budget is None or not _is_failure(ending):
             return ending
@@ -156,42 +158,44 @@ class OutcomeCounter:
         """Count one call of a job for its breaker and its retry budget."""
         if definition := self._counted_definitions().get(job.job_name):
             with self._lock:
-                self._note(definition, job, has_failed=has_failed)
+                self._count_for_all_subjects(definition, job, has_failed=has_failed)
 
     def note_call_of_key(self, job: ClaimedJob, name: str, *, has_failed: bool) -> None:
         """Count one call only for ``name``, which is another key of the job's breaker."""
         definition = self._counted_definitions().get(job.job_name)
         if definition and definition.breaker:
             with self._lock:
-                self._count_call(job, definition.breaker, name, has_failed=has_failed)
+                self._count_for_breaker(job, definition.breaker, name, has_failed=has_failed)
 
     def note_throttling(self, breaker: str) -> None:
         """Make a breaker pace its jobs, if the current counts open it."""
         with self._lock:
             self._counts[f"{BREAKER}{breaker}"].is_throttled = True
 
-    def _note(self, definition: JobDefinition, job: ClaimedJob, *, has_failed: bool) -> None:
+    def _count_for_all_subjects(
+        self, definition: JobDefinition, job: ClaimedJob, *, has_failed: bool
+    ) -> None:
         """Count one call for each subject of the job. The caller holds the lock."""
         if definition.retry_budget is not None:
-            self._count(f"job {definition.name}", has_failed=has_failed)
+            self._add_to_count(f"job {definition.name}", has_failed=has_failed)
         breaker = definition.breaker
         if breaker is None:
             return
         # A job that tests the service for all keys counts for the breaker as well as for its key.
         if job.is_probing_all:
-            self._count(f"{BREAKER}{breaker.name}", has_failed=has_failed)
+            self._add_to_count(f"{BREAKER}{breaker.name}", has_failed=has_failed)
         if not breaker.has_keys:
-            self._count_call(job, breaker, breaker.name, has_failed=has_failed)
+            self._count_for_breaker(job, breaker, breaker.name, has_failed=has_failed)
         elif job.breaker is not None and (has_failed or job.is_watched):
             # ``job.breaker`` names the job's key. A key is counted only from its first failure:
             # most never fail, and cost nothing.
-            self._count_call(job, breaker, job.breaker, has_failed=has_failed)
+            self._count_for_breaker(job, breaker, job.breaker, has_failed=has_failed)
 
-    def _count_call(
+    def _count_for_breaker(
         self, job: ClaimedJob, breaker: Breaker, name: str, *, has_failed: bool
     ) -> None:
         """Count one call for the breaker or key ``name``, and exchange early if it may open."""
-        count = self._count(f"{BREAKER}{name}", has_failed=has_failed)
+        count = self._add_to_count(f"{BREAKER}{name}", has_failed=has_failed)
         # Retries don't count, or a few bad jobs that keep retrying would form a streak whenever
         # traffic is low.
         if has_failed and job.attempt == 1:
@@ -201,7 +205,7 @@ class OutcomeCounter:
         if exceeds_failure_ratio(breaker, count.successes, count.failures):
             self._due_at = 0.0
 
-    def _count(self, subject: str, *, has_failed: bool) -> _Count:
+    def _add_to_count(self, subject: str, *, has_failed: bool) -> _Count:
         count = self._counts[subject]
         if has_failed:
             count.failures += 1
@@ -247,11 +251,9 @@ class OutcomeCounter:
         ]
         if local_outcomes:
             periods = [all_periods[count.subject] for count in local_outcomes]
+            failed_keys = {key: key_breakers[key] for key in key_breakers if counts[key].failures}
             try:
-                _watch(
-                    connection,
-                    {key: key_breakers[key] for key in key_breakers if counts[key].failures},
-                )
+                _watch_failed_keys(connection, failed_keys)
                 now = monotonic()
                 # How long ago each subject had its first failure since the last exchange.
                 ages = [
@@ -288,8 +290,9 @@ class OutcomeCounter:
             return
         # Do this even with no breakers, because older code may have declared one for these jobs.
         breakers = self._registry.breakers()
-        # The statement returns the breakers that it couldn't write. If any, try again next time.
-        if not declare_breakers(connection, breakers, known=self._registry.names):
+        unwritten = declare_breakers(connection, breakers, known=self._registry.names)
+        # If some couldn't be written, try again next time.
+        if not unwritten:
             self._stored_breakers_version = version
             self._declare_at = now + _DECLARE_EVERY
 
@@ -306,7 +309,7 @@ class OutcomeCounter:
                 current.is_throttled |= count.is_throttled
 
 
-def _watch(connection: psycopg.Connection[Any], failed: Mapping[str, Breaker]) -> None:
+def _watch_failed_keys(connection: psycopg.Connection[Any], failed: Mapping[str, Breaker]) -> None:
     """Make all workers count the outcomes of these keys from now on."""
     if failed:
         breaker_names = {
@@ -368,17 +371,12 @@ def _is_failure(ending: UnsuccessfulEnding) -> bool:
     return (ending.outcome in _FAILURES and ending.may_retry) or ending.retries_call
 
 
-def _subjects(definition: JobDefinition) -> list[str]:
-    subjects = []
-    if definition.breaker is not None:
-        subjects.append(f"{BREAKER}{definition.breaker.name}")
-    if definition.retry_budget is not None:
-        subjects.append(f"job {definition.name}")
-    return subjects
-
-
-def _periods(definitions: Iterable[JobDefinition]) -> Iterable[tuple[str, timedelta]]:
+def _find_periods(definitions: Iterable[JobDefinition]) -> dict[str, timedelta]:
+    """Return the period of each of the definitions' breakers and retry budgets, by subject."""
+    periods = {}
     for definition in definitions:
-        guards: list[Breaker | RetryBudget | None] = [definition.breaker, definition.retry_budget]
-        periods = [guard.period for guard in guards if guard is not None]
-        yield from zip(_subjects(definition), periods, strict=True)
+        if definition.breaker is not None:
+            periods[f"{BREAKER}{definition.breaker.name}"] = definition.breaker.period
+        if definition.retry_budget is not None:
+            periods[f"job {definition.name}"] = definition.retry_budget.period
+    return periods

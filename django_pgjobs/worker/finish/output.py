@@ -48,20 +48,20 @@ class _Stream:
     Attributes:
         size: How many characters are stored, including those kept from earlier attempts.
         closed: The positions of the steps whose following section an earlier attempt has closed.
-        number: The number of the last piece.
         is_rejected: The database has rejected some of the text, so the rest is dropped.
         sizes: The characters in each section, because discarding a section frees its room.
-        cut: The sections that were truncated. Discarding one must not hide another's truncation.
+        truncated: The sections that have hit the size limit. They are tracked separately, so that
+            discarding one doesn't hide another's truncation.
 
     A section's key is its step's position, and whether the text is in that step or after it.
     """
 
     size: int = 0
     closed: set[int] = field(default_factory=set)
-    number: int = 0
+    last_piece_number: int = 0
     is_rejected: bool = False
     sizes: Counter[tuple[int, bool]] = field(default_factory=Counter)
-    cut: set[tuple[int, bool]] = field(default_factory=set)
+    truncated: set[tuple[int, bool]] = field(default_factory=set)
 
     def build_pieces(self, output: Output, writes: Writes) -> Iterator[NewPiece]:
         """Merge writes into rows, without the text that is replayed or over the limit."""
@@ -72,19 +72,21 @@ class _Stream:
                 continue
             if section.is_discard:
                 self.size -= self.sizes.pop(key, 0)
-                self.cut.discard(key)
+                self.truncated.discard(key)
             # After a rejection or a truncation, store only the piece that closes the section.
-            elif (self.is_rejected or key in self.cut) and not section.is_closed:
+            elif (self.is_rejected or key in self.truncated) and not section.is_closed:
                 continue
             full_text = escaped("".join(text for _, text in run))
             text = full_text[: max(MAX_OUTPUT - self.size, 0)]
             is_cut = len(text) < len(full_text)
             if is_cut:
-                self.cut.add(key)
+                self.truncated.add(key)
             self.size += len(text)
             self.sizes[key] += len(text)
-            self.number += 1
-            piece = NewPiece(*output.key, self.number, *key, section.is_closed, is_cut, text)
+            self.last_piece_number += 1
+            piece = NewPiece(
+                *output.key, self.last_piece_number, *key, section.is_closed, is_cut, text
+            )
             piece.is_discard = section.is_discard
             if output.encrypts and text:
                 piece.text = OUTPUT.dumps(piece.id, text)
@@ -106,14 +108,14 @@ class OutputWriter:
         # Handlers take no lock here: a timeout could interrupt one that holds it.
         self._queued: deque[tuple[Output, Section, str]] = deque()
         # One lock for each caller of flush(), which save() releases.
-        self._waiting: deque[threading.Lock] = deque()
+        self._flush_waiters: deque[threading.Lock] = deque()
         self._finisher_is_notified = False
         self._due_at = 0.0
         self._streams: WeakKeyDictionary[Output, _Stream] = WeakKeyDictionary()
         # The writes that save() has taken from the queue, and the pieces built from them. After an
         # error, both keep their contents for the next try. Pieces keep their numbers, so none is
         # stored twice.
-        self._taken: defaultdict[Output, Writes] = defaultdict(list)
+        self._unsaved_writes: defaultdict[Output, Writes] = defaultdict(list)
         self._pieces: list[NewPiece] = []
 
     def add(self, output: Output, section: Section, text: str) -> None:
@@ -127,7 +129,7 @@ class OutputWriter:
         """Wait until the queued text is stored. Return False if that takes too long."""
         is_stored = threading.Lock()
         is_stored.acquire()
-        self._waiting.append(is_stored)
+        self._flush_waiters.append(is_stored)
         self._wake()
         return is_stored.acquire(timeout=FLUSH_WITHIN)
 
@@ -135,20 +137,22 @@ class OutputWriter:
         """Return the seconds until ``save`` is due. After None, new text calls ``wake``."""
         # Cleared before the queue is checked, so that no text goes unnoticed.
         self._finisher_is_notified = False
-        if not (self._queued or self._waiting or self._taken):
+        if not (self._queued or self._flush_waiters or self._unsaved_writes):
             return None
         self._finisher_is_notified = True
-        return 0.0 if self._waiting or self._taken else max(0.0, self._due_at - monotonic())
+        if self._flush_waiters or self._unsaved_writes:
+            return 0.0
+        return max(0.0, self._due_at - monotonic())
 
     def save(self) -> None:
         """Store the queued text. After a transient error, the next call does so."""
-        waiting = len(self._waiting)
+        waiting = len(self._flush_waiters)
         for _ in range(len(self._queued)):
             output, section, text = self._queued.popleft()
-            self._taken[output].append((section, text))
+            self._unsaved_writes[output].append((section, text))
         try:
             with self._session.lock, self._poison_rows.watch():
-                self._open_streams()
+                self._create_streams()
                 self._append()
         except psycopg.Error as error:
             # A missing grant or migration must not hold up the outcomes of all jobs.
@@ -156,29 +160,30 @@ class OutputWriter:
             if is_transient(error) and not is_not_set_up:
                 raise
             self._give_up(error)
-        self._taken.clear()
+        self._unsaved_writes.clear()
         self._pieces.clear()
         self._due_at = monotonic() + SAVE_EVERY
         for _ in range(waiting):
-            self._waiting.popleft().release()
+            self._flush_waiters.popleft().release()
 
-    def _open_streams(self) -> None:
+    def _create_streams(self) -> None:
         """Create the state of each new attempt. A retry starts from what is already stored."""
         # An output's key is its job ID and its fencing token.
         new_outputs = {
-            output.key[1]: output for output in self._taken if output not in self._streams
+            output.key[1]: output for output in self._unsaved_writes if output not in self._streams
         }
-        if retried_keys := [output.key for output in new_outputs.values() if output.claims > 1]:
-            for kept in resume_output(
-                self._session.connection, retried_keys, worker_id=self._worker_id
-            ):
-                self._streams[new_outputs[kept.fence_token]] = _Stream(kept.size, set(kept.closed))
+        retried_keys = [output.key for output in new_outputs.values() if output.claims > 1]
+        if retried_keys:
+            connection = self._session.connection
+            for kept in resume_output(connection, retried_keys, worker_id=self._worker_id):
+                output = new_outputs[kept.fence_token]
+                self._streams[output] = _Stream(size=kept.size, closed=set(kept.closed))
         for output in new_outputs.values():
             self._streams.setdefault(output, _Stream())
 
     def _append(self) -> None:
         """Turn the taken writes into pieces, and insert them."""
-        for output, writes in self._taken.items():
+        for output, writes in self._unsaved_writes.items():
             self._pieces += self._streams[output].build_pieces(output, writes)
             writes.clear()
         self._discard()
@@ -218,8 +223,8 @@ class OutputWriter:
     def _give_up(self, error: psycopg.Error) -> None:
         """Drop the rest of these attempts' text, which would have a gap. Their jobs go on."""
         self._session.note_error(error)
-        for output in self._taken:
+        for output in self._unsaved_writes:
             self._streams.setdefault(output, _Stream()).is_rejected = True
-        ids = sorted(output.key[0] for output in self._taken)
+        ids = sorted(output.key[0] for output in self._unsaved_writes)
         # The error's details may quote the text.
         logger.error("The database rejected the output of jobs %s: %s", ids, describe(error))

@@ -1,15 +1,16 @@
-"""Report thread: report recorded outcomes, with backpressure on the pools.
+"""Report thread: log finished attempts in the background, and limit the memory that they hold.
 
-A *report* is an attempt's log line, and its event for Sentry.
+A *report* is an attempt's log line, and its event for Sentry. The finisher submits it once the
+outcome is recorded.
 
 Until its report is made, a finished attempt holds its arguments, its result and the variables of
-its traceback. So the pools start no handler while too many attempts wait for a write or a report.
+its traceback. ``expect`` adds an estimate of that memory to a running total, and ``stop_counting``
+takes it off again. The attempts of a chunk share one handler call, and so one estimate. While the
+total is too high, the pools start no handler: see ``wait_for_room``.
 
-If none of them makes progress, a log handler is hung or a database is down. That must not stop
-all work, so the pools go on, and further reports are abridged: they hold none of the job's data.
-
-``expect`` adds an estimate of an attempt's memory to a running total, and ``stop_counting`` takes
-it off again. The attempts of a chunk share one handler call, and so one estimate.
+If the total is too high and no attempt is reported for seconds, a log handler is hung or a
+database is down. That must not stop all work, so the pools go on. Further reports are then
+*abridged*: they hold none of the job's data, and aren't counted.
 """
 
 from __future__ import annotations
@@ -33,16 +34,16 @@ from ..run.outcomes.reporting import log, report, was_interrupted
 from ..watchdog import VitalThread
 
 #: The largest estimate for a handler call, in bytes, and the one for a traceback or payload file.
-_LARGE: Final = 2**20
+_MAX_CALL_BYTES: Final = 2**20
 
 #: The estimate for each report itself. This also keeps the queue short enough for a shutdown.
-_SMALL: Final = 2**14
+_REPORT_BYTES: Final = 2**14
 
 #: The pools pause when the total reaches this many bytes.
-_MAX_BYTES: Final = 16 * _LARGE
+_PAUSE_AT: Final = 16 * _MAX_CALL_BYTES
 
 #: They resume at this many bytes. If each report woke them, jobs would be written one by one.
-_RESUME_AT: Final = _MAX_BYTES // 2
+_RESUME_AT: Final = _PAUSE_AT // 2
 
 #: Seconds until paused pools take whatever room there is. It is short, so that their prefetched
 #: jobs don't count as stuck.
@@ -79,44 +80,45 @@ class ReportThread(VitalThread):
         self._calls: dict[Attempt, _Call] = {}
         # The attempts that hold little memory, which is most of them. They are counted without
         # the lock, for which all slots would otherwise contend.
-        self._small: set[Attempt] = set()
+        self._small_attempts: set[Attempt] = set()
         self._bytes_of_calls = 0
         self._reports_made = 0
         self._dropped = 0
         # The estimated bytes that finished jobs have left since the last garbage collection.
-        self._garbage = 0
+        self._garbage_bytes = 0
         #: When paused pools go on anyway, unless an attempt is reported first.
         self._stalls_at = 0.0
         self._collect_at = 0.0
 
     def expect(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
-        """Count a finished attempt's memory until it is reported, or the count is dropped."""
+        """Add a finished attempt's memory to the total, until ``stop_counting`` is called."""
         size = _estimate_size(attempt, outcome)
         # ``attempt.report`` is the function that makes the report, or None if there is none.
-        if (attempt.report is None and size < _SMALL) or not self.is_alive():
+        is_negligible = attempt.report is None and size < _REPORT_BYTES
+        if is_negligible or not self.is_alive():
             return
         self._collect_garbage(size)
         # Over the limit and without progress, abridge the report instead of counting the attempt.
-        if self._size() < _MAX_BYTES:
+        if self._total_bytes() < _PAUSE_AT:
             self._stalls_at = monotonic() + _STALLED_AFTER
         elif monotonic() >= self._stalls_at:
             if attempt.report is not None:
                 attempt.report = _abridged_report(attempt)
             return
-        if size < _SMALL and not attempt.chunk:
-            self._small.add(attempt)
+        if size < _REPORT_BYTES and not attempt.chunk:
+            self._small_attempts.add(attempt)
             return
         with self._lock:
             call = self._calls.setdefault(attempt.chunk_members[0], _Call())
-            added = min(size + _SMALL, _LARGE - call.size)
+            added = min(size + _REPORT_BYTES, _MAX_CALL_BYTES - call.size)
             call.attempts.add(attempt)
             call.size += added
             self._bytes_of_calls += added
 
     def stop_counting(self, attempt: Attempt) -> None:
-        """Stop counting an attempt."""
-        if attempt in self._small:
-            self._small.remove(attempt)
+        """Take an attempt's memory off the total, if it is in it, and let paused pools resume."""
+        if attempt in self._small_attempts:
+            self._small_attempts.remove(attempt)
         elif self._is_counted_with_call(attempt):
             was_last = self._remove_from_call(attempt)
             if not was_last:
@@ -124,12 +126,12 @@ class ReportThread(VitalThread):
         else:
             return
         self._stalls_at = monotonic() + _STALLED_AFTER
-        if not self._resumed.is_set() and self._size() <= _RESUME_AT:
+        if not self._resumed.is_set() and self._total_bytes() <= _RESUME_AT:
             self._resumed.set()
 
     def wait_for_room(self, timeout: float) -> bool:
         """Return whether another handler may start, after up to ``timeout`` seconds."""
-        if not (self._small or self._calls) or self._has_room():
+        if not (self._small_attempts or self._calls) or self._has_room():
             return True
         self._resumed.clear()
         # The last attempt may have been reported just before the event was cleared.
@@ -147,17 +149,17 @@ class ReportThread(VitalThread):
             # The requeue has made the job dead, because its only attempt had started. A pool that
             # does its own reporting doesn't learn of that, so report it here.
             make_report = _abridged_report(attempt)
-        # Forget the attempt if there is nothing to report, and report it here if the thread isn't
-        # running. Otherwise queue the report. If its memory isn't in the total, as for an abridged
-        # report, it is dropped when the queue is full.
         if make_report is None or stored is None:
-            if self._small or self._calls:
+            # There is nothing to report.
+            if self._small_attempts or self._calls:
                 self.stop_counting(attempt)
         elif not self.is_alive():
             make_report(stored)
-        elif attempt in self._small or self._is_counted_with_call(attempt):
+        elif attempt in self._small_attempts or self._is_counted_with_call(attempt):
             self._queued.put((partial(make_report, stored), attempt))
         elif self._queued.qsize() < _MAX_QUEUED:
+            # The total doesn't limit reports that aren't in it, such as abridged ones. The length
+            # of the queue does.
             self._queued.put((partial(make_report, stored), None))
         else:
             self._dropped += 1
@@ -171,11 +173,11 @@ class ReportThread(VitalThread):
             # Another shard may have used up the time.
             self.join(max(timeout, 1.0))
 
-    def _size(self) -> int:
-        return self._bytes_of_calls + len(self._small) * _SMALL
+    def _total_bytes(self) -> int:
+        return self._bytes_of_calls + len(self._small_attempts) * _REPORT_BYTES
 
     def _has_room(self) -> bool:
-        return self._size() < _MAX_BYTES or monotonic() >= self._stalls_at
+        return self._total_bytes() < _PAUSE_AT or monotonic() >= self._stalls_at
 
     def _is_counted_with_call(self, attempt: Attempt) -> bool:
         call = self._calls.get(attempt.chunk_members[0])
@@ -197,10 +199,14 @@ class ReportThread(VitalThread):
 
         Errors and chunks form such cycles. Python's own trigger counts objects, not bytes.
         """
-        self._garbage += size
-        if self._garbage >= 2 * _MAX_BYTES and monotonic() >= self._collect_at and gc.isenabled():
+        self._garbage_bytes += size
+        if (
+            self._garbage_bytes >= 2 * _PAUSE_AT
+            and monotonic() >= self._collect_at
+            and gc.isenabled()
+        ):
             began = thread_time()
-            self._garbage = 0
+            self._garbage_bytes = 0
             gc.collect()
             self._collect_at = monotonic() + (thread_time() - began) / _COLLECTION_SHARE
 
@@ -230,10 +236,10 @@ def _estimate_size(attempt: Attempt, outcome: AttemptOutcome) -> int:
     payload = attempt.job.payload
     # The payload only refers to a file, which holds arguments that are too large for the row.
     if FILE_MARK in payload:
-        return _LARGE
+        return _MAX_CALL_BYTES
     if isinstance(outcome, Success):
         return len(payload) + len(outcome.result or "")
-    return _LARGE if isinstance(outcome, UnsuccessfulEnding) else len(payload)
+    return _MAX_CALL_BYTES if isinstance(outcome, UnsuccessfulEnding) else len(payload)
 
 
 def _abridged_report(attempt: Attempt) -> Callable[[EndedJob], None]:
