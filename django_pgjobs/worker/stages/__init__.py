@@ -32,14 +32,14 @@ def check_claim(claim: PendingClaim) -> None:
     A stage either refuses a job, which blocks it at a gate, or drops it from the claim and then
     cancels it.
     """
-    children.cancel_orphans(claim)
+    children.cancel_missed_children(claim)
     batches.cancel_late_members(claim)
     expiry.cancel_late_retries(claim)
     # This imports the modules of jobs that aren't registered yet, so it precedes every stage that
     # reads a declaration.
     declarations.apply(claim)
     replacement.refuse_superseded(claim)
-    breakers.check_keyed(claim)
+    breakers.check_keyed_breakers(claim)
     claim.integrations.check(claim)
     # Last, so that no job takes a permit and is then refused.
     limits.check_groups_and_limits(claim)
@@ -49,7 +49,7 @@ def settle_claim(claim: PendingClaim) -> None:
     """Act on the result, once the jobs that don't start are blocked or pending again."""
     debounce.update_arguments(claim)
     steps.note_workflows(claim)
-    throttle.pass_on_periods(claim)
+    throttle.begin_successor_periods(claim)
 
 
 def before_write(

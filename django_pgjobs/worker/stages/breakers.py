@@ -13,7 +13,7 @@ from .claim import PendingClaim
 from .finishing import FinishContext, PendingEnding, RecordedAttempt
 
 
-def check_keyed(claim: PendingClaim) -> None:
+def check_keyed_breakers(claim: PendingClaim) -> None:
     """Refuse the jobs whose key has an open breaker. The claim has checked the other breakers."""
     guarded_jobs = {}
     keyed_names = {}
@@ -39,7 +39,7 @@ def check_keyed(claim: PendingClaim) -> None:
 
 
 def judge_failures(finish_context: FinishContext, endings: list[PendingEnding]) -> None:
-    """Name the breaker that may excuse each failure, and delay retries beyond their budget."""
+    """Add its job's circuit breaker to each ending, and the extra delay of its retry budget."""
     for pending in endings:
         pending.ending = finish_context.outcome_counter.judge(pending.job, pending.ending)
 

@@ -1,4 +1,8 @@
-"""Child jobs: a child must not start if its workflow's cancellation has missed it."""
+"""Child jobs: keep the child of a cancelled workflow from starting.
+
+A *child* is a job that a workflow has enqueued. ``cancel(children=True)`` can't see a child whose
+transaction hasn't committed yet, so the worker checks each child that it claims.
+"""
 
 from __future__ import annotations
 
@@ -8,9 +12,9 @@ from ...store.children import check_children
 from .claim import PendingClaim
 
 
-def cancel_orphans(claim: PendingClaim) -> None:
+def cancel_missed_children(claim: PendingClaim) -> None:
     """Cancel the children that ``cancel(children=True)`` couldn't see, without an attempt."""
     children = [job.id for job in claim.jobs if job.meta and read_entry(job.meta, WORKFLOWS)]
-    if children and (orphans := check_children(claim.connection, children)):
-        claim.drop(orphans)
-        cancel_late_children(claim.connection, orphans)
+    if children and (missed := check_children(claim.connection, children)):
+        claim.drop(missed)
+        cancel_late_children(claim.connection, missed)

@@ -1,8 +1,8 @@
 """Debouncing: a job with older arguments must not run after one with newer arguments.
 
-Workers do this as they claim. Producers can't, because their role may not read arguments.
-
-A waiting job is *outdated* if a claimed job with the same debounce key has newer arguments.
+Several jobs with one debounce key can exist at once. When a worker claims one, it copies the
+newest arguments to the *outdated* ones: those that are still waiting with older arguments.
+Producers can't do that, because their role may not read arguments.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Declarations: a job may have been enqueued by a process that doesn't have its code."""
+"""Declarations: apply what a job's code declares, which its producer may not have known.
+
+A process can enqueue a job by name, without its code. The job then has a provisional
+``max_attempts``.
+"""
 
 from __future__ import annotations
 

@@ -9,7 +9,10 @@ from .finishing import RecordedAttempt
 
 
 def note_gates(recorded: list[RecordedAttempt]) -> None:
-    """Add the gates of dependents to each job's own, which the finisher opens next."""
+    """Add the gates at which a job's dependents wait to ``job.gates``.
+
+    The finisher then unblocks the jobs at all of those gates.
+    """
     for record in recorded:
         job = record.attempt.job
         if record.stored.batch_id is not None:

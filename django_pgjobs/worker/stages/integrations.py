@@ -1,4 +1,8 @@
-"""Integrations: the stages that a higher layer brings for its own jobs. Not a public API."""
+"""Integrations: let a higher layer, such as Celery or the outbox, add stages for its own jobs.
+
+The worker can't import those layers. So a job's definition names an ``IntegrationStages`` class
+by its import path, and ``Integrations`` loads and calls it. This is not a public API.
+"""
 
 from __future__ import annotations
 

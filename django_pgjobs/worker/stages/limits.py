@@ -72,8 +72,8 @@ def check_groups_and_limits(claim: PendingClaim) -> None:
     if requests := [entry for entry in limits if entry.id not in claim.refusals]:
         limit_refusals = claim.gate_locks.ask(admit_by_limits, claim, requests)
         _note_payments(limited, requests)
-        _note_missing(claim, limit_refusals)
-        _reserve(claim.connection, requests, limit_refusals)
+        _handle_missing_limits(claim, limit_refusals)
+        _reserve_permits(claim.connection, requests, limit_refusals)
         claim.refusals |= limit_refusals
     _pass_turn_to_next_tenant(claim, limits)
 
@@ -107,7 +107,10 @@ def refund(connection: Connection, jobs: Iterable[ClaimedJob]) -> None:
 
 
 class GateLocks:
-    """Shortens the lock timeout after one has expired, so that claims don't keep stalling."""
+    """Runs the statements that lock gates in order to admit jobs.
+
+    After a lock timeout, it uses a shorter one for a while, so that claims don't keep stalling.
+    """
 
     def __init__(self) -> None:
         self._short_timeout_until = 0.0
@@ -115,7 +118,7 @@ class GateLocks:
     def ask(
         self, admit: Callable[..., list[Refusal]], claim: PendingClaim, entries: Sequence[Entry]
     ) -> dict[JobId, Refusal]:
-        """Return the gates' refusals. If another session holds their locks, refuse all entries."""
+        """Call ``admit`` and return its refusals. After a lock timeout, refuse all entries."""
         uses_full_timeout = monotonic() >= self._short_timeout_until
         timeout = GATE_LOCK_TIMEOUT if uses_full_timeout else _SHORT_LOCK_TIMEOUT
         try:
@@ -167,7 +170,7 @@ def _note_payments(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None
             job.payments = (*job.payments, entry.payment)
 
 
-def _note_missing(claim: PendingClaim, refusals: Mapping[JobId, Refusal]) -> None:
+def _handle_missing_limits(claim: PendingClaim, refusals: Mapping[JobId, Refusal]) -> None:
     """Redeclare limits that have no row, and leave their jobs to the maintenance process.
 
     That process unblocks them a second later. This worker would unblock them right away, only for
@@ -193,7 +196,7 @@ def _pass_turn_to_next_tenant(claim: PendingClaim, limits: Sequence[Entry]) -> N
         skip_tenants(claim.connection, unused)
 
 
-def _reserve(
+def _reserve_permits(
     connection: Connection, limits: Sequence[Entry], refusals: Mapping[JobId, Refusal]
 ) -> None:
     """Reserve permits for blocked jobs that have several limits, so that they do not starve."""

@@ -8,17 +8,21 @@ from .claim import PendingClaim
 
 
 def note_workflows(claim: PendingClaim) -> None:
-    """Note which jobs have steps, so that a replay is checked even if it calls none of them.
+    """Set ``has_steps`` on the jobs whose earlier attempts have stored steps.
+
+    The worker checks a replay against its stored steps, even if the handler calls none this time.
 
     Asking after the handler has returned would make the success of any retried job wait for the
     database, and a timeout or a lost lease would then repeat its finished work.
     """
-    replays = {job.id: job for job in claim.admitted if job.claims > 1 and _may_step(claim, job)}
+    replays = {
+        job.id: job for job in claim.admitted if job.claims > 1 and _may_be_workflow(claim, job)
+    }
     if replays:
         for job_id in find_jobs_with_steps(claim.connection, list(replays)):
             replays[job_id].has_steps = True
 
 
-def _may_step(claim: PendingClaim, job: ClaimedJob) -> bool:
+def _may_be_workflow(claim: PendingClaim, job: ClaimedJob) -> bool:
     definition = claim.declared.registry.peek(job.job_name)
     return definition is not None and definition.takes_context and definition.chunk is None

@@ -12,7 +12,7 @@ from ...store.restarts import begin_periods
 from .claim import PendingClaim
 
 
-def pass_on_periods(claim: PendingClaim) -> None:
+def begin_successor_periods(claim: PendingClaim) -> None:
     """Record the periods of the successors that start. The run of a schedule has none."""
     periods = {}
     for job in claim.admitted:
