@@ -63,7 +63,7 @@ class TemplateClient:
         """
         with ExitStack() as cleanup:
             lost_threads: list[str] = []
-            if not (obstacle := _prepare()):
+            if not (obstacle := _prepare_for_fork()):
                 try:
                     lost_threads = self._start(cleanup)
                 except OSError as error:
@@ -97,7 +97,14 @@ class TemplateClient:
             return None
         passed = {index: arg for index, arg in enumerate(args) if isinstance(arg, Descriptor)}
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, ())
-        request = Request(function, list(args), label, is_worker, list(passed), list(mask))
+        request = Request(
+            function,
+            list(args),
+            label,
+            is_worker,
+            descriptor_positions=list(passed),
+            blocked_signals=list(mask),
+        )
         # The template replies on this socket, and later sends the child's exit code there.
         status, template_end = socket_pair()
         close_in_forks(status, template_end)
@@ -154,7 +161,9 @@ class TemplateClient:
         cleanup.callback(self._disconnect)
         with requests:
             self._pid = fork(run_template)
-        watcher = threading.Thread(target=self._watch, name="pgjobs-template", daemon=True)
+        watcher = threading.Thread(
+            target=self._wait_for_template_exit, name="pgjobs-template", daemon=True
+        )
         watcher.start()
         cleanup.callback(self._stop, watcher)
         with self._killing_if_hung():
@@ -176,7 +185,7 @@ class TemplateClient:
         self._disconnect()
         watcher.join(_END_WITHIN)
 
-    def _watch(self) -> None:
+    def _wait_for_template_exit(self) -> None:
         # The project may reap children itself.
         with suppress(ChildProcessError):
             os.waitpid(self._pid, 0)
@@ -184,8 +193,8 @@ class TemplateClient:
             logger.warning(_FALLBACK, "The template process has died. Restart to preload again.")
 
 
-def _prepare() -> str:
-    """Load what children need, and close what they can't share. Return what prevents a fork."""
+def _prepare_for_fork() -> str:
+    """Load what children need, and close what they can't share. Return the obstacle, if any."""
     system: str = sys.platform
     if system != "linux":
         return "Forking is only safe on Linux."

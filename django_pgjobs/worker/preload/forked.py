@@ -72,6 +72,7 @@ class ForkedProcess:
             self._status.close()
 
     def _wait_for_orphan(self, deadline: float) -> int:
+        """Poll until the process exits, because the template has died and can't report that."""
         # The start time tells it from a later process with the same id.
         while self._started_at and _read_start_time(self.pid) == self._started_at:
             if monotonic() >= deadline:
@@ -94,4 +95,6 @@ def _read_start_time(pid: int) -> bytes | None:
     state = fields[0]
     threads = fields[17]
     started_at = fields[19]
-    return None if state == b"Z" and threads == b"1" else started_at
+    # A zombie with several threads is still running: only its main thread has ended.
+    has_exited = state == b"Z" and threads == b"1"
+    return None if has_exited else started_at

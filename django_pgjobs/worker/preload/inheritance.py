@@ -17,7 +17,7 @@ import weakref
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import IO, Any, Final, NamedTuple
 
 from django.core.cache import caches
 from django.db import connections
@@ -181,6 +181,14 @@ def find_lost_threads(before: list[str], after: list[str]) -> list[str]:
     return lost
 
 
+class _Reader(NamedTuple):
+    """A file that is open only for reading."""
+
+    descriptor: int
+    status: os.stat_result
+    position: int
+
+
 class OpenFiles:
     """The files that the project's imports have left open."""
 
@@ -188,13 +196,13 @@ class OpenFiles:
         self._writers = weakref.WeakSet(_list_writers())
         # Flush now, or each child would write the buffered text again.
         _flush(self._writers)
-        self._readers: list[tuple[int, os.stat_result, int]] = []
+        self._readers: list[_Reader] = []
         for descriptor, status in _list_descriptors().items():
             with suppress(OSError):
                 is_writable = _read_access_mode(descriptor) & stat.S_IWUSR
                 if stat.S_ISREG(status.st_mode) and not is_writable:
                     position = os.lseek(descriptor, 0, os.SEEK_CUR)
-                    self._readers.append((descriptor, status, position))
+                    self._readers.append(_Reader(descriptor, status, position))
 
     def reopen(self) -> None:
         """Give this process its own position in each read-only file, such as a logo or a font."""

@@ -85,7 +85,11 @@ class _Child:
     is_worker: bool
 
     def abandon(self) -> None:
-        """Kill a pool's process and its programs. A worker drains without its supervisor."""
+        """Handle the death of the process that has asked for this child.
+
+        A pool's process is killed, with the programs that it has started. A worker is left alone,
+        because it shuts down gracefully by itself when its supervisor dies.
+        """
         if not self.is_worker:
             with suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.pid, signal.SIGKILL)
