@@ -1,4 +1,9 @@
-"""Attempts in flight: the jobs that a worker holds, from their claim to their recorded outcome."""
+"""Attempts in flight: the jobs that a worker holds, from their claim to their recorded outcome.
+
+The claimer creates an ``Attempt`` for each job that may start, and adds it to
+``AttemptsInFlight``. A pool runs its handler, the heartbeat renews its lease, and the finisher
+removes it. A pool counts *handler calls*: one for each attempt, or one for a whole chunk.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +33,7 @@ from ..store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from .capacity import PoolLoad
 
 #: The maximum number of jobs to list in one log line.
-_JOBS_NAMED: Final = 20
+_MAX_JOBS_LISTED: Final = 20
 
 #: Seconds that the worker's cleanup after a handler may take before its attempt counts as stuck.
 _CLEANUP_WITHIN: Final = 60.0
@@ -62,12 +67,12 @@ class Attempt:
         scope: The context variables of its Sentry scope, which scrubs encrypted arguments.
         end_leftovers: Stops what the handler has left running. It is set once the handler has
             returned, and called if the lease then turns out to be lost.
-        spared_until: Until when it is not abandoned, on the monotonic clock. See ``cleaning_up``.
+        spared_until: It isn't abandoned before this monotonic time. See ``cleaning_up``.
         is_withdrawn: Whether its pool must requeue it instead of starting it, for example because
             its limit is exhausted.
         is_express: Whether it goes ahead of its pool's prefetched jobs.
-        start_by: When the job expires, or the earliest job of its chunk. It is set only if the
-            attempt may have to wait for a slot.
+        start_by: When the job expires (in a chunk, the first job to expire), on the monotonic
+            clock. It is set only if the attempt may have to wait for a slot.
         claimed_at: When the worker received the job, on the monotonic clock.
         has_concurrency_limit: See ``JobDefinition.declares_concurrency``.
         lock: Guards the phase, the outcome and the unsent signals.
@@ -193,7 +198,7 @@ class Attempt:
 
     @property
     def acknowledges_early(self) -> bool:
-        """Whether the handler records its own start, and never runs again after that."""
+        """Whether the handler records its own start and then never reruns, as in Celery."""
         job = self.definition
         return job is not None and job.lifecycle.acknowledges_early(job.max_attempts)
 
@@ -246,8 +251,12 @@ Submission = tuple[Attempt, AttemptOutcome]
 
 def list_jobs(attempts: list[Attempt]) -> str:
     """List jobs for the log. Those that were claimed first are the likeliest to be hung."""
-    names = [f"{attempt.job.job_name} #{attempt.job.id}" for attempt in attempts[:_JOBS_NAMED]]
-    return f"({', '.join(names)}{', …' if len(attempts) > _JOBS_NAMED else ''})"
+    names = [
+        f"{attempt.job.job_name} #{attempt.job.id}" for attempt in attempts[:_MAX_JOBS_LISTED]
+    ]
+    if len(attempts) > _MAX_JOBS_LISTED:
+        names.append("…")
+    return f"({', '.join(names)})"
 
 
 def add_waiting(waiting: deque[Attempt], attempts: Iterable[Attempt]) -> None:
@@ -280,7 +289,7 @@ def take_all(waiting: deque[Attempt]) -> list[Attempt]:
 
 
 #: The job's columns that its context exposes, as pairs of the attribute and the column's name.
-_IN_CONTEXT = [(column.field, column.name) for column in carried_columns(CONTEXT)]
+_CONTEXT_COLUMNS = [(column.field, column.name) for column in carried_columns(CONTEXT)]
 
 
 def build_context(
@@ -307,7 +316,7 @@ def build_context(
         _stopping=stopping,
         _sink=sink,
     )
-    for attribute, name in _IN_CONTEXT:
+    for attribute, name in _CONTEXT_COLUMNS:
         setattr(context, attribute, getattr(job, name))
     return context
 
@@ -330,7 +339,8 @@ class AttemptsInFlight:
         #: Attempts whose outcome couldn't be recorded. See ``give_up``.
         self._given_up: set[FenceToken] = set()
         self._loads = loads
-        #: The capped tenants that have had a slot freed since ``take_below_caps``.
+        #: The tenants with a cap whose jobs have freed a slot, so that they may start another.
+        #: The claimer collects them with ``take_below_caps``.
         self.below_caps: set[int] = set()
         self._changed = changed or threading.Condition()
         self._is_woken = False
@@ -382,7 +392,10 @@ class AttemptsInFlight:
         self.remove([attempt])
 
     def withdraw(self, gates: set[str]) -> None:
-        """Keep the attempts under these limits from starting, with the rest of their chunks."""
+        """Flag the attempts under these limits, so that their pools requeue them unstarted.
+
+        If one of them is in a chunk, that applies to the whole chunk.
+        """
         for attempt in self.all():
             if not gates.isdisjoint(attempt.job.gates):
                 attempt.is_withdrawn = True

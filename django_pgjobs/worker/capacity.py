@@ -41,7 +41,7 @@ IDLE_AFTER: Final = 0.25
 FREE_AFTER: Final = 3.0
 
 #: Weight of the newest run in the moving average.
-_NEWEST: Final = 0.05
+_NEWEST_RUN_WEIGHT: Final = 0.05
 
 #: Prefetching never raises the number of jobs in flight above this.
 MAX_IN_FLIGHT: Final = 2_000
@@ -68,7 +68,7 @@ class RunTime:
         if self.seconds is None:
             self.seconds = seconds
         else:
-            self.seconds += _NEWEST * (seconds - self.seconds)
+            self.seconds += _NEWEST_RUN_WEIGHT * (seconds - self.seconds)
 
     def note_at_least(self, seconds: float) -> None:
         """Raise the average to ``seconds``: unfinished runs have already taken that long."""
@@ -98,12 +98,14 @@ class RunTimesByName:
     def seconds_of(self, name: str, unknown: float = MAX_PREFETCH_WAIT) -> float:
         """Return a name's average run time. By default, a name that hasn't run counts as slow."""
         run_time = self._run_times.get(name)
-        return unknown if run_time is None or run_time.seconds is None else run_time.seconds
+        if run_time is None or run_time.seconds is None:
+            return unknown
+        return run_time.seconds
 
     def next_turn_at(self, name: str) -> float:
-        """Return the end of a name's last run, plus that run's duration.
+        """Return a tiebreaker for job names that hold equally many slots: the lowest goes first.
 
-        Among names that hold equally many slots, the one with the earliest time gets the next.
+        It is the end of the name's last run plus that run's duration, so slow names wait longer.
         """
         return self._turns.get(name, 0.0)
 
@@ -124,9 +126,10 @@ class PoolLoad:
     """The load of one pool with ``size`` slots.
 
     Attributes:
+        run_time: The average over all of its jobs. ``times`` has the average for each job name.
         in_flight: Its jobs whose outcome is not recorded yet. ``names`` counts them by name.
         work: The expected total run time of those jobs, in seconds. See ``expected_work``.
-        taken: How many slots those jobs keep busy. See ``jobs_per_slot``.
+        taken: How many slots those jobs keep busy. Fast jobs share one: see ``jobs_per_slot``.
         moved_at: When a job last started without waiting, or finished.
         payload_bytes: The expected size of the arguments of one handler call.
         claimed_at: When an ordinary claim last found a job for it, even one that couldn't start.
@@ -212,9 +215,9 @@ class PoolLoad:
 
     @property
     def room(self) -> int:
-        """How many more jobs to claim. Zero until half of the prefetched jobs are used up.
+        """How many more jobs to claim, in order to reach the pool's target.
 
-        That way fast jobs are claimed in batches.
+        It is zero until half of the prefetched jobs are used up, so that claims come in batches.
         """
         if not self.may_prefetch:
             return self.free
@@ -260,7 +263,8 @@ class PoolLoad:
 
     def _refill_below(self, target: int) -> int:
         """Return the number of jobs in flight below which the next claim is due."""
-        return max(1, target - max(0, (target - self.size) // 2))
+        half_of_prefetch = max(0, (target - self.size) // 2)
+        return max(1, target - half_of_prefetch)
 
     def _recount(self) -> None:
         self.in_flight = self.names.total()
@@ -304,9 +308,9 @@ class Capacity:
     every pool that runs its jobs does. Otherwise jobs that another worker could run would wait
     here. While the worker is drained or about to restart (``is_draining``), no queue has room.
 
-    An ``occasional`` pool limits a claim only when it is full. Otherwise a nightly command would
-    limit every claim from its queue to the number of processes. ``room`` treats the
-    ``idle_pools``, which the claimer sets, in the same way.
+    The exception is an ``occasional`` pool, which only scheduled commands use. It limits a claim
+    only when it is full, or a nightly command would limit every claim from its queue to the number
+    of processes. ``room`` treats the ``idle_pools``, which the claimer sets, in the same way.
     """
 
     def __init__(
@@ -354,9 +358,8 @@ class Capacity:
         """Return how many jobs to claim from ``queue``."""
         if self.is_draining:
             return 0
-        return min(
-            (load.room for load in self._loads_for_queue(queue, self.idle_pools)), default=0
-        )
+        loads = self._loads_for_queue(queue, self.idle_pools)
+        return min((load.room for load in loads), default=0)
 
     def room_in(self, pool: str) -> int:
         """Return how many jobs to claim by name for ``pool``."""
@@ -430,7 +433,8 @@ class Capacity:
         pools = self._pools.get(queue) or self.used
         for optional in (self._occasional, idle):
             ignored = {pool for pool in optional if pool in pools and self.loads[pool].free}
-            pools = pools - ignored or pools
+            if others := pools - ignored:
+                pools = others
         return (self.loads[pool] for pool in pools)
 
 
@@ -468,7 +472,8 @@ class ShardRoundRobin:
                 return self._claiming == shard
             # The turn goes to the first shard in line that has room. Those in ``last`` come last.
             ready = (alias for alias, room_check in responsive.items() if room_check())
-            is_next = min(ready, key=lambda alias: alias in self._last, default=None) == shard
+            next_shard = min(ready, key=lambda alias: alias in self._last, default=None)
+            is_next = next_shard == shard
             self._claiming = shard if is_next else None
             return is_next
 

@@ -25,15 +25,15 @@ from .outages import describe
 logger = logging.getLogger("django_pgjobs.worker")
 
 #: Seconds until the first checkup.
-_FIRST_AFTER: Final = 5.0
+_FIRST_CHECKUP_AFTER: Final = 5.0
 
 #: Seconds until the next checkup: after one has found a problem, and otherwise.
-_AGAIN_AFTER: Final = 10.0
-_EVERY: Final = 60.0
+_RECHECK_AFTER: Final = 10.0
+_CHECKUP_EVERY: Final = 60.0
 
 #: How many checkups in a row must find no maintenance before the worker warns. After only one, it
 #: may be starting, or changing its leader.
-_MISSES: Final = 2
+_MISSES_BEFORE_WARNING: Final = 2
 
 
 @dataclass(slots=True)
@@ -48,13 +48,13 @@ class Checkup:
 
     def run(self, stopping: Event) -> None:
         """Check at intervals until ``stopping`` is set, and keep no connection in between."""
-        pause = _FIRST_AFTER
+        pause = _FIRST_CHECKUP_AFTER
         while not stopping.wait(pause):
             try:
-                pause = _AGAIN_AFTER if self.check() else _EVERY
+                pause = _RECHECK_AFTER if self.check() else _CHECKUP_EVERY
             except Exception as error:
                 logger.info("A checkup failed, will retry: %s", describe(error))
-                pause = _EVERY
+                pause = _CHECKUP_EVERY
             connections.close_all()
 
     def check(self) -> bool:
@@ -69,13 +69,14 @@ class Checkup:
             worker_id=self.worker_id,
             owner=self.settings.schedule_owner,
         )
-        return bool(names) or 0 < self._misses < _MISSES
+        may_warn_soon = 0 < self._misses < _MISSES_BEFORE_WARNING
+        return bool(names) or may_warn_soon
 
     def _look_for_maintenance(self) -> None:
         alias = self.settings.database
         vitals = read_vitals(connections[alias], lost_after=self.settings.lease_duration)
         self._misses = 0 if vitals.leader_id else self._misses + 1
-        if self._misses == _MISSES:
+        if self._misses == _MISSES_BEFORE_WARNING:
             logger.warning(
                 "The maintenance process is not running, so schedules don't fire and the jobs of "
                 "crashed workers are not recovered. Start manage.py pgjobs_maintain, or run "

@@ -92,10 +92,12 @@ class DatabaseWorker:
         self._settings = settings
         self._registry = registry
         self._worker = worker
+        #: The NOTIFY channel on which producers wake this database worker.
         self._channel = f"pgjobs_{secrets.token_hex(8)}"
         self._heartbeat_listens = settings.listen and not settings.listen_database
         self._measurements = Measurements()
         self._chunks = Chunks(registry, worker.id, settings.lease_duration)
+        #: The attempts that were waiting for their write at the last ``free_slots_of_unwritten``.
         self._ended: set[Attempt] = set()
         self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.round_robin.changed)
         worker.in_flight.append(self.in_flight)
@@ -124,7 +126,7 @@ class DatabaseWorker:
             self._listener.stop()
 
     def free_slots_of_unwritten(self) -> None:
-        """Free the slots of outcomes that are still unrecorded since the previous call.
+        """Free the slots of attempts whose outcome has waited for its write since the last call.
 
         Otherwise one shard's outage would fill the pools and starve all other shards.
         """
@@ -212,12 +214,12 @@ class DatabaseWorker:
             unblocker=self.unblocker,
             room_in=self._worker.capacity.room,
             end_unstarted=lambda jobs: end(self._attempts_of(jobs)),
-            find_slow=self._find_slow,
+            find_slow=self._find_slow_surplus,
             prefetches=settings.prefetch,
             has_one_thread=self._worker.options.concurrency <= 1,
         )
 
-    def _find_slow(self, jobs: list[ClaimedJob]) -> list[ClaimedJob]:
+    def _find_slow_surplus(self, jobs: list[ClaimedJob]) -> list[ClaimedJob]:
         """Return the jobs at the end of a claim that would wait too long for a slot."""
         names = {job.job_name for job in jobs}
         worker = self._worker
@@ -301,7 +303,9 @@ class DatabaseWorker:
         return attempts
 
     def _record(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
-        # Tell the stager first, or it could stage a job that this worker has just refused.
+        """Pass the outcome of an attempt to the finisher, which writes it."""
+        # If this worker couldn't run the job, the stager must learn that before the write.
+        # Otherwise it could make the job pending again for this worker: see claim/refused_jobs.py.
         self.claimer.refused_job_stager.note_outcome(attempt, outcome)
         self.finisher.submit(attempt, outcome)
 
@@ -311,7 +315,8 @@ class DatabaseWorker:
                 job.shard = self._settings.database
         worker = self._worker
         record = self._record
-        # A claim has many jobs but few names, so look up each name only once.
+        # A claim has many jobs but few names, so look up each name only once. The pool also
+        # depends on a job's ``losses``, because a suspected poison pill runs in a child process.
         kinds = {(job.job_name, job.losses) for job in jobs}
         pools = {
             (name, losses): worker.routing.pool_of(name, losses=losses) for name, losses in kinds

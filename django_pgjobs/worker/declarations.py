@@ -21,7 +21,7 @@ from ..store.gates.admission import declare_limits
 from ..store.gates.hooks import DeclaredHook, declare_hooks
 
 #: Seconds between tries, while a row is locked.
-_STORE_EVERY: Final = 5.0
+_RETRY_EVERY: Final = 5.0
 
 
 class Declarations:
@@ -32,22 +32,23 @@ class Declarations:
     ) -> None:
         self.registry = registry
         self._list_hooks = list_hooks
-        self._read()
+        self._read_registry()
 
-    def _read(self) -> None:
+    def _read_registry(self) -> None:
         """Index the registry for admission, and mark all of its declarations as unstored."""
         # Read the version first, so that anything added from now on is picked up next time.
         self._version = self.registry.version
         named_jobs = [(name, job) for job in self.registry for name in job.names]
+        #: The definitions that have a concurrency limit or a rate limit, by job name.
         self.limited = {name: job for name, job in named_jobs if job.limits}
         self.debounced = {name for name, job in named_jobs if job.debounce}
         #: The definitions whose circuit breaker has a separate state for each key.
         self.guarded = {
             name: job for name, job in named_jobs if job.breaker and job.breaker.has_keys
         }
-        self._limits = self.registry.limits()
-        self._hooks = self._list_hooks()
-        self._options = list_declarations(self.registry)
+        self._unstored_limits = self.registry.limits()
+        self._unstored_hooks = self._list_hooks()
+        self._unstored_options = list_declarations(self.registry)
         self._store_at = 0.0
 
     def load(self, connection: Executor, job_names: Iterable[str]) -> None:
@@ -58,13 +59,14 @@ class Declarations:
         for name in job_names:
             self.registry.load(name)
         if self._version != self.registry.version:
-            self._read()
+            self._read_registry()
             self._store(connection)
 
     def store_if_due(self, connection: Executor) -> None:
         """Store what is still unstored, which is usually nothing."""
-        if (self._limits or self._hooks or self._options) and monotonic() >= self._store_at:
-            self._store_at = monotonic() + _STORE_EVERY
+        has_unstored = self._unstored_limits or self._unstored_hooks or self._unstored_options
+        if has_unstored and monotonic() >= self._store_at:
+            self._store_at = monotonic() + _RETRY_EVERY
             self._store(connection)
 
     def note_missing_limit(self) -> None:
@@ -72,24 +74,26 @@ class Declarations:
 
         Nothing changes while some limits are still waiting to be stored.
         """
-        if not self._limits:
-            self._limits = self.registry.limits()
+        if not self._unstored_limits:
+            self._unstored_limits = self.registry.limits()
             self._store_at = 0.0
 
     def _store(self, connection: Executor) -> None:
         """Write the unstored declarations, and keep those that are locked for the next try."""
         # If another session has locked a row, its stored values apply until it can be written.
-        if self._limits:
+        if self._unstored_limits:
             with suppress(errors.LockNotAvailable):
-                locked = declare_limits(connection, self._limits)
-                self._limits = [limit for limit in self._limits if limit.name in locked]
-        if self._hooks:
+                locked = declare_limits(connection, self._unstored_limits)
+                self._unstored_limits = [
+                    limit for limit in self._unstored_limits if limit.name in locked
+                ]
+        if self._unstored_hooks:
             with suppress(errors.LockNotAvailable):
-                declare_hooks(connection, self._hooks)
-                self._hooks = []
-        if self._options:
+                declare_hooks(connection, self._unstored_hooks)
+                self._unstored_hooks = []
+        if self._unstored_options:
             with suppress(errors.LockNotAvailable):
                 # A role with the grants of an older release leaves this to migrate.
                 with suppress(errors.InsufficientPrivilege):
-                    store_declarations(connection, self._options)
-                self._options = []
+                    store_declarations(connection, self._unstored_options)
+                self._unstored_options = []

@@ -44,23 +44,23 @@ _SIGNALS: Final = [
 
 #: The signal handlers that a child must not keep. Those that a job installs are inherited.
 #: There is one list for each call of ``isolate_forks`` that is in effect.
-_handlers: Final[list[Sequence[object]]] = []
+_parent_handlers: Final[list[Sequence[object]]] = []
 
 #: The parent's connections and pools. Their destructors must not run in the child.
 _inherited_objects: Final[list[object]] = []
 
 #: The pipe ends and sockets that each fork closes.
-_ends: Final[WeakSet[Connection | socket]] = WeakSet()
+_ends_to_close: Final[WeakSet[Connection | socket]] = WeakSet()
 
 
-class _Fork(threading.local):
+class _ForkState(threading.local):
     """The state of this thread's fork, between the hooks."""
 
     mask: Iterable[int] = ()
     connections: Iterable[psycopg.Connection[Any]] = ()
 
 
-_fork: Final = _Fork()
+_fork_state: Final = _ForkState()
 
 
 def isolate_forks() -> None:
@@ -69,8 +69,8 @@ def isolate_forks() -> None:
     Call it again after installing other signal handlers.
     """
     handlers = list(filter(callable, map(signal.getsignal, _SIGNALS)))
-    _handlers.append(handlers)
-    undo_with(_handlers.remove, handlers)
+    _parent_handlers.append(handlers)
+    undo_with(_parent_handlers.remove, handlers)
     _register_hooks()
 
 
@@ -79,11 +79,11 @@ def close_in_forks(*ends: Connection | socket) -> None:
 
     A fork's open copies would hide this process's death from the peers at the other end.
     """
-    _ends.update(ends)
+    _ends_to_close.update(ends)
 
 
 def _close_copies() -> None:
-    for end in list(_ends):
+    for end in list(_ends_to_close):
         end.close()
 
 
@@ -105,7 +105,9 @@ def terminate_children() -> None:
 def _register_hooks() -> None:
     if hasattr(os, "register_at_fork"):
         connection_created.connect(_track, weak=False)
-        os.register_at_fork(before=_before, after_in_parent=_finish, after_in_child=_in_child)
+        os.register_at_fork(
+            before=_before_fork, after_in_parent=_after_fork, after_in_child=_after_fork_in_child
+        )
 
 
 def _track(connection: BaseDatabaseWrapper, **kwargs: Any) -> None:
@@ -113,34 +115,35 @@ def _track(connection: BaseDatabaseWrapper, **kwargs: Any) -> None:
         track(connection.connection)
 
 
-def _before() -> None:
+def _before_fork() -> None:
     # The parent may terminate the child at once. That signal has to wait for the default handler.
-    _fork.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
+    _fork_state.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
     # The child drops the other threads' objects before its hooks run, but not their sockets.
-    _fork.connections = tracked()
+    _fork_state.connections = tracked()
 
 
-def _finish() -> None:
-    _fork.connections = ()
-    signal.pthread_sigmask(signal.SIG_SETMASK, _fork.mask)
+def _after_fork() -> None:
+    """Undo ``_before_fork``, in both the parent and the child."""
+    _fork_state.connections = ()
+    signal.pthread_sigmask(signal.SIG_SETMASK, _fork_state.mask)
 
 
-def _in_child() -> None:
+def _after_fork_in_child() -> None:
     try:
         # Python can't remove a fork hook, so this also runs after isolate_forks() is undone.
-        if not _handlers:
+        if not _parent_handlers:
             return
         _reset_signals()
         unlock_streams()
         _forget_threads()
         _forget_connections()
     finally:
-        _finish()
+        _after_fork()
 
 
 def _reset_signals() -> None:
     for number in _SIGNALS:
-        if any(signal.getsignal(number) in handlers for handlers in _handlers):
+        if any(signal.getsignal(number) in handlers for handlers in _parent_handlers):
             default = signal.default_int_handler if number is signal.SIGINT else signal.SIG_DFL
             signal.signal(number, default)
     # A web server would read the child's signals from this descriptor and take them for its own.
@@ -173,7 +176,7 @@ def _forget_threads() -> None:
 
 def _forget_connections() -> None:
     """Detach from the parent's sessions, so that Django connects again on the next query."""
-    inherited = list(_fork.connections)
+    inherited = list(_fork_state.connections)
     for wrapper in connections.all(initialized_only=True):
         if isinstance(wrapper.connection, psycopg.Connection):
             inherited.append(wrapper.connection)

@@ -4,6 +4,9 @@ A frame object points into its thread's stack. If the thread returns or yields w
 follows that pointer, Python reads freed memory and crashes. So this module copies what its callers
 need while no other thread runs. Without the GIL, that pauses the whole process: look at a handler
 only to interrupt or inspect it, never for every job.
+
+Any Python code could let another thread run. That is why the reads are built from ``map``,
+``attrgetter`` and itertools instead of loops: ``_read_at_once`` can then run them entirely in C.
 """
 
 from __future__ import annotations
@@ -156,12 +159,14 @@ def _format(frames: Iterable[Frame]) -> str:
 
 
 def _outward(frame: FrameType) -> Iterator[FrameType]:
-    """Iterate over a frame and its callers. A generator wouldn't suit ``_read_at_once``."""
+    """Iterate over a frame and its callers, without Python code: see ``_read_at_once``."""
+    # The same as: while frame: yield frame; frame = frame.f_back
     frames = takewhile(bool, accumulate(repeat("f_back"), getattr, initial=frame))
     return takewhile(partial(is_not, _stack_ends[-1]), frames) if _stack_ends else frames
 
 
 def _copy(frames: Iterable[FrameType]) -> list[Frame]:
+    """Return a copy of each frame. All are read at the same moment."""
     frames, same_frames = tee(frames)
     pairs = zip(frames, map(_get_attributes, same_frames), strict=True)
     return [Frame(live, *attributes) for live, attributes in _read_at_once(pairs)]

@@ -39,7 +39,7 @@ class Listener(ServiceThread):
 
     Args:
         session: The thread's own connection.
-        is_hosted: Whether another thread will call ``listen_on``.
+        is_hosted: Whether the heartbeat will listen on its connection, by calling ``listen_on``.
     """
 
     def __init__(

@@ -37,8 +37,8 @@ class MemoryTrimmer:
         self._trim = _find_trim()
         self._check_at = 0.0
         # The process's size and running jobs at the start, or after the last trim.
-        self._size = resident_bytes() if self._trim else 0
-        self._running = 0
+        self._size_after_trim = resident_bytes() if self._trim else 0
+        self._running_after_trim = 0
 
     def check(self, running: int) -> None:
         """Trim if that is due, given the number of running jobs.
@@ -50,11 +50,12 @@ class MemoryTrimmer:
         started_at = thread_time()
         # If handlers have used up the file descriptors, the size can't be read.
         with suppress(ImportError, OSError):
-            has_changed = abs(resident_bytes() - self._size) > self._size * _TOLERANCE
+            change = abs(resident_bytes() - self._size_after_trim)
+            has_changed = change > self._size_after_trim * _TOLERANCE
             # What jobs were using at the last trim may be free now, without a change in size.
-            if has_changed or running < self._running:
+            if has_changed or running < self._running_after_trim:
                 self._trim()
-                self._size = resident_bytes()
-                self._running = running
+                self._size_after_trim = resident_bytes()
+                self._running_after_trim = running
         pause = _PAUSE_FACTOR * (thread_time() - started_at)
         self._check_at = monotonic() + max(pause, CHECK_EVERY)

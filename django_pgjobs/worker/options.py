@@ -101,13 +101,14 @@ class WorkerOptions:
         if not self.settings.shards:
             return [self.settings]
         shards = get_shards()
+        own_aliases = self.shards or shards
         return [
             replace(
                 self.settings,
                 database=alias,
                 listen_database=shards[alias].settings.listen_database,
             )
-            for alias in dict.fromkeys([*(self.shards or shards), *self.stolen_from])
+            for alias in dict.fromkeys([*own_aliases, *self.stolen_from])
         ]
 
     def count_spare_threads(self, registry: Registry) -> int:
@@ -160,7 +161,7 @@ class WorkerOptions:
         full_sizes = self._full_sizes
         return {
             pool: size
-            for pool, size in _fit_pools(self.memory_bytes).items()
+            for pool, size in _fit_pools_to_memory(self.memory_bytes).items()
             if pool not in fixed_pools and size < full_sizes.get(pool, 0)
         }
 
@@ -187,12 +188,13 @@ def parse_queues(text: str) -> dict[str, int]:
         name, equals, weight = part.partition("=")
         if problems := queue_problems(name):
             advice = " To serve all queues, omit --queues. To skip some, use --exclude-queues."
-            raise ValueError(problems[0] + advice if "*" in name else problems[0])
+            if "*" in name:
+                raise ValueError(problems[0] + advice)
+            raise ValueError(problems[0])
         if name in weights:
             raise ValueError(f"The queue {name!r} is listed twice in {short_repr(text)}.")
-        if equals and not (
-            weight.isascii() and weight.isdigit() and 1 <= int(weight) <= MAX_WEIGHT
-        ):
+        is_number = weight.isascii() and weight.isdigit()
+        if equals and not (is_number and 1 <= int(weight) <= MAX_WEIGHT):
             raise ValueError(
                 f"The weight of queue {name!r} must be a whole number from 1 to {MAX_WEIGHT}, "
                 f"not {short_repr(weight)}."
@@ -232,12 +234,15 @@ def connections_needed(options: WorkerOptions, registry: Registry, *, maintains:
 
 
 def share_memory(settings: PgJobsSettings, workers: int = 1) -> int | None:
-    """Return the bytes that each of several workers may use, if default pool sizes follow that."""
+    """Return the bytes that each of several workers may use, for sizing its pools.
+
+    Return None if ``FOLLOW_MEMORY_LIMIT`` is off, or if the available memory is unknown.
+    """
     memory = available_memory() if settings.follow_memory_limit else None
     return None if memory is None else memory // workers
 
 
-def _fit_pools(memory_bytes: int) -> dict[str, int]:
+def _fit_pools_to_memory(memory_bytes: int) -> dict[str, int]:
     """Return the largest default size of each pool, or nothing if ten threads fit."""
     threads = max(1, memory_bytes // _BYTES_PER_THREAD)
     if threads >= _USUAL_THREADS:

@@ -28,7 +28,7 @@ LONGEST_PAUSE: Final = 5.0
 LONGEST_RESTART_PAUSE: Final = 30.0
 
 #: How often in a row a write may end a working connection before its rows are blamed.
-_STRIKES: Final = 8
+_MAX_STRIKES: Final = 8
 
 
 @dataclass(slots=True)
@@ -62,10 +62,14 @@ class Outage:
 
 @dataclass(slots=True)
 class PoisonRowDetector:
-    """Tells an outage from rows that end every connection, such as one that crashes a trigger.
+    """Detects a write that fails because of its rows, although that looks like an outage.
 
-    After a write has ended its connection, each retry first sends a ``control``: a write of no
-    rows. If that fails too, it is an outage, and the count starts over.
+    A row can end the connection every time it is written, for example by crashing a trigger. If
+    that were retried like an outage, the rows behind it would never be written.
+
+    A *strike* is a write that has ended its connection. After one, each retry first calls
+    ``control``, which makes the same write with no rows. If that fails too, it is an outage, and
+    the count starts over. After ``_MAX_STRIKES`` strikes in a row, the rows are to blame.
     """
 
     session: Session
@@ -78,8 +82,7 @@ class PoisonRowDetector:
         # A failure to connect keeps the count, because the rows may have crashed the server.
         connection = self.session.connection
         strikes = self._strikes
-        # A strike is a write that has ended its connection. If the control raises, the count stays
-        # at 1, so that the next try sends a control again.
+        # If the control raises, the count stays at 1, so that the next try calls it again.
         if strikes:
             self._strikes = 1
             self.control(connection)
@@ -89,7 +92,7 @@ class PoisonRowDetector:
         except psycopg.Error as error:
             # A full disk is an outage too, but the control needs no space and wouldn't show it.
             if has_ended_connection(error) and not isinstance(error, psycopg.errors.DiskFull):
-                if strikes + 1 == _STRIKES:
+                if strikes + 1 == _MAX_STRIKES:
                     message = f"writing it keeps ending the connection: {describe(error)}"
                     raise psycopg.DataError(message) from error
                 self._strikes = strikes + 1

@@ -55,9 +55,7 @@ def use_databases(databases: Mapping[str, Any]) -> None:
     for alias, entry in connections.settings.items():
         parent_entry = databases.get(alias)
         child_entry = _describe(entry)
-        if parent_entry is None or _list_location_values(parent_entry) == _list_location_values(
-            child_entry
-        ):
+        if parent_entry is None or _read_location(parent_entry) == _read_location(child_entry):
             continue
         for connection in connections.all(initialized_only=True):
             if connection.alias == alias:
@@ -85,5 +83,5 @@ def _keep_json_values(values: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _list_location_values(entry: Mapping[str, Any]) -> list[Any]:
+def _read_location(entry: Mapping[str, Any]) -> list[Any]:
     return [*map(entry.get, _LOCATION), *map(entry["OPTIONS"].get, _LOCATION_OPTIONS)]

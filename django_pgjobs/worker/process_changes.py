@@ -1,6 +1,10 @@
-"""A worker's changes to the whole process, which are undone when ``call_command()`` returns.
+"""Undo the changes that a worker makes to its whole process, such as to logging or signals.
 
-Outside ``temporary_changes()`` nothing is recorded, and a change lasts as long as the process.
+That matters when a worker runs inside ``call_command()``, whose caller goes on afterward. The
+command runs in a ``temporary_changes()`` block, and the code that makes a change registers the
+reverse call with ``undo_with()``.
+
+Outside such a block nothing is registered, and a change lasts as long as the process.
 """
 
 from __future__ import annotations
@@ -12,31 +16,31 @@ from functools import cache, wraps
 from threading import Lock
 from typing import Any, Final
 
-_undo: Final = ExitStack()
+_undo_stack: Final = ExitStack()
 
 #: One item for each open block of ``temporary_changes``.
-_blocks: Final[list[None]] = []
-_blocks_lock: Final = Lock()
+_open_blocks: Final[list[None]] = []
+_open_blocks_lock: Final = Lock()
 
 
 @contextmanager
 def temporary_changes() -> Iterator[None]:
     """Undo the changes of a block. Overlapping blocks share theirs, until the last one ends."""
-    with _blocks_lock:
-        _blocks.append(None)
+    with _open_blocks_lock:
+        _open_blocks.append(None)
     try:
         yield
     finally:
-        with _blocks_lock:
-            _blocks.pop()
-            if not _blocks:
-                _undo.close()
+        with _open_blocks_lock:
+            _open_blocks.pop()
+            if not _open_blocks:
+                _undo_stack.close()
 
 
 def undo_with(function: Callable[..., object], *args: Any, **kwargs: Any) -> None:
-    """Record the call that undoes a change."""
-    if _blocks:
-        _undo.callback(function, *args, **kwargs)
+    """Register a call that undoes a change, to be made when ``temporary_changes`` ends."""
+    if _open_blocks:
+        _undo_stack.callback(function, *args, **kwargs)
 
 
 def once(change: Callable[..., None]) -> Callable[..., None]:
@@ -65,7 +69,7 @@ def patch(owner: object, name: str, value: object) -> None:
 
 @contextmanager
 def changing_logger(name: str | None = None) -> Iterator[None]:
-    """Record what a block does to a logger, which defaults to the root."""
+    """Register calls that undo what a block does to a logger, which defaults to the root."""
     logger = logging.getLogger(name)
     handlers = logger.handlers.copy()
     level = logger.level

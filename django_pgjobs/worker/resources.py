@@ -41,7 +41,8 @@ def _cgroups(root: Path, controller: str) -> Iterator[Path]:
 
 
 def _read_cpu_limit(cgroup: Path) -> int | None:
-    """Return a cgroup's limit, rounded up to whole CPUs. Without one, the quota is max or -1."""
+    """Return a cgroup's limit, rounded up to whole CPUs, or None if it has none."""
+    # The files of cgroup version 2, then of version 1. Without a limit, the quota is "max" or -1.
     for files in (["cpu.max"], ["cpu.cfs_quota_us", "cpu.cfs_period_us"]):
         with suppress(OSError, ValueError):
             text = " ".join((cgroup / name).read_text(encoding="ascii") for name in files)
@@ -51,7 +52,8 @@ def _read_cpu_limit(cgroup: Path) -> int | None:
 
 
 def _read_memory_limit(cgroup: Path) -> int:
-    """Return a cgroup's limit in bytes, or 0. Without one, the file has max or a huge number."""
+    """Return a cgroup's limit in bytes, or 0 if it can't be read."""
+    # Without a limit, version 2 has "max", which gives 0, and version 1 has a huge number.
     for name in ("memory.max", "memory.limit_in_bytes"):
         with suppress(OSError, ValueError):
             return int((cgroup / name).read_text(encoding="ascii"))

@@ -58,6 +58,7 @@ class Shutdown:
     """Stops the parts of a worker in order.
 
     Attributes:
+        exclusive: The handlers of exclusive jobs that an outage has already told to stop.
         timeout: How long running handlers may go on.
         stops: Receives the requests to stop that arrive during the shutdown.
         is_waiting_for_database: Whether the exit is put off until outcomes can be recorded.
@@ -71,11 +72,11 @@ class Shutdown:
     stops: SimpleQueue[ExitReason]
     is_waiting_for_database: bool = field(default=False, init=False)
     _requeue_by: float = field(default=inf, init=False)
-    _spares_once_only: bool = field(default=False, init=False)
+    _waits_for_once_only: bool = field(default=False, init=False)
 
     def shorten(self, timeout: float, *, spares_once_only: bool) -> None:
         """Give running jobs at most ``timeout`` seconds from now. See ``Worker.stop``."""
-        self._spares_once_only = spares_once_only
+        self._waits_for_once_only = spares_once_only
         self._requeue_by = monotonic() + timeout
 
     def run(self, reason: ExitReason) -> None:
@@ -126,15 +127,15 @@ class Shutdown:
         The others stay in flight meanwhile, because their threads run until the process exits.
         """
 
-        def find_spared() -> list[Attempt]:
-            if not (self._spares_once_only and seconds_until(deadline)):
+        def find_once_only() -> list[Attempt]:
+            if not (self._waits_for_once_only and seconds_until(deadline)):
                 return []
             return [attempt for attempt in self._in_flight() if attempt.runs_once]
 
-        if spared := find_spared():
+        if once_only := find_once_only():
             message = "waiting up to %.0f s for jobs that can't run again (Ctrl-C kills them): %s"
-            log_in_thread(logging.WARNING, message, seconds_until(deadline), list_jobs(spared))
-        while find_spared():
+            log_in_thread(logging.WARNING, message, seconds_until(deadline), list_jobs(once_only))
+        while find_once_only():
             sleep(_RECHECK_ONCE_ONLY_EVERY)
 
     def _wait_for_database(self) -> None:
@@ -148,8 +149,8 @@ class Shutdown:
             with suppress(Empty):
                 if self.stops.get(timeout=CHECK_EVERY) is ExitReason.ASKED:
                     break
-            # Another worker may be running an exclusive job's successor by now, and only exiting
-            # stops the old handler.
+            # By now, another worker may be running an exclusive job's retry, or the next job of
+            # its group or limit. Only exiting stops the old handler.
             if self.exclusive.is_any_running():
                 break
         self.is_waiting_for_database = False

@@ -32,10 +32,12 @@ from .monkey_patches import is_patched
 from .parent_databases import receive_databases, use_databases
 from .process_changes import undo_with
 
-#: Describes the entry point to a child, and is set only while that runs.
-_CHILD: Final = "DJANGO_PGJOBS_CHILD"
+#: The environment variable that describes the entry point to a child. The child deletes it when it
+#: takes over, so it also tells whether the entry point is still loading.
+_CHILD_VARIABLE: Final = "DJANGO_PGJOBS_CHILD"
 
-_CONFIGURATIONS: Final = "configurations.importer"
+#: The module of django-configurations whose import hook a child has to install again.
+_CONFIGURATIONS_IMPORTER: Final = "configurations.importer"
 
 #: This process's entry point, if it isn't to be found on the stack.
 _entry_point: Final[dict[str, Any]] = {}
@@ -70,11 +72,12 @@ def _set_line_buffering(stream: TextIOWrapper, *, is_on: bool) -> None:
 
 def note_embedding(caller: dict[str, Any]) -> None:
     """Note the globals of the module that embeds a worker. In a child, take over from it."""
-    if _CHILD in os.environ and _entry_point:
+    if _CHILD_VARIABLE in os.environ and _entry_point:
         # This is a child, where _load_and_work() has replaced execute() with take_over().
         ManagementUtility().execute()
+    # A wsgi.py or asgi.py defines ``application``, and is imported rather than run as a script.
     if "application" in caller and "__file__" in caller and caller["__name__"] != "__main__":
-        _entry_point.update(_describe(caller))
+        _entry_point.update(_describe_entry_point(caller))
 
 
 def child_environment() -> dict[str, str]:
@@ -92,8 +95,8 @@ def child_environment() -> dict[str, str]:
     if is_patched() and "DJANGO_SETTINGS_MODULE" in os.environ:
         # The entry point would patch the child too, after Django has created its thread locals.
         entry_point = {}
-    has_importer = getattr(sys.modules.get(_CONFIGURATIONS), "installed", False)
-    return {**os.environ, _CHILD: json.dumps([entry_point, has_importer])}
+    has_importer = getattr(sys.modules.get(_CONFIGURATIONS_IMPORTER), "installed", False)
+    return {**os.environ, _CHILD_VARIABLE: json.dumps([entry_point, has_importer])}
 
 
 def run_in_project(work: Callable[[], object]) -> NoReturn:
@@ -106,7 +109,7 @@ def run_in_project(work: Callable[[], object]) -> NoReturn:
 def _load_and_work(work: Callable[[], object]) -> NoReturn:
     """Run the parent's entry point up to its command, then set up Django and call ``work``."""
     # The parent may be of an older release, if the package was upgraded in place.
-    entry_point, has_importer = json.loads(os.environ.setdefault(_CHILD, "[{}, false]"))
+    entry_point, has_importer = json.loads(os.environ.setdefault(_CHILD_VARIABLE, "[{}, false]"))
     _entry_point.update(entry_point)
     databases = receive_databases()
     environment = dict(os.environ)
@@ -119,9 +122,9 @@ def _load_and_work(work: Callable[[], object]) -> NoReturn:
         # The parent's values include the effects of --settings and --pythonpath.
         os.environ.update(environment)
         sys.path[:] = path
-        del os.environ[_CHILD]
+        del os.environ[_CHILD_VARIABLE]
         if has_importer:
-            import_module(_CONFIGURATIONS).install()
+            import_module(_CONFIGURATIONS_IMPORTER).install()
         # Switch to the parent's databases both before and after the setup, because an app may
         # query a database while it loads, or change the settings.
         use_databases(databases)
@@ -132,19 +135,19 @@ def _load_and_work(work: Callable[[], object]) -> NoReturn:
     def execute_if_loaded(*args: Any, **options: Any) -> Any:
         # Until the takeover, skip the commands that the entry point calls, such as migrate. The
         # parent has already run them.
-        return None if _CHILD in os.environ else execute_command(*args, **options)
+        return None if _CHILD_VARIABLE in os.environ else execute_command(*args, **options)
 
     if entry_point:
         ManagementUtility.execute = take_over  # type: ignore[method-assign]
         BaseCommand.execute = execute_if_loaded  # type: ignore[method-assign]
         try:
-            _run(**entry_point)
+            _run_entry_point(**entry_point)
         except (Exception, SystemExit) as error:
-            if _CHILD not in os.environ:
+            if _CHILD_VARIABLE not in os.environ:
                 raise
             # The entry point may need something that only one process can have, such as a port.
             sys.stderr.write(f"Skipping the rest of {entry_point['file']} in a child: {error!r}\n")
-    if _CHILD in os.environ:
+    if _CHILD_VARIABLE in os.environ:
         take_over()
     # The entry point has caught the exception that ended take_over().
     sys.exit(1)
@@ -161,15 +164,18 @@ def _find_manage_py() -> dict[str, Any] | None:
     is_command = False
     for frame in frames_of_thread(threading.main_thread().ident):
         if frame.f_code.co_qualname == "ManagementUtility.execute":
-            is_command = any(name in sys.orig_argv for name in read_local(frame, "self").argv[1:2])
+            arguments = read_local(frame, "self").argv
+            is_command = len(arguments) > 1 and arguments[1] in sys.orig_argv
         elif is_command and frame.f_globals.get("__name__") == "__main__":
             # Stop here: a debugger or profiler may be further out.
-            return _describe(frame.f_globals) if "__file__" in frame.f_globals else None
+            return (
+                _describe_entry_point(frame.f_globals) if "__file__" in frame.f_globals else None
+            )
     return None
 
 
-def _describe(program: dict[str, Any]) -> dict[str, Any]:
-    """Return the arguments with which ``_run`` repeats a program, given its globals."""
+def _describe_entry_point(program: dict[str, Any]) -> dict[str, Any]:
+    """Return the arguments for ``_run_entry_point``, given a program's globals."""
     module = getattr(program.get("__spec__"), "name", "")
     # Take the arguments from the original command line, starting at the program's name, because
     # the program may have removed options of its own from sys.argv.
@@ -186,10 +192,12 @@ def _describe(program: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _run(file: str, module: str, name: str, argv: list[str]) -> None:
+def _run_entry_point(file: str, module: str, name: str, argv: list[str]) -> None:
     sys.argv[:] = argv
-    if module in {"", "__main__"}:
-        # The module is __main__ itself if Python was given a directory or a zip file.
-        runpy.run_path(str(Path(file).parent) if module else file, run_name=name)
+    if module == "":
+        runpy.run_path(file, run_name=name)
+    elif module == "__main__":
+        # Python was given a directory or a zip file.
+        runpy.run_path(str(Path(file).parent), run_name=name)
     else:
         runpy.run_module(module, run_name=name, alter_sys=True)

@@ -71,8 +71,9 @@ class Supervisor:
         self._stop_timeout = stop_timeout.total_seconds()
         self._random = random or SystemRandom()
         self._running: dict[int, WorkerProcess] = {}
+        #: By worker number: how often in a row it has failed early, and when to start it next.
         self._failures: dict[int, int] = {}
-        self._due: dict[int, float] = {}
+        self._start_times: dict[int, float] = {}
         # Exited workers and signal numbers. put() is reentrant, so a signal handler can call it.
         self._events: SimpleQueue[WorkerProcess | int] = SimpleQueue()
 
@@ -87,23 +88,23 @@ class Supervisor:
         after a second signal with the number n.
         """
         logger.info("supervisor started: workers=%s", self._count)
-        self._due = dict.fromkeys(range(1, self._count + 1), monotonic())
+        self._start_times = dict.fromkeys(range(1, self._count + 1), monotonic())
         while True:
             self._start_due()
-            event = self._next_event(min(self._due.values(), default=None))
+            event = self._next_event(min(self._start_times.values(), default=None))
             if isinstance(event, int):
                 break
             if event is not None:
-                self._plan_restart(event)
+                self._handle_exit(event)
         logger.info("supervisor stopping: workers=%s", len(self._running))
         exit_code = self._drain()
         logger.info("supervisor stopped: exit_code=%s", exit_code)
         return exit_code
 
     def _start_due(self) -> None:
-        for number, due_at in list(self._due.items()):
+        for number, due_at in list(self._start_times.items()):
             if due_at <= monotonic():
-                del self._due[number]
+                del self._start_times[number]
                 self._spawn(number)
 
     def _spawn(self, number: int) -> None:
@@ -146,7 +147,7 @@ class Supervisor:
         process.lifeline.close()
         return process.popen.wait()
 
-    def _plan_restart(self, process: WorkerProcess) -> None:
+    def _handle_exit(self, process: WorkerProcess) -> None:
         exit_code = self._reap(process)
         is_healthy = monotonic() - process.started_at >= HEALTHY_AFTER
         pause = self._restart_later(process.number, is_failure=not is_healthy)
@@ -163,7 +164,7 @@ class Supervisor:
         failures = self._failures.get(number, 0) + 1 if is_failure else 0
         self._failures[number] = failures
         pause = pause_before_restart(failures, self._random)
-        self._due[number] = monotonic() + pause
+        self._start_times[number] = monotonic() + pause
         if failures >= _KEEPS_FAILING:
             try:
                 self._on_failures()

@@ -1,8 +1,11 @@
 """Unblocking: make blocked jobs pending once their limit, group or parent job allows it.
 
-A gate is identified by a string. Tenants take turns at a gate, so callers also pass the tenant
-that it served last. A *head* is a tenant's first job in the line at a limit, and a *stray* is a
-job that waits in the wrong line: see ``StrayFinder``.
+The finisher calls ``Unblocker`` when jobs end, and the claimer when a rate limit has permits
+again. A gate is identified by a string, such as ``limit api``. Tenants take turns at a gate, so
+the ``gates`` arguments map each gate to the tenant that it served last.
+
+A *head* is a tenant's first job in the line at a limit, and a *stray* is a job that waits in the
+wrong line: see ``StrayFinder``.
 """
 
 from __future__ import annotations
@@ -36,8 +39,8 @@ from ..store.gates.unblocking import (
 )
 
 #: Seconds between scans for jobs that wait in the wrong line, and after finding some.
-_STRAYS_EVERY: Final = 30.0
-_MORE_STRAYS_AFTER: Final = 1.0
+_SCAN_EVERY: Final = 30.0
+_RESCAN_AFTER: Final = 1.0
 
 #: How many gates one such scan checks, and how many jobs it unblocks.
 _STRAY_LINES: Final = 100
@@ -56,21 +59,20 @@ class Unblocker:
         self._listen = listen
         #: For each rate limit with blocked jobs: when it has permits again, and its last tenant.
         self._due: dict[str, tuple[float, int]] = {}
-        self._changing = threading.Lock()
+        self._lock = threading.Lock()
 
     def due_in(self) -> float:
         """Return the seconds until a rate limit with blocked jobs has permits again."""
-        with self._changing:
-            return max(
-                0.0, min((due_at for due_at, _ in self._due.values()), default=inf) - monotonic()
-            )
+        with self._lock:
+            earliest = min((due_at for due_at, _ in self._due.values()), default=inf)
+            return max(0.0, earliest - monotonic())
 
     def unblock_due(self, connection: psycopg.Connection[Any]) -> None:
         """Unblock jobs at the rate limits that have permits by now."""
         if not self._due:
             return
         now = monotonic()
-        with self._changing:
+        with self._lock:
             due = {gate: tenant for gate, (due_at, tenant) in self._due.items() if due_at <= now}
         self.unblock(connection, dict(list(due.items())[:GATES_AT_MOST]))
 
@@ -96,13 +98,14 @@ class Unblocker:
         if not gates:
             return {}
         unblocked = unblock_waiting(connection, gates)
-        self._note_times(unblocked.limits, gates)
+        self._note_rate_limits(unblocked.limits, gates)
         return unblocked.queues
 
     def announce(self, connection: psycopg.Connection[Any], queues: Mapping[str, int]) -> None:
         """Have this worker claim newly pending jobs, and wake others if it lacks the slots."""
         for queue, jobs in queues.items():
-            self.wake_others(connection, queue, jobs - self._prefer(queue))
+            free_slots = self._prefer(queue)
+            self.wake_others(connection, queue, jobs - free_slots)
 
     def wake_others(self, connection: psycopg.Connection[Any], queue: str, jobs: int) -> None:
         """Wake idle workers for pending jobs that this worker has no slots for."""
@@ -119,9 +122,9 @@ class Unblocker:
             after = gates[-1]
         return unblocked
 
-    def _note_times(self, limits: list[UnblockedLimit], gates: Mapping[str, int]) -> None:
+    def _note_rate_limits(self, limits: list[UnblockedLimit], gates: Mapping[str, int]) -> None:
         """Remember when to unblock again at each of these limits that is waiting for its rate."""
-        with self._changing:
+        with self._lock:
             for limit in limits:
                 self._due.pop(limit.gate, None)
                 if limit.opens_in is not None:
@@ -130,12 +133,15 @@ class Unblocker:
 
 
 def gates_held_by(jobs: Iterable[ClaimedJob]) -> dict[str, int]:
-    """Map the gates that may open when these attempts end to the tenant that each served last."""
+    """Return the gates that may open when these jobs end, each with the tenant it served last."""
     return {gate: job.tenant_id for job in jobs for gate in job.gates}
 
 
 def gate_arguments(definition: JobDefinition, job: ClaimedJob | Head) -> dict[str, Any]:
-    """Return the encoded arguments for a job's limits and breaker, which use the current names."""
+    """Return the encoded arguments from which a job's limits and breaker compute their keys.
+
+    An older payload is upcast first, because the keys refer to the current parameter names.
+    """
     payload = decrypt_for_keys(
         job.payload, definition.key_arguments, job_name=job.job_name, tenant_id=job.tenant_id
     )
@@ -180,10 +186,10 @@ class StrayFinder:
             if head.id in held_ids or self._is_stray(head)
         }
         if strays and unblock_stalled(connection, strays, limit=_STRAY_JOBS):
-            self._due_at = monotonic() + _MORE_STRAYS_AFTER
+            self._due_at = monotonic() + _RESCAN_AFTER
         else:
             self._after = gates[-1] if len(gates) >= _STRAY_LINES else LIMIT
-            self._due_at = monotonic() + _STRAYS_EVERY
+            self._due_at = monotonic() + _SCAN_EVERY
 
     def _held_by_breakers(
         self, connection: psycopg.Connection[Any], heads: list[Head]

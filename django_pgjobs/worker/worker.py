@@ -59,7 +59,7 @@ logger = logging.getLogger("django_pgjobs.worker")
 #: Seconds that running jobs get to finish before a worker with stuck threads begins to stop.
 _RESTART_WITHIN: Final = 600.0
 
-#: Seconds from which a job is long: other jobs shouldn't wait for its end.
+#: A job that takes this many seconds counts for ``has_long_jobs``.
 _LONG_JOB: Final = 15.0
 
 #: Seconds between checks of an empty shard while --until-empty waits for the other shards.
@@ -119,6 +119,7 @@ class Worker:
         self._limited: dict[DatabaseWorker, list[LimitedJobs]] = {}
         self._stopping = threading.Event()
         self._exit_reason: ExitReason | None = None
+        #: When to exit at the latest, once too many threads are stuck. See ``_plan_restart``.
         self._restart_by: float | None = None
         self._exclusive = ExclusiveHandlers(settings.shutdown_timeout)
         self._is_paused = False
@@ -174,7 +175,7 @@ class Worker:
         )
 
     def _may_start(self, timeout: float) -> bool:
-        """Return whether a pool may start a handler: not while too many outcomes await reports."""
+        """Return whether a pool may start a handler. See finish/reports.py for why it may not."""
         for database_worker in self._database_workers:
             if not database_worker.finisher.reports.wait_for_room(timeout):
                 return self._stopping.is_set()
@@ -193,10 +194,10 @@ class Worker:
         """
         now = perf_counter()
         for attempt in self._unfinished():
-            usual_seconds = self._capacity.loads[attempt.pool].times.seconds_of(
-                attempt.job.job_name, inf
-            )
-            if max(usual_seconds, now - (attempt.started_at or now)) >= _LONG_JOB:
+            run_times = self._capacity.loads[attempt.pool].times
+            usual_seconds = run_times.seconds_of(attempt.job.job_name, unknown=inf)
+            elapsed = now - (attempt.started_at or now)
+            if max(usual_seconds, elapsed) >= _LONG_JOB:
                 return True
         return False
 
@@ -273,7 +274,7 @@ class Worker:
         if self._extension:
             self._extension.worker_stopped()
         log_in_thread(logging.INFO, "worker stopped: worker=%s", self.worker_id)
-        if self._options.until_empty and reason is ExitReason.ASKED and self._deaths:
+        if self._options.until_empty and reason is ExitReason.ASKED and self._dead_job_count:
             return ExitReason.JOBS_DIED
         return reason
 
@@ -372,8 +373,10 @@ class Worker:
             for database_worker in self._database_workers
             for attempt in database_worker.in_flight.all()
         )
-        # Restart at the deadline, or earlier if nothing is left to finish or to record.
-        return not (seconds_until(self._restart_by) and (has_unrecorded or self._unfinished()))
+        if not seconds_until(self._restart_by):
+            return True
+        # Restart before the deadline if nothing is left to finish or to record.
+        return not has_unrecorded and not self._unfinished()
 
     def _in_flight(self) -> list[Attempt]:
         return [
@@ -395,7 +398,7 @@ class Worker:
             self._extension.worker_ready()
 
     @property
-    def _deaths(self) -> int:
+    def _dead_job_count(self) -> int:
         return sum(database_worker.finisher.deaths for database_worker in self._database_workers)
 
     def _stop_as_empty(self, database_worker: DatabaseWorker) -> None:
@@ -417,15 +420,16 @@ class Worker:
         if is_over:
             report_left_behind([limit for limits in self._limited.values() for limit in limits])
             logger.info(
-                "nothing is left to run: worker=%s dead_jobs=%s", self.worker_id, self._deaths
+                "nothing is left to run: worker=%s dead_jobs=%s",
+                self.worker_id,
+                self._dead_job_count,
             )
             self.stop()
         if rate_wait is None:
             self._stopping.wait(CHECK_EVERY if is_over else _RECHECK_EMPTY_EVERY)
         else:
-            self._stopping.wait(
-                min(rate_wait, database_worker.unblocker.due_in(), _RECHECK_RATES_EVERY)
-            )
+            pause = min(rate_wait, database_worker.unblocker.due_in(), _RECHECK_RATES_EVERY)
+            self._stopping.wait(pause)
 
     @property
     def _exits_when_isolated(self) -> bool:
@@ -453,7 +457,8 @@ class Worker:
                 self._drained_by.add(database_worker)
             else:
                 self._drained_by.discard(database_worker)
-            if self._restart_by or was_drained is bool(self._drained_by):
+            has_changed = was_drained != bool(self._drained_by)
+            if self._restart_by or not has_changed:
                 return
             self._update_draining()
         # Wake the claimers, so that they tell producers at once to notify other workers instead.
