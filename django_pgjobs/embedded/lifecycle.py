@@ -72,7 +72,7 @@ _RECYCLE_WITHIN: Final = 3600.0
 _RECHECK_JOBS_EVERY: Final = 0.2
 
 #: Extra seconds after the shutdown timeout for recording the last outcomes.
-_SLACK: Final = 5.0
+_LAST_WRITE_SECONDS: Final = 5.0
 
 
 @dataclass(slots=True)
@@ -88,7 +88,7 @@ class EmbeddedWorker:
     _maintenance_and_alerts: list[Maintainer | Watcher] = field(default_factory=list)
     _threads: list[threading.Thread] = field(default_factory=list)
     #: Whether SIGTERM is blocked, and must be let through once the exit hook has drained.
-    _holds_sigterm: bool = False
+    _has_blocked_sigterm: bool = False
     _waiting_for_tables: threading.Lock = field(default_factory=threading.Lock)
     #: Whether a request has arrived. The first one takes over the server's request limit.
     _has_served: bool = False
@@ -129,6 +129,10 @@ class EmbeddedWorker:
             logger.error("the embedded worker cannot run jobs. %s", problem)
             return
         flush_each_line()
+        self._start(is_asgi=is_asgi)
+
+    def _start(self, *, is_asgi: bool) -> None:
+        """Install the hooks for the exit, and start the worker, maintenance and alerts."""
         # These import the models, and wsgi.py imports this module before Django is set up.
         from ..alerts.watcher import create_watchers  # noqa: PLC0415
         from ..maintenance.maintainer import Maintainer  # noqa: PLC0415
@@ -151,14 +155,14 @@ class EmbeddedWorker:
         maintainers = [Maintainer.from_settings(settings, registry) for settings in maintained]
         watchers = create_watchers(self.options.served, maintains=self.maintains)
         self._maintenance_and_alerts = [*maintainers, *watchers]
-        work = partial(self._work, sends_alerts=bool(watchers))
-        threads = [self._thread("pgjobs-embedded", work)]
+        work = partial(self._run_worker, sends_alerts=bool(watchers))
+        threads = [self._new_service_thread("pgjobs-embedded", work)]
         relayed = relayed_logging()
         threads += [
-            self._thread("pgjobs-maintenance", relayed(maintainer.run))
+            self._new_service_thread("pgjobs-maintenance", relayed(maintainer.run))
             for maintainer in maintainers
         ]
-        threads += [self._thread("pgjobs-alerts", watcher.run) for watcher in watchers]
+        threads += [self._new_service_thread("pgjobs-alerts", watcher.run) for watcher in watchers]
         # Keep the threads from inheriting the current request's Sentry data.
         with empty_scope():
             for thread in threads:
@@ -205,14 +209,14 @@ class EmbeddedWorker:
             # Block the signal, so that it stays pending when uvicorn raises it again. Blocking it
             # in this thread is enough, because raise_signal() signals only the calling thread.
             signal.pthread_sigmask(signal.SIG_BLOCK, {number})
-            self._holds_sigterm = True
+            self._has_blocked_sigterm = True
             self._request_stop()
             handle_in_server(number, frame)
 
         if hasattr(signal, "pthread_sigmask"):
             signal.signal(signal.SIGTERM, handle)
 
-    def _thread(self, name: str, run: Callable[[], object]) -> threading.Thread:
+    def _new_service_thread(self, name: str, run: Callable[[], object]) -> threading.Thread:
         """Return a thread that calls ``run`` once the tables of all databases can be used."""
         return _new_thread(name, partial(self._run_when_usable, run))
 
@@ -242,7 +246,7 @@ class EmbeddedWorker:
                 self._stopping.wait(_RECHECK_TABLES_EVERY)
         return False
 
-    def _work(self, *, sends_alerts: bool) -> None:
+    def _run_worker(self, *, sends_alerts: bool) -> None:
         """Run a worker until it is asked to stop. Replace it if it stops for another reason."""
         # This imports the models too.
         from ..worker.startup_checks import StartupChecks  # noqa: PLC0415
@@ -278,9 +282,11 @@ class EmbeddedWorker:
     def _recycle(self, limit: RequestLimit) -> None:
         """Let the jobs finish while the process still serves requests, and then end it.
 
-        The server starts a replacement only after the exit, so visitors would wait for a drain
-        at that point. The worker pauses its claims, or overlapping jobs would keep it busy
-        forever. But it keeps claiming while a long job runs, or mail would wait for that job.
+        The server starts a replacement only after this process has exited. If the jobs were
+        drained at the exit, visitors would have to wait for them.
+
+        The worker stops claiming meanwhile, or overlapping jobs would keep it busy forever. The
+        exception is while a long job runs, because short ones such as emails would wait for it.
         """
         deadline = monotonic() + _RECYCLE_WITHIN
         if self._worker is not None and not self._worker.is_idle:
@@ -323,7 +329,7 @@ class EmbeddedWorker:
             if spares_once_only and self._worker is not None and self._worker.has_once_only_jobs:
                 timeout = shutdown_timeout
             # One deadline for all threads: the server kills a process that takes much longer.
-            deadline = monotonic() + timeout + _SLACK
+            deadline = monotonic() + timeout + _LAST_WRITE_SECONDS
             try:
                 for thread in self._threads:
                     thread.join(max(deadline - monotonic(), 0))
@@ -331,7 +337,7 @@ class EmbeddedWorker:
                 # Even after a second Ctrl-C, the next exit hook must not wait again.
                 self._threads = []
 
-    def _stop_waiting(self) -> None:
+    def _stop_without_waiting(self) -> None:
         if self._worker is not None:
             self._worker.stop(timeout=0.0)
 
@@ -339,11 +345,11 @@ class EmbeddedWorker:
         """Drain, with a shorter timeout under runserver, and then deliver a blocked SIGTERM."""
         timeout = choose_shutdown_timeout()
         if timeout:
-            with _on_ctrl_c(self._stop_waiting):
+            with _on_ctrl_c(self._stop_without_waiting):
                 self._drain(timeout, spares_once_only=True)
         else:
             self._drain(timeout)
-        if self._holds_sigterm:
+        if self._has_blocked_sigterm:
             terminate_children()
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
 
