@@ -37,6 +37,7 @@ from .service import Report
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
+#: How many children one statement checks.
 _CHECKS_AT_ONCE: Final = 5_000
 
 _FORWARD_AGAIN_AFTER: Final = timedelta(seconds=30)

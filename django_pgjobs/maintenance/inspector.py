@@ -62,4 +62,6 @@ def count_days_ahead(connection: psycopg.Connection[Any]) -> int:
         # Tomorrow has its partitions, so maintenance works again after a gap. Ignore today, whose
         # rows it may have left in the DEFAULT partition.
         missing = [day for day in missing if day != today]
-    return min(((day - today).days - 1 for day in missing), default=_MAX_DAYS)
+    if not missing:
+        return _MAX_DAYS
+    return (min(missing) - today).days - 1

@@ -138,9 +138,13 @@ class Maintainer:
         self._batch_size = batch_size
         self._leader_id = new_process_id()
         self._stopping = threading.Event()
-        self._is_leader = self._is_standby = False
-        self._renew_at = self._probe_at = 0.0
+        self._is_leader = False
+        #: Whether it has lost the last election. Before the first one, it is neither.
+        self._is_standby = False
+        self._renew_at = 0.0
+        self._probe_at = 0.0
         self._work_probe = WorkProbe()
+        #: By service name: when its interval ends, and how often in a row it has failed.
         self._due: dict[str, float] = {}
         self._failures: Counter[str] = Counter()
         #: Grows with each pass of the loop and each step, so that a watchdog can detect a stall.
@@ -234,7 +238,7 @@ class Maintainer:
             except psycopg.Error as error:
                 logger.warning(
                     "Maintenance failed, will retry: %s database=%s",
-                    _reason(error),
+                    _first_line(error),
                     self._session.alias,
                 )
                 self._session.note_error(error)
@@ -280,9 +284,9 @@ class Maintainer:
         return waiting
 
     def _turn(self) -> float:
-        """Run the services that are due; return the number of seconds to sleep."""
+        """Hold the election and, as the leader, make a pass. Return the seconds to sleep."""
         retry_at = monotonic() + _RETRY * (1 + self._random.random())
-        leads = self._lead()
+        leads = self._hold_election()
         self._is_standby = not leads
         if leads != self._is_leader:
             self._is_leader = leads
@@ -298,12 +302,16 @@ class Maintainer:
             return max(0.0, retry_at - monotonic())
         if monotonic() >= self._probe_at:
             self._probe_for_work()
-        # Run the services that have been failing last. An outage ends the pass, but it may hit
-        # only one service, as a full disk can, and the others should still get to run.
+        # Failing services go last. An outage ends the pass, but it may hit only one service, as a
+        # full disk can, and the others should still get to run.
         for service in sorted(self._services, key=lambda service: self._failures[service.name]):
-            if monotonic() >= self._next_run(service.name) and not self._stopping.is_set():
+            if (
+                monotonic() >= self._find_next_run_time(service.name)
+                and not self._stopping.is_set()
+            ):
                 self._run_and_reschedule(service)
-        wake_at = min([*map(self._next_run, self._due), self._probe_at, monotonic() + _RETRY])
+        next_runs = [self._find_next_run_time(name) for name in self._due]
+        wake_at = min([*next_runs, self._probe_at, monotonic() + _RETRY])
         return max(0.0, wake_at - monotonic())
 
     def _probe_for_work(self) -> None:
@@ -317,15 +325,17 @@ class Maintainer:
                 raise
             # One locked table must not stop the services that don't use it.
             self._session.note_error(error)
-            logger.warning("Cannot look for work, so all services will run: %s", _reason(error))
+            logger.warning(
+                "Cannot look for work, so all services will run: %s", _first_line(error)
+            )
 
-    def _next_run(self, name: str) -> float:
+    def _find_next_run_time(self, name: str) -> float:
         """Return when a service runs next: after its interval, or later if it is asleep."""
-        return (
-            max(self._due[name], self._work_probe.sleeps_until(name)) if name in self._due else 0.0
-        )
+        if name not in self._due:
+            return 0.0
+        return max(self._due[name], self._work_probe.sleeps_until(name))
 
-    def _lead(self) -> bool:
+    def _hold_election(self) -> bool:
         """Acquire or renew leadership; return whether this process is the leader."""
         if self._is_leader and monotonic() < self._renew_at:
             return True
@@ -367,13 +377,16 @@ class Maintainer:
                 return
             # Retry early, unless a statement has timed out in a service that was already failing.
             # Repeating a statement that is too slow would keep the other services waiting.
-            if not (isinstance(error, errors.QueryCanceled) and self._failures[service.name]):
+            has_timed_out = isinstance(error, errors.QueryCanceled)
+            if not (has_timed_out and self._failures[service.name]):
                 self._retry_soon(service)
             if is_unavailable(error):
                 raise
             self._session.note_error(error)
             logger.warning(
-                "The maintenance service %r failed, will retry: %s", service.name, _reason(error)
+                "The maintenance service %r failed, will retry: %s",
+                service.name,
+                _first_line(error),
             )
 
     def _retry_soon(self, service: MaintenanceService) -> None:
@@ -413,7 +426,7 @@ def _backoff(failures: int, longest: float) -> float:
     return min(_RETRY * 2.0 ** min(failures - 1, 10), longest)
 
 
-def _reason(error: psycopg.Error) -> str:
+def _first_line(error: psycopg.Error) -> str:
     """Return only the first line of an error: the others may contain row data."""
     return str(error).partition("\n")[0]
 

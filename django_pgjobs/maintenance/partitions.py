@@ -98,7 +98,8 @@ class Partitioner:
         changed: list[str] = []
         locked: set[str] = set()
         # Past days come last, because the search for them may hit the statement timeout.
-        for change, table in product((self._change_due, self._change_past), PARTITIONED):
+        changes = (self._create_upcoming_and_drop_expired, self._clear_past_days_from_default)
+        for change, table in product(changes, PARTITIONED):
             try:
                 # Skip a table after one lock timeout, because each try makes job completions wait.
                 if table not in locked:
@@ -108,7 +109,7 @@ class Partitioner:
                 locked.add(table)
         return Report(touched=changed, is_blocked=bool(locked))
 
-    def _change_due(
+    def _create_upcoming_and_drop_expired(
         self, connection: psycopg.Connection[Any], table: str, now: datetime
     ) -> Iterator[str]:
         """Create a table's upcoming partitions and remove its expired ones. Yield their names."""
@@ -131,7 +132,7 @@ class Partitioner:
                 drop_partition(connection, partition, lock_timeout=LOCK_TIMEOUT)
             yield partition.name
 
-    def _change_past(
+    def _clear_past_days_from_default(
         self, connection: psycopg.Connection[Any], table: str, now: datetime
     ) -> Iterator[str]:
         """Create a partition for each past day that has rows in the DEFAULT partition.
@@ -147,7 +148,9 @@ class Partitioner:
         for day in _uncovered(list_covered_periods(connection, table=table), days):
             if not is_large:
                 yield from _create(connection, table, day, now)
-            elif past_retention([day_partition := partition_for(table, day)], now, self.retention):
+                continue
+            day_partition = partition_for(table, day)
+            if past_retention([day_partition], now, self.retention):
                 _prepare_removal(connection, table, day_partition)
                 remove_default_day(
                     connection,

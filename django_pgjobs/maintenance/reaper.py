@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from time import monotonic
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import psycopg
 from psycopg import errors
@@ -50,6 +50,13 @@ logger = logging.getLogger("django_pgjobs.maintenance")
 _TOLERANCE: Final = 0.5
 
 
+class _RunClocks(NamedTuple):
+    """When a run took place, on the server's clock and on this process's monotonic clock."""
+
+    on_server: datetime
+    in_process: float
+
+
 @dataclass(slots=True, kw_only=True)
 class Reaper:
     """Ends attempts whose lease has expired.
@@ -59,8 +66,8 @@ class Reaper:
     on the server's clock. The time of the last run is stored, so any process sees the gap.
 
     Every running attempt then gets a grace period of one lease before anything is reaped. A reaper
-    without an earlier run grants half a lease, because most likely its predecessor has died, and
-    that must not delay the recovery of jobs that died with it.
+    without an earlier run grants half a lease. Most likely the previous leader has died then, and
+    that must not delay the recovery of the jobs that died with it.
 
     See the statement reap_leases for ``backoff_base``, ``backoff_cap`` and ``has_shards``.
     """
@@ -71,9 +78,9 @@ class Reaper:
     backoff_cap: timedelta
     has_shards: bool = False
     name: str = "reaper"
-    # The server's clock and the monotonic clock at the last run; None unless that run succeeded.
-    _last: tuple[datetime, float] | None = field(default=None, init=False)
-    _connection: psycopg.Connection[Any] | None = field(default=None, init=False)
+    #: None unless the last run has succeeded.
+    _last_run: _RunClocks | None = field(default=None, init=False)
+    _last_connection: psycopg.Connection[Any] | None = field(default=None, init=False)
     #: When the grace period ends, if it covers leases that had already expired. A process that
     #: runs maintenance only once waits until then, so that it recovers their jobs.
     _waits_until: datetime | None = field(default=None, init=False)
@@ -83,23 +90,24 @@ class Reaper:
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Reap one batch, or grant a grace period instead."""
-        is_first = self._last is None
-        grace = self.lease * (_TOLERANCE if self._connection is None else 1)
+        is_first_or_after_failure = self._last_run is None
+        has_run_before = self._last_connection is not None
+        grace = self.lease if has_run_before else self.lease * _TOLERANCE
         # A new connection means that there was an outage, even if no run fell into it.
-        last = self._last if connection is self._connection else None
-        self._last = None
-        self._connection = connection
+        last = self._last_run if connection is self._last_connection else None
+        self._last_run = None
+        self._last_connection = connection
         # First complete the jobs whose handlers have already committed, so that none is reaped.
         complete_committed_jobs(connection, limit=batch_size)
         # Every statement gets this time, in case the clock jumps between two of them.
         clock = read_clock(connection)
-        current = (clock.now, monotonic())
+        current = _RunClocks(on_server=clock.now, in_process=monotonic())
         report = Report()
         # After a restart of the server or a gap between runs, grant a grace period. Otherwise
         # reap.
-        if is_first and self._has_restarted(clock):
+        if is_first_or_after_failure and self._has_restarted(clock):
             report = self._start_grace(connection, clock, self.lease)
-        elif not self._is_continuous(connection, last, current):
+        elif not self._follows_without_gap(connection, last, current):
             report = self._start_grace(connection, clock, grace)
         elif not _is_grace_open(connection, self._pauses_until, clock.now):
             self._pauses_until = None
@@ -108,7 +116,7 @@ class Reaper:
             with suppress(errors.LockNotAvailable):
                 record_reaper_run(connection, at=clock.now)
         # Set only now: a run has to succeed to show that there was no outage.
-        self._last = current
+        self._last_run = current
         is_waiting = _is_grace_open(connection, self._waits_until, clock.now)
         # A sleep beyond the tolerance would look like an outage, and delay the next recovery.
         return replace(report, is_waiting=is_waiting, max_sleep=self.lease.total_seconds() / 3)
@@ -118,17 +126,17 @@ class Reaper:
         # The uptime is negative if the clock was set back.
         return timedelta(0) <= clock.uptime <= self.lease
 
-    def _is_continuous(
+    def _follows_without_gap(
         self,
         connection: psycopg.Connection[Any],
-        last: tuple[datetime, float] | None,
-        current: tuple[datetime, float],
+        last: _RunClocks | None,
+        current: _RunClocks,
     ) -> bool:
         """Return whether this run follows one of this reaper, or of another, without a gap."""
         if last is not None and not _has_gap(last, current, self.lease, self.interval):
             return True
         stored = read_reaper_run(connection)
-        return stored is not None and abs(current[0] - stored) <= self.lease * _TOLERANCE
+        return stored is not None and abs(current.on_server - stored) <= self.lease * _TOLERANCE
 
     def _start_grace(
         self, connection: psycopg.Connection[Any], clock: ServerClock, grace: timedelta
@@ -188,7 +196,9 @@ def _is_grace_open(
     connection: psycopg.Connection[Any], until: datetime | None, now: datetime
 ) -> bool:
     """Return whether a grace period is not over, and some lease has yet to be renewed in it."""
-    return until is not None and now <= until and bool(list_expiring_leases(connection, by=until))
+    if until is None or now > until:
+        return False
+    return bool(list_expiring_leases(connection, by=until))
 
 
 def count_endings(
@@ -226,8 +236,10 @@ def _has_gap(
 
     ``last`` and ``current`` are the server's clock and the local monotonic clock at the two runs.
     """
-    by_server = (current[0] - last[0]).total_seconds()
-    by_process = current[1] - last[1]
+    last_on_server, last_in_process = last
+    now_on_server, now_in_process = current
+    by_server = (now_on_server - last_on_server).total_seconds()
+    by_process = now_in_process - last_in_process
     tolerance = lease.total_seconds() * _TOLERANCE
     was_suspended = by_process > interval.total_seconds() + tolerance
     has_clock_jumped = abs(by_server - by_process) > tolerance

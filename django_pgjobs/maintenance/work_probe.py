@@ -1,7 +1,11 @@
 """Idle maintenance: one statement a second tells which services have work. The others sleep.
 
-A *service* is one maintenance task, such as the reaper. Some go through their rows in a *sweep*,
-which takes several runs. A service never sleeps in the middle of a sweep.
+Otherwise each *service* (a maintenance task, such as the reaper) would query an idle database at
+its own interval. For each service, the statement returns whether it has work, and a *mark*: a
+value that wakes the service whenever it changes.
+
+Some services go through their rows in a *sweep*, which takes several runs. A service never sleeps
+in the middle of a sweep.
 """
 
 from __future__ import annotations
@@ -22,8 +26,8 @@ LONGEST_SLEEP: Final = 300.0
 class WorkProbe:
     """Knows which services may sleep. With a new probe, all are awake until they have run.
 
-    A service is awake while the probe's statement finds work for it, when its mark (a value from
-    that statement) changes, and when its last report says so. Times are on the monotonic clock.
+    A service is awake while the probe's statement finds work for it, when its mark changes, and
+    when its last report says so. Times are on the monotonic clock.
     """
 
     def __init__(self) -> None:
@@ -56,10 +60,13 @@ class WorkProbe:
 
     def note_run(self, name: str, report: Report, now: float) -> None:
         """Note that a service has run without an error."""
-        # A sweep that was under way may already have passed the gate or job whose change woke the
-        # service. So keep its wake-up time, and another sweep follows.
-        latest = self._wake_at.get(name, 0.0) if name in self._sweeping else now + LONGEST_SLEEP
-        self._wake_at[name] = min(latest, now + (0 if report.is_full else report.max_sleep))
+        latest = now + LONGEST_SLEEP
+        if name in self._sweeping:
+            # The sweep may already have passed the gate or job whose change woke the service. So
+            # keep its wake-up time, and another sweep follows.
+            latest = self._wake_at.get(name, 0.0)
+        max_sleep = 0 if report.is_full else report.max_sleep
+        self._wake_at[name] = min(latest, now + max_sleep)
         self._sweeping.discard(name)
         if report.is_partial:
             self._sweeping.add(name)

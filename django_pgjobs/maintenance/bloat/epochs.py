@@ -15,7 +15,7 @@ indexes need this help, and each has a class:
 
 A *step* is one call of ``run_once``, and a *writer* is an open transaction that writes to
 jobs_active. Each claim leaves dead index entries, so their number is estimated by counting the
-claims since vacuum was first held back. ``Age`` keeps that count.
+claims since vacuum was first held back: see horizon.py.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from ...store.maintenance.epochs import (
     set_waiting_floor,
 )
 from ..service import Report
-from .horizon import Age
+from .horizon import DeadEntryCounter
 from .pending_epochs import PendingEpochs
 
 #: Start a new epoch after this many claims whose dead rows vacuum cannot remove.
@@ -51,7 +51,7 @@ CLAIMS_PER_EPOCH: Final = 8_000
 NO_FLOOR: Final = 1
 
 #: Maximum number of steps to wait for transactions that may still write below a new floor.
-_MAX_STEPS: Final = 8
+_MAX_STEPS_TO_WAIT: Final = 8
 
 
 @dataclass(slots=True, kw_only=True)
@@ -73,7 +73,11 @@ class EpochKeeper:
     _positions: tuple[int, ...] | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
-        """Reset the counts."""
+        """Create the parts."""
+        self._start_over()
+
+    def _start_over(self) -> None:
+        """Forget all counts, and which transactions may write into old epochs."""
         self._running = RunningEpochs(claims_per_epoch=self.claims_per_epoch)
         self._pending = PendingEpochs(claims_per_epoch=self.claims_per_epoch)
         self._waiting = WaitingFloor(claims_per_epoch=self.claims_per_epoch)
@@ -82,7 +86,7 @@ class EpochKeeper:
         """Start new epochs if they are due, then move one batch of rows out of old ones."""
         epochs = read_epochs(connection)
         if self._positions is not None and self._positions != _epoch_positions(epochs):
-            self.__post_init__()
+            self._start_over()
         moved_running = self._running.step(connection, epochs, batch_size=batch_size)
         moved_pending = self._pending.step(connection, epochs, batch_size=batch_size)
         self._waiting.step(connection, epochs)
@@ -126,14 +130,14 @@ class RunningEpochs:
     """
 
     claims_per_epoch: int
-    _age: Age = field(default_factory=Age, init=False)
+    _dead_entries: DeadEntryCounter = field(default_factory=DeadEntryCounter, init=False)
     # The open transactions that may still claim jobs into an old epoch; None if that is unknown.
-    _claims: frozenset[str] | None = field(default=None, init=False)
+    _open_claims: frozenset[str] | None = field(default=None, init=False)
 
     @property
     def must_scan_all(self) -> bool:
         """Whether there may be rows below the lowest epoch."""
-        return self._claims is None
+        return self._open_claims is None
 
     def step(
         self, connection: psycopg.Connection[Any], epochs: Epochs, *, batch_size: int
@@ -141,25 +145,25 @@ class RunningEpochs:
         """Start an epoch if one is due, then move one batch of rows. Return their ids."""
         newest = epochs.running_epoch
         lowest = epochs.running_epoch_low
-        if self._claims is None:
+        if self._open_claims is None:
             # Another process may have left rows in any epoch.
-            self._claims = list_claims(connection)
+            self._open_claims = list_claims(connection)
             lowest = 0
-        has_many_dead_entries = self._age.claims(epochs) >= self.claims_per_epoch
+        has_many_dead_entries = self._dead_entries.count(epochs) >= self.claims_per_epoch
         # Start a new epoch only once the old ones are no longer scanned.
         if has_many_dead_entries and lowest == newest:
             newest = move_running_epoch(connection)
-            self._claims = list_claims(connection)
-            self._age.restart(epochs)
+            self._open_claims = list_claims(connection)
+            self._dead_entries.restart(epochs)
         moved = restamp_running(connection, limit=batch_size, from_epoch=lowest)
         if moved.may_have_left_rows(below=epochs.running_epoch_low):
             # The next step must scan all epochs again.
-            self._claims = None
+            self._open_claims = None
         elif epochs.running_epoch_low < newest and len(moved) < batch_size:
             # The old epochs seem empty. Stop scanning them once no open transaction can claim a
             # job into them.
-            self._claims &= list_claims(connection)
-            if not self._claims:
+            self._open_claims &= list_claims(connection)
+            if not self._open_claims:
                 raise_running_epoch_low(connection, epoch=newest)
         return moved
 
@@ -168,15 +172,20 @@ class RunningEpochs:
 class WaitingFloor:
     """Raises the floor of waiting rows above the dead index entries that staged jobs leave.
 
-    The floor is where the stager starts its index scan while something holds back vacuum.
-    Waiting rows are written with a time in the future, so only transactions that are already
-    writing can add a row below a time that has passed. The floor is raised once they have ended.
-    If some take too long, it is raised anyway, and lowered again when one of them ends. It is also
-    lowered when the clock has been set back, and when vacuum is no longer held back.
+    The floor is where the stager starts its index scan while something holds back vacuum. The
+    stager would miss a row below it, so it is raised in three steps:
+
+    1. Choose the next floor, which is a time that has passed.
+    2. Wait for the transactions that are writing now. Waiting rows are written with a time in the
+       future, so only those transactions can still add a row below that floor.
+    3. Set the floor. If some writers take too long, set it anyway, and call them *late*.
+
+    The floor is removed when a late writer ends, when the clock has been set back, and when vacuum
+    is no longer held back.
     """
 
     claims_per_epoch: int
-    _age: Age = field(default_factory=Age, init=False)
+    _dead_entries: DeadEntryCounter = field(default_factory=DeadEntryCounter, init=False)
     # The count of claims at which to look for a higher floor.
     _check_at: int = field(init=False)
     # The floor to set once ``_writers`` have ended.
@@ -197,8 +206,8 @@ class WaitingFloor:
 
     def step(self, connection: psycopg.Connection[Any], epochs: Epochs) -> None:
         """Raise or lower the floor if needed."""
-        is_vacuum_held_back = self._age.is_pinned(epochs)
-        claim_count = self._age.claims(epochs)
+        is_vacuum_held_back = self._dead_entries.is_vacuum_held_back(epochs)
+        claim_count = self._dead_entries.count(epochs)
         # Remove the floor if it is no longer needed, or may hide rows: it is in the future because
         # the clock was set back, or a slow transaction may have just committed a row below it.
         if epochs.waiting_floor > NO_FLOOR and (
@@ -235,11 +244,11 @@ class WaitingFloor:
         """Raise the floor if the writers have ended, or have been waited for long enough."""
         self._writers &= list_writers(connection)
         self._steps_waited += 1
-        if self._writers and self._steps_waited < _MAX_STEPS:
+        if self._writers and self._steps_waited < _MAX_STEPS_TO_WAIT:
             return
         # Scan again, because the transactions that have ended may have written earlier times.
         set_waiting_floor(connection, floor=min(floor, find_waiting_floor(connection)))
         self._late_writers |= self._writers
         self._next_floor = None
         self._check_at = self.claims_per_epoch
-        self._age.restart(epochs)
+        self._dead_entries.restart(epochs)

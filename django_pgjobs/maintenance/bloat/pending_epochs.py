@@ -33,14 +33,14 @@ from ...store.maintenance.epochs import (
     write_floors,
 )
 from ...store.monitoring.queues import count_pending
-from .horizon import Age
+from .horizon import DeadEntryCounter
 
 #: Maximum number of kept epochs. Each costs a claim one extra index probe per tenant.
 MAX_KEPT: Final = 8
 
 #: The number of claims needed to keep another epoch is multiplied by this each time. So only a few
 #: epochs are kept, however long the backlog grows.
-_GROWTH: Final = 4
+_CLAIMS_FACTOR: Final = 4
 
 
 # Claim floors: where the live rows of each kept epoch start, so that claims skip dead entries.
@@ -56,7 +56,7 @@ class FloorWriter:
     #: Where the next deletion of old floors starts: the generation in use at the last one.
     _prune_from_generation: int = field(default=0, init=False)
     #: How many floors the last rewrite had.
-    _count: int = field(default=0, init=False)
+    _floor_count: int = field(default=0, init=False)
     _claims_at_last_write: int = field(default=0, init=False)
     _claims_at_last_step: int = field(default=0, init=False)
 
@@ -72,7 +72,7 @@ class FloorWriter:
         """Mark every epoch before ``epoch`` as kept, and rewrite the floors of all kept epochs."""
         written = write_floors(connection, epoch=epoch)
         self._generation = use_floors(connection, generation=written.generation)
-        self._count = written.floors
+        self._floor_count = written.floors
         self._claims_at_last_write = epochs.claims
 
     def step(self, connection: psycopg.Connection[Any], epochs: Epochs) -> None:
@@ -87,7 +87,7 @@ class FloorWriter:
         """Return whether the floors should be rewritten."""
         claims_since_write = epochs.claims - self._claims_at_last_write
         # Many tenants mean many floors to write and few dead entries behind each, so wait longer.
-        if claims_since_write >= max(self.claims_per_epoch, 2 * self._count):
+        if claims_since_write >= max(self.claims_per_epoch, 2 * self._floor_count):
             return True
         # Write once more when claims have stopped, to drop the epochs that have become empty.
         return claims_since_write > 0 and epochs.claims == self._claims_at_last_step
@@ -97,7 +97,7 @@ class FloorWriter:
 
 
 @dataclass(slots=True)
-class _Closing:
+class _ClosedEpoch:
     """A closed epoch, and the transactions that may still write into it or into older ones."""
 
     epoch: int
@@ -112,38 +112,38 @@ class LateWriters:
     of a transaction that may have written into it.
     """
 
-    _closings: list[_Closing] = field(default_factory=list, init=False)
+    _closed_epochs: list[_ClosedEpoch] = field(default_factory=list, init=False)
 
     def __bool__(self) -> bool:
-        return bool(self._closings)
+        return bool(self._closed_epochs)
 
-    def close(self, connection: psycopg.Connection[Any], epoch: int) -> None:
+    def note_closed(self, connection: psycopg.Connection[Any], epoch: int) -> None:
         """Record the transactions that may still write into ``epoch``, which has just closed."""
         writers = list_writers(connection)
         if writers:
-            self._closings.append(_Closing(epoch=epoch, writers=writers))
+            self._closed_epochs.append(_ClosedEpoch(epoch=epoch, writers=writers))
 
     def recheck(self, epoch: int) -> None:
-        """Make the next call of ``written`` return ``epoch`` unconditionally."""
-        self._closings.append(_Closing(epoch=epoch, writers=_ENDED))
+        """Make the next call of ``take_epochs_to_scan`` return ``epoch`` in any case."""
+        self._closed_epochs.append(_ClosedEpoch(epoch=epoch, writers=_ENDED_WRITER))
 
-    def written(self, connection: psycopg.Connection[Any]) -> list[int]:
+    def take_epochs_to_scan(self, connection: psycopg.Connection[Any]) -> list[int]:
         """Return the epochs that may have been written by transactions that have now ended."""
-        if not self._closings:
+        if not self._closed_epochs:
             return []
         writers = list_writers(connection)
         written = []
-        for closing in self._closings:
-            remaining = closing.writers & writers
-            if remaining != closing.writers:
-                written.append(closing.epoch)
-            closing.writers = remaining
-        self._closings = [closing for closing in self._closings if closing.writers]
+        for closed in self._closed_epochs:
+            remaining = closed.writers & writers
+            if remaining != closed.writers:
+                written.append(closed.epoch)
+            closed.writers = remaining
+        self._closed_epochs = [closed for closed in self._closed_epochs if closed.writers]
         return written
 
 
 #: An id that matches no transaction, and so looks like one that has just ended.
-_ENDED: Final = frozenset({"ended"})
+_ENDED_WRITER: Final = frozenset({"ended"})
 
 
 # The epochs themselves.
@@ -162,7 +162,7 @@ class PendingEpochs:
 
     claims_per_epoch: int
     # Counts the claims in this epoch whose dead entries vacuum cannot remove.
-    _age: Age = field(default_factory=Age, init=False)
+    _dead_entries: DeadEntryCounter = field(default_factory=DeadEntryCounter, init=False)
     _late_writers: LateWriters = field(default_factory=LateWriters, init=False)
     _floors: FloorWriter = field(init=False)
     # When that count reaches this number, the backlog is counted and an epoch may start.
@@ -188,7 +188,7 @@ class PendingEpochs:
             # Another process has been in charge, and any open transaction may write into an epoch
             # that it closed. So scan all epochs (from 0) now, and again as those transactions end.
             self._floors.adopt(epochs)
-            self._late_writers.close(connection, 0)
+            self._late_writers.note_closed(connection, 0)
             self._late_writers.recheck(0)
         newest = self._start_epoch_if_due(connection, epochs)
         has_closed_epoch = epochs.epoch_low < newest
@@ -202,7 +202,7 @@ class PendingEpochs:
 
     def _start_epoch_if_due(self, connection: psycopg.Connection[Any], epochs: Epochs) -> int:
         """Start an epoch if one is due; return the newest."""
-        dead_entries = self._age.claims(epochs)
+        dead_entries = self._dead_entries.count(epochs)
         if epochs.epoch_low < epochs.epoch or dead_entries < self._claims_for_next_count:
             return epochs.epoch
         # Moving the backlog is worthwhile only if it has fewer rows than there are dead entries.
@@ -212,15 +212,16 @@ class PendingEpochs:
             self._claims_for_next_count = dead_entries * 3 // 2
             return epochs.epoch
         newest = move_epoch(connection)
-        self._late_writers.close(connection, epochs.epoch)
-        self._age.restart(epochs)
+        self._late_writers.note_closed(connection, epochs.epoch)
+        self._dead_entries.restart(epochs)
         self._is_backlog_long = is_backlog_long
         self._claims_for_next_count = self.claims_per_epoch
         return newest
 
     def _may_keep(self, epochs: Epochs, claims: int) -> bool:
         """Return whether there is room for another kept epoch, and enough claims to justify it."""
-        return epochs.kept < MAX_KEPT and claims >= self.claims_per_epoch * _GROWTH**epochs.kept
+        claims_needed = self.claims_per_epoch * _CLAIMS_FACTOR**epochs.kept
+        return epochs.kept < MAX_KEPT and claims >= claims_needed
 
     def _must_keep(self, connection: psycopg.Connection[Any], epochs: Epochs) -> bool:
         """Return whether the backlog is too long to move, so that its epoch has to be kept."""
@@ -243,12 +244,13 @@ class PendingEpochs:
 
         Once the closed epochs are empty, raise ``epoch_low``, so that claims skip them.
         """
-        oldest = min([epochs.epoch_low, *self._late_writers.written(connection)])
+        oldest = min([epochs.epoch_low, *self._late_writers.take_epochs_to_scan(connection)])
         moved = restamp_pending(connection, limit=batch_size, from_epoch=oldest)
         is_full = len(moved) >= batch_size
         # If rows may remain where claims don't scan in full, search from there again next time.
         if moved.may_have_left_rows(below=epochs.epoch_low):
             self._late_writers.recheck(oldest)
-        if epochs.epoch_low < newest and not is_full and raise_epoch_low(connection, epoch=newest):
+        has_emptied_closed_epoch = epochs.epoch_low < newest and not is_full
+        if has_emptied_closed_epoch and raise_epoch_low(connection, epoch=newest):
             self._is_backlog_long = None
         return moved

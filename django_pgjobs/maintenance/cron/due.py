@@ -18,7 +18,7 @@ import json
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from hashlib import blake2b
-from typing import Final
+from typing import Final, NamedTuple
 
 from ...definitions.schedules.dates import ScheduleTimes, read_schedule_times
 from ...policies import NEVER, ON_TIME, CatchUp, Overlap
@@ -40,7 +40,7 @@ class Missed:
     slots: tuple[datetime, ...]
     is_all: bool
 
-    def cut(self, limit: int) -> Missed | None:
+    def keep_latest(self, limit: int) -> Missed | None:
         """Return the latest ``limit`` times, or None if there are none."""
         is_all = self.is_all and len(self.slots) <= limit
         return Missed(self.slots[-limit:], is_all) if self.slots else None
@@ -61,10 +61,10 @@ class Decision:
         skip: the scheduled times that are skipped because a job is still unfinished.
         queue: the scheduled time that waits for the previous job to finish.
         missed: the missed times to list in the meta of the first job in ``fire``.
-        owed: the times that are unreported before any job is enqueued. Unlike ``missed``, this
-            includes a missed time that is in ``fire`` or ``queue``.
-        is_cut: whether missed times that should each get a job were dropped, because there were
-            more than the catch-up limit allows.
+        unreported: the times that are unreported before any job is enqueued. Unlike ``missed``,
+            this includes a missed time that is in ``fire`` or ``queue``.
+        has_dropped_times: whether missed times that should each get a job were dropped, because
+            there were more than the catch-up limit allows.
         handled_until: the last scheduled time that was handled; None if none was due.
         next_run_at: the next scheduled time; NEVER if the schedule has ended.
     """
@@ -73,18 +73,36 @@ class Decision:
     skip: tuple[datetime, ...] = ()
     queue: datetime | None = None
     missed: Missed | None = None
-    owed: Missed | None = None
-    is_cut: bool = False
+    unreported: Missed | None = None
+    has_dropped_times: bool = False
     handled_until: datetime | None
     next_run_at: datetime
 
-    def still_owed(self, *, has_fired: bool) -> Missed | None:
+    def find_still_unreported(self, *, has_fired: bool) -> Missed | None:
         """Return the times that remain unreported, given whether a job was in fact enqueued."""
-        if self.owed is None or not has_fired:
-            return self.owed
+        if self.unreported is None or not has_fired:
+            return self.unreported
         # The new job has reported all but the queued time, so keep that one. If a later time
         # replaces it, it never gets a job, and the next job must list it.
-        return Missed((self.queue,), True) if self.queue in self.owed.slots else None
+        if self.queue in self.unreported.slots:
+            return Missed((self.queue,), is_all=True)
+        return None
+
+
+class _CaughtUp(NamedTuple):
+    """The result of the ``catch_up`` policy. ``due`` has the times that should get a job."""
+
+    due: list[datetime]
+    unreported: Missed | None = None
+    has_dropped_times: bool = False
+
+
+class _Overlapped(NamedTuple):
+    """The result of the ``overlap`` policy. See the attributes of ``Decision``."""
+
+    fire: list[datetime]
+    skip: list[datetime]
+    queue: datetime | None = None
 
 
 def decide(schedule: DueSchedule, *, is_unfinished: bool) -> Decision:
@@ -105,17 +123,18 @@ def decide(schedule: DueSchedule, *, is_unfinished: bool) -> Decision:
         until=schedule.now,
         limit=_MAX_ON_TIME,
     )
-    due, unreported, has_dropped_times = _catch_up(schedule, on_time, times)
-    fire, skip, queued_time = _without_overlap(schedule, due, is_unfinished)
+    caught_up = _apply_catch_up(schedule, on_time, times)
+    overlapped = _apply_overlap(schedule, caught_up.due, has_unfinished_job=is_unfinished)
+    with_own_job = {*overlapped.fire, overlapped.queue}
     return Decision(
-        fire=tuple(fire),
-        skip=tuple(skip),
-        queue=queued_time,
-        missed=_times_to_list(unreported, {*fire, queued_time}, schedule.catch_up_limit),
-        owed=unreported,
-        is_cut=has_dropped_times,
+        fire=tuple(overlapped.fire),
+        skip=tuple(overlapped.skip),
+        queue=overlapped.queue,
+        missed=_times_to_list(caught_up.unreported, with_own_job, schedule.catch_up_limit),
+        unreported=caught_up.unreported,
+        has_dropped_times=caught_up.has_dropped_times,
         # Under every policy, the last of these is the latest scheduled time that has passed.
-        handled_until=due[-1] if due else None,
+        handled_until=caught_up.due[-1] if caught_up.due else None,
         next_run_at=next_time.at if next_time else NEVER,
     )
 
@@ -133,30 +152,32 @@ def jitter_delay(schedule: DueSchedule, slot: datetime) -> timedelta:
     return schedule.jitter * part
 
 
-def _catch_up(
+def _apply_catch_up(
     schedule: DueSchedule, on_time: list[datetime], times: ScheduleTimes
-) -> tuple[list[datetime], Missed | None, bool]:
-    """Return the times to fire, the unreported ones, and whether any were dropped."""
+) -> _CaughtUp:
+    """Decide which of the missed times get a job, besides those that are ``on_time``."""
     limit = schedule.catch_up_limit
     if schedule.catch_up == CatchUp.CATCH_UP:
         newly_missed, is_complete = _missed_times(schedule, times, limit)
-        return newly_missed + on_time, None, not is_complete
+        return _CaughtUp(due=newly_missed + on_time, has_dropped_times=not is_complete)
     if schedule.catch_up == CatchUp.COLLAPSE:
         # If no scheduled time is on time, the latest missed one fires itself, so fetch one more.
         newly_missed, is_complete = _missed_times(schedule, times, limit if on_time else limit + 1)
-        stored_unreported = _read_unreported_times(schedule)
-        unreported = Missed(
-            (*stored_unreported.slots, *newly_missed), stored_unreported.is_all and is_complete
-        )
-        return on_time or newly_missed[-1:], unreported.cut(limit + 1), False
+        stored = _read_unreported_times(schedule)
+        unreported = Missed((*stored.slots, *newly_missed), is_all=stored.is_all and is_complete)
+        due = on_time or newly_missed[-1:]
+        return _CaughtUp(due=due, unreported=unreported.keep_latest(limit + 1))
     # Under the remaining policy, the latest missed time fires, and only if none is on time.
-    return on_time or _missed_times(schedule, times, 1)[0], None, False
+    if on_time:
+        return _CaughtUp(due=on_time)
+    latest_missed, _ = _missed_times(schedule, times, limit=1)
+    return _CaughtUp(due=latest_missed)
 
 
 def _read_unreported_times(schedule: DueSchedule) -> Missed:
     """Return the unreported times in the schedule's row, except those before its last restart."""
     if schedule.missed_slots is None or schedule.active_since is None:
-        return Missed((), True)
+        return Missed((), is_all=True)
     stored = json.loads(schedule.missed_slots)
     times = [datetime.fromisoformat(time) for time in stored["slots"]]
     queued = stored["queued"] and datetime.fromisoformat(stored["queued"])
@@ -166,7 +187,7 @@ def _read_unreported_times(schedule: DueSchedule) -> Missed:
         times.append(queued)
     since_restart = tuple(time for time in times if time > schedule.active_since)
     # If no time is left, any that were dropped from the list came before the restart too.
-    return Missed(since_restart, stored["is_all"] or not since_restart)
+    return Missed(since_restart, is_all=stored["is_all"] or not since_restart)
 
 
 def _times_to_list(
@@ -176,7 +197,7 @@ def _times_to_list(
     if unreported is None:
         return None
     without_job = tuple(time for time in unreported.slots if time not in with_own_job)
-    return Missed(without_job, unreported.is_all).cut(limit)
+    return Missed(without_job, unreported.is_all).keep_latest(limit)
 
 
 def _missed_times(
@@ -187,16 +208,17 @@ def _missed_times(
     return times.latest(after=schedule.handled_until, until=until, limit=limit)
 
 
-def _without_overlap(
-    schedule: DueSchedule, due: list[datetime], has_unfinished_job: bool
-) -> tuple[list[datetime], list[datetime], datetime | None]:
-    """Return the times to fire, the times to skip, and the time that has to wait."""
+def _apply_overlap(
+    schedule: DueSchedule, due: list[datetime], *, has_unfinished_job: bool
+) -> _Overlapped:
+    """Decide which of the ``due`` times fire, which are skipped, and which one has to wait."""
     if schedule.overlap == Overlap.ALLOW:
-        return due, [], None
+        return _Overlapped(fire=due, skip=[])
     if schedule.queued_slot_at is not None and schedule.overlap == Overlap.QUEUE_ONE:
         due = [schedule.queued_slot_at, *due]
+    # Only the first time can fire, because the others would overlap with its job.
     fire = [] if has_unfinished_job else due[:1]
     rest = due[len(fire) :]
     if schedule.overlap == Overlap.SKIP or not rest:
-        return fire, rest, None
-    return fire, rest[:-1], rest[-1]
+        return _Overlapped(fire=fire, skip=rest)
+    return _Overlapped(fire=fire, skip=rest[:-1], queue=rest[-1])

@@ -60,7 +60,7 @@ MAX_SCHEDULES: Final = 200
 MAX_FIRINGS: Final = 2_000
 
 #: The delay before an invalid schedule is tried again.
-_TRY_AGAIN: Final = timedelta(minutes=10)
+_RETRY_INVALID_AFTER: Final = timedelta(minutes=10)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,21 +93,27 @@ class Scheduler:
         limit = min(batch_size, MAX_SCHEDULES)
         with connection.transaction():
             schedules = lock_due_schedules(connection, limit=limit, now=now)
-            decisions = _decide_all(schedules, _unfinished(connection, schedules, now))
-            results = [self._try_to_fire(connection, decisions, now)] if decisions else []
-            if None in results:
-                # A unique key was in use, which rolled back the whole batch. Fire the schedules
-                # one by one, with a short lock timeout, so that only those with such a key stay
-                # due.
-                limit_lock_wait(connection, timeout="1ms")
-                results = [
-                    self._try_to_fire(connection, [decision], now) for decision in decisions
-                ]
-        is_full = len(schedules) >= limit or len(decisions) < len(schedules)
-        return Report(
-            touched=[job.job_id for fired in results for job in fired or ()],
-            is_full=is_full and any(fired is not None for fired in results),
-        )
+            unfinished = _find_unfinished_jobs(connection, schedules, now)
+            decisions = _decide_all(schedules, unfinished)
+            fired, has_progressed = self._fire_all_possible(connection, decisions, now)
+        has_more = len(schedules) >= limit or len(decisions) < len(schedules)
+        return Report(touched=[job.job_id for job in fired], is_full=has_more and has_progressed)
+
+    def _fire_all_possible(
+        self, connection: psycopg.Connection[Any], decisions: _Decisions, now: datetime | None
+    ) -> tuple[list[FiredSlot], bool]:
+        """Apply the decisions. Return the new jobs, and whether any schedule has advanced."""
+        if not decisions:
+            return [], False
+        fired = self._try_to_fire(connection, decisions, now)
+        if fired is not None:
+            return fired, True
+        # A unique key was in use, which rolled back the whole batch. Fire the schedules one by
+        # one, with a short lock timeout, so that only those with such a key stay due.
+        limit_lock_wait(connection, timeout="1ms")
+        results = [self._try_to_fire(connection, [decision], now) for decision in decisions]
+        applied = [jobs for jobs in results if jobs is not None]
+        return [job for jobs in applied for job in jobs], bool(applied)
 
     def _try_to_fire(
         self, connection: psycopg.Connection[Any], decisions: _Decisions, now: datetime | None
@@ -131,11 +137,11 @@ class Scheduler:
             firing
             for schedule, decision in decisions
             if isinstance(decision, Decision)
-            for firing in self._firings(connection, schedule, decision)
+            for firing in self._build_firings(connection, schedule, decision)
         ]
         # Separate the firings that would duplicate a unique job.
         holders, predecessors = _find_holders(connection, firings, self.registry)
-        firings, duplicates = _split_unique(firings, holders)
+        firings, duplicates = _split_off_duplicates(firings, holders)
         if holders:
             # If a workflow has enqueued the holder, record that the schedule now relies on it too.
             record_needs(connection, [(job_id, None) for job_id in holders.values()])
@@ -148,40 +154,43 @@ class Scheduler:
         fired = fire_slots(connection, firings, now=now) if firings else []
         hold_successors(connection, fired, predecessors)
         # Record the times that get no job, because of a unique key or the overlap policy.
-        skipped = [
-            (firing.schedule_id, firing.slot_at) for firing in duplicates if firing.slot_at
-        ] + [
-            (schedule.id, slot)
-            for schedule, decision in decisions
-            if isinstance(decision, Decision)
-            for slot in decision.skip
-        ]
+        skipped = _list_skipped_times(decisions, duplicates)
         if skipped:
             skip_slots(connection, skipped, now=now)
         last_jobs = {job.schedule_id: job.job_id for job in fired}
         advances = [
-            _advance(schedule, decision, last_jobs.get(schedule.id), holders.get(schedule.id))
+            _build_advance(
+                schedule, decision, last_jobs.get(schedule.id), holders.get(schedule.id)
+            )
             for schedule, decision in decisions
         ]
         advance_schedules(connection, advances, now=now)
         pending = Counter(job.queue_name for job in fired if job.is_pending)
         # If a job that is backing off has kept a new time from firing, retry that job early.
-        if get_settings().strict_schedules and (tries := _early_retries(decisions, holders)):
-            pending.update(interrupt_backoffs(connection, tries, now=now))
+        if get_settings().strict_schedules:
+            retry_times = _find_jobs_to_retry_early(decisions, holders)
+            if retry_times:
+                pending.update(interrupt_backoffs(connection, retry_times, now=now))
+        self._wake_workers(connection, pending)
+        return fired
+
+    def _wake_workers(self, connection: psycopg.Connection[Any], pending: Counter[str]) -> None:
+        """Wake idle workers for the new pending jobs, which are counted by queue."""
         if self.listen:
             for queue, count in pending.items():
                 wake_workers(connection, queue=queue, count=count)
-        return fired
 
-    def _firings(
+    def _build_firings(
         self, connection: psycopg.Connection[Any], schedule: DueSchedule, decision: Decision
     ) -> list[Firing]:
         """Return the jobs to insert for one schedule's decision."""
         definition = self.registry.find(schedule.job_name)
-        first = decision.fire[:1]
         declared = self.registry.schedules
-        firings = [
-            build_firing(
+        firings = []
+        for slot in decision.fire:
+            # A run that has already waited for the previous job gets no further delay.
+            was_queued = slot == schedule.queued_slot_at
+            firing = build_firing(
                 schedule.id,
                 schedule.name,
                 slot,
@@ -190,15 +199,12 @@ class Scheduler:
                 payload=schedule.payload,
                 tenant_id=schedule.tenant_id,
                 timezone=schedule.timezone,
-                # A run that has already waited for the previous job gets no further delay.
-                jitter=timedelta(0)
-                if slot == schedule.queued_slot_at
-                else jitter_delay(schedule, slot),
-                missed=decision.missed if (slot,) == first else None,
+                jitter=timedelta(0) if was_queued else jitter_delay(schedule, slot),
+                # Only the first job lists the missed times.
+                missed=decision.missed if slot == decision.fire[0] else None,
                 declared=declared,
             )
-            for slot in decision.fire
-        ]
+            firings.append(firing)
         if definition or not firings:
             return firings
         # The job's code is not installed here, so use its declaration from the database.
@@ -225,7 +231,7 @@ class SlotPruner:
         return Report(touched=pruned, is_full=len(pruned) >= batch_size)
 
 
-def _unfinished(
+def _find_unfinished_jobs(
     connection: psycopg.Connection[Any], schedules: Sequence[DueSchedule], now: datetime | None
 ) -> set[JobId]:
     """Return the schedules' latest jobs that are unfinished, unless overlap is allowed."""
@@ -261,7 +267,7 @@ def _decide(schedule: DueSchedule, unfinished: set[JobId]) -> Decision | Invalid
         # time zone data that this process lacks.
         logger.error("The schedule %r cannot be fired: %s", schedule.name, error)
         return error
-    if decision.is_cut:
+    if decision.has_dropped_times:
         logger.warning(
             "The schedule %r missed more runs than its catch_up_limit allows. The earliest ones "
             "are skipped.",
@@ -270,19 +276,32 @@ def _decide(schedule: DueSchedule, unfinished: set[JobId]) -> Decision | Invalid
     return decision
 
 
-def _early_retries(decisions: _Decisions, holders: Mapping[int, JobId]) -> dict[JobId, datetime]:
+def _list_skipped_times(
+    decisions: _Decisions, duplicates: Sequence[Firing]
+) -> list[tuple[int, datetime]]:
+    """Return the schedule id and the scheduled time of each run that gets no job."""
+    skipped = [(firing.schedule_id, firing.slot_at) for firing in duplicates if firing.slot_at]
+    for schedule, decision in decisions:
+        if isinstance(decision, Decision):
+            skipped += [(schedule.id, slot) for slot in decision.skip]
+    return skipped
+
+
+def _find_jobs_to_retry_early(
+    decisions: _Decisions, holders: Mapping[int, JobId]
+) -> dict[JobId, datetime]:
     """Return each job that holds back a new scheduled time, and when that run was due to start."""
-    tries = {}
+    retry_times = {}
     for schedule, decision in decisions:
         if isinstance(decision, Decision) and (slot := decision.handled_until):
             # A time that the overlap policy lets through may still meet a unique key.
             job_id = holders.get(schedule.id) if decision.fire else schedule.last_job_id
             if job_id is not None:
-                tries[job_id] = slot + jitter_delay(schedule, slot)
-    return tries
+                retry_times[job_id] = slot + jitter_delay(schedule, slot)
+    return retry_times
 
 
-def _advance(
+def _build_advance(
     schedule: DueSchedule,
     decision: Decision | InvalidSchedule,
     job_id: JobId | None,
@@ -297,13 +316,13 @@ def _advance(
         return Advance(
             id=schedule.id,
             handled_until=None,
-            next_run_at=schedule.now + _TRY_AGAIN,
+            next_run_at=schedule.now + _RETRY_INVALID_AFTER,
             queued_slot_at=schedule.queued_slot_at,
             missed_slots=schedule.missed_slots,
             problem=str(decision),
         )
     # The missed times that a later job has to list in its meta.
-    unreported = decision.still_owed(has_fired=job_id is not None)
+    unreported = decision.find_still_unreported(has_fired=job_id is not None)
     return Advance(
         id=schedule.id,
         handled_until=decision.handled_until,
@@ -339,7 +358,7 @@ def _find_holders(
     return holders, predecessors
 
 
-def _split_unique(
+def _split_off_duplicates(
     firings: Sequence[Firing], holders: Mapping[int, JobId]
 ) -> tuple[list[Firing], list[Firing]]:
     """Return the times to fire, and those that would duplicate a job."""

@@ -41,37 +41,39 @@ class GateWatcher:
     interval: timedelta = timedelta(milliseconds=250)
     name: str = "gate changes"
     #: Gates that were removed from the table but need another check, oldest first.
-    _gates: dict[str, None] = field(default_factory=dict, init=False)
+    _gates_to_recheck: dict[str, None] = field(default_factory=dict, init=False)
     #: The configured values of each limit at the last step, by name, to notice when they change.
     _limit_values: dict[str, str] | None = field(default=None, init=False)
-    #: For each limit whose value has changed, the last of its keys that was checked.
+    #: For each limit whose value has changed: the prefix of its keyed gates, and the last of those
+    #: that was checked.
     _cursors: dict[str, str] = field(default_factory=dict, init=False)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Unblock jobs at some of the gates that have changed."""
         # Collect the gates to check: those left from earlier steps, and those that have changed.
-        retried = list(self._gates)[:GATES_AT_MOST]
+        retried = list(self._gates_to_recheck)[:GATES_AT_MOST]
         changed = take_changes(connection, limit=GATES_AT_MOST)
-        self._gates |= dict.fromkeys(changed)
+        self._gates_to_recheck |= dict.fromkeys(changed)
         # Add the limits whose permits are still held by finished attempts, or have new values.
         vacated = list_vacated_limits(connection, limit=GATES_AT_MOST)
         limits = vacated + self._list_changed_limit_gates(connection)
         # Each gate maps to the tenant that it served last. With 0, the turns start from the first.
         gates = dict.fromkeys([*retried, *changed, *limits], 0)
         parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
-        # Mark the parents first, so that a worker that finishes one checks for its dependents.
+        # Flag the parents as having dependents first, so that a worker that finishes one of them
+        # checks for those.
         mark_parents(connection, parents)
         unblocked = unblock_waiting(connection, gates).queues
+        # A parent is "unsettled" if it still has dependents that no worker is going to unblock.
         unsettled = find_unsettled(connection, parents) if parents else []
-        # Parents are "unsettled" if they still have dependents that no worker is going to unblock.
-        # Check their gates again in a later step, and forget the others.
+        # Check the gates of the unsettled parents again in a later step, and forget the others.
         for gate in gates:
-            self._gates.pop(gate, None)
-        self._gates |= dict.fromkeys(unsettled)
+            self._gates_to_recheck.pop(gate, None)
+        self._gates_to_recheck |= dict.fromkeys(unsettled)
         is_making_progress = bool(unsettled and unblocked)
         is_full = len(changed) >= GATES_AT_MOST or bool(self._cursors) or is_making_progress
         report = report_unblocked(connection, unblocked, listen=self.listen, is_full=is_full)
-        return replace(report, max_sleep=0 if self._gates else inf)
+        return replace(report, max_sleep=0 if self._gates_to_recheck else inf)
 
     def _list_changed_limit_gates(self, connection: psycopg.Connection[Any]) -> list[str]:
         """Return the next gates of limits whose values were changed.
