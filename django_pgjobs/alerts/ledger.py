@@ -16,11 +16,10 @@ cancelled because their parent failed. They have nothing to do with lost attempt
 
 from __future__ import annotations
 
-import dataclasses
 import json
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field, fields, replace
 from datetime import datetime, timedelta
 from typing import Any, Final, Self
 from uuid import uuid4
@@ -34,9 +33,9 @@ from .incident_keys import group_by_incident, hash_key, incident_key
 
 #: The times listed above, in intervals. The first is longer than a deploy or a switchover.
 BEGIN_AFTER: Final = 3
-_END_AFTER: Final = 6
+_RECOVER_AFTER: Final = 6
 _RELAPSE_WITHIN: Final = 360
-_END_RELAPSE_AFTER: Final = 90
+_RECOVER_RELAPSE_AFTER: Final = 90
 _QUIET_SPELL: Final = 360
 
 #: If a cause appears within this many intervals of its symptom, the two share one alert.
@@ -44,14 +43,13 @@ _CAUSE_WITHIN: Final = 12
 
 #: An undelivered alert is dropped at this age. Beyond this many, the oldest are dropped.
 _DELIVER_WITHIN: Final = timedelta(days=1)
-_MOST_UNDELIVERED: Final = 200
+_MAX_DELIVERIES: Final = 200
 
 #: After this many intervals without any delivery, the watcher stops pinging the external monitor.
-_UNHEARD_FOR: Final = 30
+_MAX_UNDELIVERED_FOR: Final = 30
 
 #: The kinds of problem that last for a while after their cause is fixed, as a backlog drains.
 _BACKLOGS: Final = frozenset({Kind.LATE_QUEUE, Kind.BLOCKED, Kind.STALLED_BATCH})
-
 
 #: These count the jobs that were lost in the last day, so they stay open while nothing happens.
 _LOSSES: Final = frozenset({Kind.DEAD_JOBS, Kind.EXPIRED_JOBS, Kind.CANCELLED_DEPENDENTS})
@@ -153,17 +151,17 @@ class Ledger:
             if incident.alert or key in alertable
         }
         for key, problem in alertable.items():
-            self._watch(key, problem, now, interval)
+            self._open_or_update(key, problem, now, interval)
         # Incidents stay open while their problem persists, even if it is now muted or a symptom.
         for key in still_wrong & self.incidents.keys():
             self.incidents[key].seen_at = now
         # Collect the recoveries, then the first alerts that are due, then the escalations.
-        alerts = self._end(now, interval)
+        alerts = self._close_recovered(now, interval)
         for key, problem in alertable.items():
             incident = self.incidents[key]
             if not incident.alert and (is_urgent or self._is_due(key, problem, now, interval)):
                 alerts.append(_build_alert(problem, incident, database, alert_id or uuid4().hex))
-                incident.alert = dataclasses.replace(alerts[-1], detail="")
+                incident.alert = replace(alerts[-1], detail="")
         return alerts + self._escalate(problems, now, interval)
 
     def resume(self, now: datetime, interval: timedelta) -> None:
@@ -172,7 +170,9 @@ class Ledger:
             if not incident.alert and now - incident.seen_at > BEGIN_AFTER * interval:
                 del self.incidents[key]
 
-    def _watch(self, key: str, problem: Problem, now: datetime, interval: timedelta) -> None:
+    def _open_or_update(
+        self, key: str, problem: Problem, now: datetime, interval: timedelta
+    ) -> None:
         """Open or update a problem's incident."""
         incident = self.incidents.setdefault(
             key, Incident(started_at=now, seen_at=now, is_relapse=key in self.recovered)
@@ -206,7 +206,8 @@ class Ledger:
             incident.seen_at < now and (key in incident.symptoms or problem.kind in _BACKLOGS)
             for incident in self.incidents.values()
         )
-        return age >= (BEGIN_AFTER + (_END_AFTER if is_aftermath else 0)) * interval
+        intervals = BEGIN_AFTER + _RECOVER_AFTER if is_aftermath else BEGIN_AFTER
+        return age >= intervals * interval
 
     def _escalate(
         self, problems: Sequence[Problem], now: datetime, interval: timedelta
@@ -225,12 +226,12 @@ class Ledger:
                 alerts += _track_growth(incident, incident_problems, now, interval)
         return alerts
 
-    def _end(self, now: datetime, interval: timedelta) -> list[Alert]:
+    def _close_recovered(self, now: datetime, interval: timedelta) -> list[Alert]:
         """Close the incidents that are over, and return their recovery notices."""
         recoveries = []
         for key, incident in list(self.incidents.items()):
-            recovers_after = (_END_RELAPSE_AFTER if incident.is_relapse else _END_AFTER) * interval
-            if incident.alert and now - incident.seen_at >= recovers_after:
+            intervals = _RECOVER_RELAPSE_AFTER if incident.is_relapse else _RECOVER_AFTER
+            if incident.alert and now - incident.seen_at >= intervals * interval:
                 recoveries.append(_build_recovery(incident, incident.alert))
                 self.recovered[key] = now
                 del self.incidents[key]
@@ -241,15 +242,14 @@ class Ledger:
         self.deliveries += [
             Delivery(alert=alert, channels=list(channels), queued_at=now) for alert in alerts
         ]
-        self.deliveries = [
-            delivery
-            for delivery in self.deliveries
-            if delivery.channels
-            and now - (delivery.queued_at or delivery.alert.ended_at or delivery.alert.started_at)
-            < _DELIVER_WITHIN
-        ][-_MOST_UNDELIVERED:]
+        kept = []
+        for delivery in self.deliveries:
+            queued_at = delivery.queued_at or delivery.alert.ended_at or delivery.alert.started_at
+            if delivery.channels and now - queued_at < _DELIVER_WITHIN:
+                kept.append(delivery)
+        self.deliveries = kept[-_MAX_DELIVERIES:]
 
-    def expect_delivery(
+    def update_delivery_timer(
         self, alerts: Sequence[Alert], channels: Collection[str], *, now: datetime
     ) -> None:
         """Start timing how long alerts stay undelivered, or stop if no delivery can follow."""
@@ -273,11 +273,14 @@ class Ledger:
 
     def is_unheard(self, now: datetime, interval: timedelta) -> bool:
         """Return whether no channel has been able to deliver an alert for too long."""
-        return self.unheard_at is not None and now - self.unheard_at >= _UNHEARD_FOR * interval
+        return (
+            self.unheard_at is not None
+            and now - self.unheard_at >= _MAX_UNDELIVERED_FOR * interval
+        )
 
     def to_json(self) -> str:
         """Return the state to store."""
-        return json.dumps(dataclasses.asdict(self), default=datetime.isoformat)
+        return json.dumps(asdict(self), default=datetime.isoformat)
 
     @classmethod
     def from_json(cls, text: str) -> Self:
@@ -285,13 +288,15 @@ class Ledger:
         state = json.loads(text)
         return cls(
             incidents={
-                key: _build(Incident, incident)
+                key: _build_from_json(Incident, incident)
                 for key, incident in state.get("incidents", {}).items()
             },
             recovered={
                 key: datetime.fromisoformat(at) for key, at in state.get("recovered", {}).items()
             },
-            deliveries=[_build(Delivery, delivery) for delivery in state.get("deliveries", [])],
+            deliveries=[
+                _build_from_json(Delivery, delivery) for delivery in state.get("deliveries", [])
+            ],
             outage_id=state.get("outage_id"),
             checked_at=state.get("checked_at") and datetime.fromisoformat(state["checked_at"]),
             unheard_at=state.get("unheard_at") and datetime.fromisoformat(state["unheard_at"]),
@@ -299,15 +304,15 @@ class Ledger:
         )
 
 
-def _build(record: Any, stored: dict[str, Any]) -> Any:
+def _build_from_json(record: Any, stored: dict[str, Any]) -> Any:
     """Build a dataclass from JSON, ignoring the fields that a newer release may have stored."""
-    names = [record_field.name for record_field in dataclasses.fields(record)]
+    names = [record_field.name for record_field in fields(record)]
     values = {name: stored[name] for name in names if name in stored}
     for name, value in values.items():
         if value and name == "alert":
-            values[name] = _build(Alert, value)
+            values[name] = _build_from_json(Alert, value)
         elif value and name == "growth":
-            values[name] = _build(Growth, value)
+            values[name] = _build_from_json(Growth, value)
         elif value and name.endswith("_at"):
             values[name] = datetime.fromisoformat(value)
     return record(**values)
@@ -333,17 +338,18 @@ def _track_growth(
     text, detail = _redacted(main)
     if main.size > incident.peak:
         incident.peak = main.size
-        incident.alert = dataclasses.replace(incident.alert, text=text)
+        incident.alert = replace(incident.alert, text=text)
     # Escalate only once it has been worse for as long as a new problem must last.
     if growth.worse_at is None or now - growth.worse_at < BEGIN_AFTER * interval:
         return []
     sentences = [_("This problem has worsened since the last alert.")]
     if largest_first[0] is not main:
-        sentences += [_("As a result:"), _redacted(largest_first[0])[0]]
+        consequence_text, _detail = _redacted(largest_first[0])
+        sentences += [_("As a result:"), consequence_text]
     elif main.consequences:
         sentences.append(_redacted_effects(main))
     growth.note_alert(now)
-    escalation = dataclasses.replace(
+    escalation = replace(
         incident.alert,
         text=text,
         detail=" ".join([*sentences, detail]),
@@ -357,7 +363,7 @@ def _build_recovery(incident: Incident, alert: Alert) -> Alert:
     """Return the recovery notice, with the total of lost jobs if that exceeds the peak."""
     total = incident.growth.total_lost if incident.growth else 0
     detail = _("Jobs affected in total: %(jobs)s.") % {"jobs": format_number(total)}
-    return dataclasses.replace(
+    return replace(
         alert, detail=detail if total > incident.peak else "", ended_at=incident.seen_at
     )
 
@@ -379,11 +385,8 @@ def _redacted(problem: Problem) -> tuple[str, str]:
 
 def _redacted_effects(problem: Problem) -> str:
     """Return what a problem affects, without the parts that come from arguments."""
-    public = [
-        dataclasses.replace(consequence, text=_redacted(consequence)[0])
-        for consequence in problem.consequences
-    ]
-    return dataclasses.replace(problem, consequences=tuple(public)).effects
+    public = [replace(effect, text=_redacted(effect)[0]) for effect in problem.consequences]
+    return replace(problem, consequences=tuple(public)).effects
 
 
 def _build_alert(problem: Problem, incident: Incident, database: str, alert_id: str) -> Alert:
@@ -402,20 +405,17 @@ def _build_alert(problem: Problem, incident: Incident, database: str, alert_id: 
     )
 
 
-# Escalation: decide when a problem has outgrown its alert, which would otherwise mask it.
-
-
 @dataclass(slots=True, kw_only=True)
 class Growth:
-    """The size of an incident since its first alert.
+    """Tracks an incident's size since its first alert, to decide when it deserves another.
 
     Attributes:
         active_at: when it last grew or lost a job.
         worse_at: since when it has deserved another alert; None if it doesn't.
         size: the sum of its problems and their consequences, at the last check.
         threshold: the size that deserves another alert.
-        earlier: its size before it began to lose jobs again after a quiet spell. Reset to None
-            once an alert has reported that.
+        earlier: set when it loses jobs again after a quiet spell, to its size before those
+            losses. Reset to None once an alert has reported them.
         lost: how many of its jobs were dead, expired or cancelled at the last check.
         total_lost: how many ever were, including those that were redriven or are too old to count.
         was_capped: whether, since the last alert, its queue was ever late only because of caps.
@@ -457,7 +457,7 @@ class Growth:
         # only after a quiet spell.
         if self.lost or now - self.alerted_at >= quiet:
             self.threshold = min(self.threshold, escalation_threshold(size))
-        self._watch_caps(problems, now, quiet)
+        self._note_other_cause(problems, now, quiet)
         # It is worse if it has grown tenfold, loses jobs again, or is late for a new reason.
         is_worse = size >= self.threshold or self.earlier is not None or self.has_spread
         self.worse_at = (self.worse_at or now) if is_worse else None
@@ -465,7 +465,9 @@ class Growth:
         self.lost = lost
         self.active_at = active_at
 
-    def _watch_caps(self, problems: Sequence[Problem], now: datetime, quiet: timedelta) -> None:
+    def _note_other_cause(
+        self, problems: Sequence[Problem], now: datetime, quiet: timedelta
+    ) -> None:
         """Detect that a queue that was late because of tenant caps now has another cause.
 
         The open alert, which the operator may expect, would otherwise hide an outage of the queue.

@@ -28,14 +28,14 @@ class OutageFile:
     def adopt(self) -> Ledger | None:
         """Take over the alerts that an exited process has left, if any."""
         with suppress(OSError, TypeError, ValueError):
-            if (descriptor := self._lock(0)) is not None:
+            if (descriptor := self._open_and_lock(flags=0)) is not None:
                 return Ledger.from_json(os.read(descriptor, os.fstat(descriptor).st_size).decode())
         return None
 
     def claim(self) -> bool:
         """Become the process that reports. Return False if another one on this host is."""
         try:
-            self._lock(os.O_CREAT)
+            self._open_and_lock(flags=os.O_CREAT)
         except OSError as error:
             return not isinstance(error, BlockingIOError)
         return True
@@ -58,7 +58,7 @@ class OutageFile:
             os.close(self._descriptor)
             self._descriptor = None
 
-    def _lock(self, flags: int) -> int | None:
+    def _open_and_lock(self, flags: int) -> int | None:
         """Open and lock the file, and return its descriptor.
 
         Return None if this process already has the file, or can't use it. Raise BlockingIOError if

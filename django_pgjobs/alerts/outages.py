@@ -4,9 +4,10 @@ Normally one process at a time, the *holder*, has a lease that lets it check the
 its alerts; see watcher.py. It stores the open problems and undelivered alerts there, in a
 ``Ledger``. During an outage, each process uses a ledger in memory instead.
 
-The outage's alert is sent by the process that was the holder when it began. That waits as long as
-for any other problem, unless it has to exit first. There may be no holder, so a process that runs
-maintenance and has never reached the database sends an alert too, after a while.
+The alert is sent by the process that was the holder when the outage began. As with any problem,
+it first waits to see whether the outage lasts, unless it has to exit. If the database has been
+down since the start, there is no holder. So a process that runs maintenance and has never reached
+the database sends an alert too, after a while.
 
 The recovery notice is sent by the same process, or by the next on its host, which finds the ledger
 in a file; see outage_file.py. A container's replacement lacks that file, so the holder stores the
@@ -53,19 +54,19 @@ class Outages:
         self._channels = channels
         self._file = OutageFile(settings)
         self._reports_at_startup = maintains
-        self._next_id = uuid4().hex
+        self._next_alert_id = uuid4().hex
         #: An outage that this process has seen, but whose alert another process had to send.
         self._outage_left_to_holder: Problem | None = None
         #: When the database became reachable again, on the monotonic clock.
         self._ended_at: float | None = None
         #: An outage whose alert this process has to send, if it lasts.
-        self._pending: Problem | None = None
+        self._outage_to_report: Problem | None = None
 
     @property
-    def awaits_holder(self) -> bool:
+    def is_waiting_for_holder(self) -> bool:
         """Whether to leave the lease to its last holder, who would send its own recovery."""
         patience = _RETURN_WITHIN * self._settings.alert_interval
-        return self._outage_left_to_holder is not None and self._since_end() < patience
+        return self._outage_left_to_holder is not None and self._time_since_outage() < patience
 
     def note_failure(self, problem: Problem, failures: int, *, is_holder: bool) -> list[Alert]:
         """Record that several checks in a row have failed."""
@@ -80,32 +81,32 @@ class Outages:
         # Report now if the outage already has an alert, or if it has lasted since the startup.
         is_down_since_startup = self._reports_at_startup and failures >= _FAILURES_AT_STARTUP
         if self.ledger.incidents or (is_down_since_startup and self._file.claim()):
-            return self._note([problem])
+            return self._record_in_ledger([problem])
         # Otherwise only the holder reports, once the outage has lasted long enough.
-        self._pending = problem if is_holder else None
+        self._outage_to_report = problem if is_holder else None
         has_lasted = (problem.age or timedelta(0)) >= BEGIN_AFTER * self._settings.alert_interval
-        return self.report_pending() if has_lasted else []
+        return self.report_now() if has_lasted else []
 
-    def report_pending(self) -> list[Alert]:
+    def report_now(self) -> list[Alert]:
         """As the lease's holder, stop waiting to see if the current outage lasts."""
-        problem = self._pending
-        self._pending = None
+        problem = self._outage_to_report
+        self._outage_to_report = None
         if problem is None:
             return []
         # The holder reports even if the file is taken, as it may be by a hung process.
         self._file.claim()
-        return self._note([problem])
+        return self._record_in_ledger([problem])
 
     def note_success(self, term: timedelta) -> list[Alert]:
         """Record that a check has reached the database, whose lease lasts for ``term``."""
         self._reports_at_startup = False
-        self._pending = None
+        self._outage_to_report = None
         self._ended_at = self._ended_at or monotonic()
         # Forget an outage that was left to the holder if this process has taken over its alerts,
         # or after three terms. By then, a holder that died in the outage has lost the lease.
-        if self._adopt() or self._since_end() > 3 * term:
+        if self._adopt() or self._time_since_outage() > 3 * term:
             self._outage_left_to_holder = None
-        return self._note([])
+        return self._record_in_ledger([])
 
     def take_over(self, stored: Ledger, now: datetime) -> list[Alert]:
         """As the holder, queue the recovery notice that the previous holder failed to send.
@@ -115,8 +116,8 @@ class Outages:
         problem = self._outage_left_to_holder
         previous_alert_id = stored.outage_id
         recoveries = []
-        ended_at = now - self._since_end()
-        # The last holder has made no check since the outage ended, so send the recovery for it.
+        ended_at = now - self._time_since_outage()
+        # If the last holder has made no check since the outage ended, send the recovery for it.
         if problem and previous_alert_id and stored.checked_at and stored.checked_at < ended_at:
             recovery = Alert(
                 id=previous_alert_id,
@@ -130,7 +131,7 @@ class Outages:
             )
             recoveries.append(recovery)
         stored.add(recoveries, self._channels, now=now)
-        stored.outage_id = self._next_id
+        stored.outage_id = self._next_alert_id
         stored.checked_at = now
         self._outage_left_to_holder = None
         return recoveries
@@ -143,29 +144,35 @@ class Outages:
         """Leave the alerts to the next process on this host."""
         self._file.close()
 
-    def _since_end(self) -> timedelta:
+    def _time_since_outage(self) -> timedelta:
         """Return the time since the database became reachable again, or zero if it hasn't."""
-        return timedelta(seconds=monotonic() - self._ended_at if self._ended_at else 0)
+        if not self._ended_at:
+            return timedelta(0)
+        return timedelta(seconds=monotonic() - self._ended_at)
 
     def _adopt(self) -> bool:
         """Take over the alerts of an exited process on this host; return whether it did so."""
-        adopted = None if self.ledger.is_open else self._file.adopt()
-        self.ledger = adopted or self.ledger
-        return adopted is not None
+        if self.ledger.is_open:
+            return False
+        adopted = self._file.adopt()
+        if adopted is None:
+            return False
+        self.ledger = adopted
+        return True
 
-    def _note(self, problems: Sequence[Problem]) -> list[Alert]:
+    def _record_in_ledger(self, problems: Sequence[Problem]) -> list[Alert]:
         """Record the outage, or its absence, in this process's ledger. Return the new alerts."""
         now = datetime.now(UTC)
         alerts = self.ledger.note(
             problems,
-            (),
+            ongoing=(),
             now=now,
             interval=self._settings.alert_interval,
             database=self._settings.database,
             is_urgent=True,
-            alert_id=self._next_id,
+            alert_id=self._next_alert_id,
         )
-        if any(alert.id == self._next_id for alert in alerts):
-            self._next_id = uuid4().hex
+        if any(alert.id == self._next_alert_id for alert in alerts):
+            self._next_alert_id = uuid4().hex
         self.ledger.add(alerts, self._channels, now=now)
         return alerts

@@ -82,6 +82,7 @@ class Sender:
         # Remembered here too, because the ledger can't be stored while the database is down.
         self._delivered: deque[Alert] = deque(maxlen=1_000)
         self._failures = 0
+        #: During a delivery, its deadline. After a failure, the end of the backoff.
         self._busy_until = 0.0
         self.call: Future[None] | None = None
         self.delivered_at: float | None = None
@@ -98,7 +99,7 @@ class Sender:
         if self.call is not None:
             if not self.call.done() and monotonic() < self._busy_until:
                 return
-            self._conclude(self.call)
+            self._finish_delivery(self.call)
         delivered = list(self._delivered)
         waiting = (delivery.alert for delivery in deliveries if self._name in delivery.channels)
         alert = next((alert for alert in waiting if alert not in delivered), None)
@@ -117,7 +118,7 @@ class Sender:
         # Record it even after the deadline, which makes the retry unnecessary.
         self._delivered.append(alert)
 
-    def _conclude(self, call: Future[None]) -> None:
+    def _finish_delivery(self, call: Future[None]) -> None:
         """Handle a delivery that has ended or missed its deadline. After a failure, back off."""
         self.call = None
         error = call.exception() if call.done() else TimeoutError("It took too long.")

@@ -67,7 +67,7 @@ logger = logging.getLogger("django_pgjobs.alerts")
 #: The term of the lease, in intervals.
 _TERM: Final = 2
 #: How many intervals a process waits after it has lost the lease.
-_YIELD_FOR: Final = 12
+_PAUSE_AFTER_LOST_LEASE: Final = 12
 #: The intervals between two pings of the external monitor.
 _PING_EVERY: Final = 6
 #: How many intervals workers get to send a heartbeat after an outage or a restart.
@@ -90,15 +90,16 @@ class Watcher:
     def __init__(self, settings: PgJobsSettings, *, maintains: bool = False) -> None:
         self._settings = settings
         self._interval = settings.alert_interval
-        self._seconds = self._interval.total_seconds()
+        self._interval_seconds = self._interval.total_seconds()
         self._term = max(_TERM * self._interval, _SHORTEST_TERM)
         self._reconnect_within = max(
-            _RECONNECT_WITHIN * self._seconds, settings.heartbeat_interval.total_seconds()
+            _RECONNECT_WITHIN * self._interval_seconds, settings.heartbeat_interval.total_seconds()
         )
         self._id = new_process_id()
         self._session = Session(
             settings.database, "pgjobs alerts", SessionOptions.from_settings(settings)
         )
+        #: The statements that returned no rows at the last check. See ``expecting_no_rows``.
         self._empty_statements: set[str] = set()
         self._woken = threading.Event()
         self._is_stopping = False
@@ -108,16 +109,18 @@ class Watcher:
         }
         self._reporters = reporters_among(self._senders)
         #: The server's clock and the monotonic one, at the last check.
-        self._clocks: tuple[datetime, float] | None = None
+        self._clocks_at_check: tuple[datetime, float] | None = None
         #: None while another process holds the lease.
         self._ledger: Ledger | None = None
         #: The expiry of the other process's lease, and when to give up waiting for its renewal.
         self._other_lease: tuple[datetime | None, float] = (None, 0.0)
         self._outages = Outages(settings, self._senders, maintains=maintains)
         self._failures = 0
-        self._check_at = self._ping_at = self._failed_at = 0.0
+        self._check_at = 0.0
+        self._ping_at = 0.0
+        self._failed_at = 0.0
         #: When to begin trusting the list of workers. None until the database has responded.
-        self._reconnected_at: float | None = None
+        self._trust_workers_at: float | None = None
 
     @relayed_logging()
     def run(self) -> None:
@@ -127,7 +130,7 @@ class Watcher:
                 self.step(checks=monotonic() >= self._check_at)
             except Exception:
                 logger.exception("The check for alerts failed")
-                self._check_at = monotonic() + self._seconds
+                self._check_at = monotonic() + self._interval_seconds
             self._woken.wait(self._check_at - monotonic())
             self._woken.clear()
         self.resign()
@@ -162,8 +165,8 @@ class Watcher:
     def resign(self) -> None:
         """Record the last deliveries, and let another process take over at once."""
         # A worker exits when an outage outlasts its leases, and no other process would report it.
-        if alerts := self._outages.report_pending():
-            _log(alerts)
+        if alerts := self._outages.report_now():
+            _log_alerts(alerts)
             for sender in self._senders.values():
                 sender.deliver(self._outages.ledger.deliveries)
         wait([sender.call for sender in self._senders.values() if sender.call], _LAST_DELIVERY)
@@ -190,41 +193,53 @@ class Watcher:
     def _check(self, connection: psycopg.Connection[Any]) -> None:
         """Try to take the lease. With it, check for problems and queue their alerts."""
         lease = self._take_lease(connection)
-        self._reconnected_at = self._reconnected_at or monotonic() + self._reconnect_within
+        self._trust_workers_at = self._trust_workers_at or monotonic() + self._reconnect_within
         pause = self._interval
         # Just after an outage or a restart, healthy workers may still look unresponsive.
-        is_settling = monotonic() < self._reconnected_at
+        is_settling = monotonic() < self._trust_workers_at
         # Without a state, another process has the lease. Try again when that is due to expire.
         if lease is None or lease.state is None:
             self._ledger = None
             self._session.close()
             if lease is not None:
                 # Wait at least a tenth of an interval, and at most ``_TERM`` intervals.
-                pause = max(min(lease.expires_at - lease.now, _TERM * pause), pause / 10)
+                pause = min(lease.expires_at - lease.now, _TERM * self._interval)
+                pause = max(pause, self._interval / 10)
         else:
             self._ledger = Ledger.from_json(lease.state)
-            self._clocks = (lease.now, monotonic())
-            self._note_deliveries(self._ledger)
-            _log(self._outages.take_over(self._ledger, lease.now))
-            if is_settling:
-                self._ledger.resume(lease.now, self._interval)
-            # To save traffic, first run the queries that had no rows last time without columns.
-            with expecting_no_rows(connection, self._empty_statements):
-                health_data = read_health_data(connection, self._settings)
-            problems = problems_to_alert(health_data)
-            if is_settling:
-                problems = [
-                    problem for problem in problems if problem.kind is not Kind.UNRESPONSIVE_WORKER
-                ]
-            tenants = find_hashed_tenants(problems, health_data)
-            label = partial(_label_tenants, connection, tenants)
-            self._note(self._ledger, problems, ongoing_keys(health_data), lease.now, label)
-            # Ping the external monitor only while the maintenance process is running.
-            if health_data.vitals.leader_id is not None:
-                self._send_heartbeat(self._ledger, lease.now)
+            self._check_as_holder(connection, self._ledger, lease.now, is_settling=is_settling)
         self._check_at = monotonic() + pause.total_seconds()
         self._failures = 0
-        _log(self._outages.note_success(self._term))
+        _log_alerts(self._outages.note_success(self._term))
+
+    def _check_as_holder(
+        self,
+        connection: psycopg.Connection[Any],
+        ledger: Ledger,
+        now: datetime,
+        *,
+        is_settling: bool,
+    ) -> None:
+        """Check for problems and queue their alerts. ``now`` is the server's time."""
+        self._clocks_at_check = (now, monotonic())
+        self._note_deliveries(ledger)
+        _log_alerts(self._outages.take_over(ledger, now))
+        if is_settling:
+            ledger.resume(now, self._interval)
+        # To save traffic, first run the queries that had no rows last time without columns.
+        with expecting_no_rows(connection, self._empty_statements):
+            health_data = read_health_data(connection, self._settings)
+        problems = problems_to_alert(health_data)
+        if is_settling:
+            problems = [
+                problem for problem in problems if problem.kind is not Kind.UNRESPONSIVE_WORKER
+            ]
+        tenants = find_hashed_tenants(problems, health_data)
+        label = partial(_label_tenants, connection, tenants)
+        self._note(ledger, problems, ongoing_keys(health_data), now, label)
+        # Ping the external monitor only while the maintenance process is running.
+        if health_data.vitals.leader_id is not None:
+            self._ping_monitor(ledger, now)
 
     def _take_lease(self, connection: psycopg.Connection[Any]) -> AlertLease | None:
         """Take or renew the lease, unless another process holds it.
@@ -232,7 +247,7 @@ class Watcher:
         A lease that hasn't been renewed for three terms is taken even if it has not expired,
         because the server's clock must have been set back.
         """
-        if self._outages.awaits_holder:
+        if self._outages.is_waiting_for_holder:
             # Leave the lease to the process that held it before the outage. A term of zero only
             # proves that the database accepts writes again.
             take_alerts(connection, watcher_id=self._id, term=timedelta(0))
@@ -262,14 +277,14 @@ class Watcher:
             self._ledger = None
             # Wait before competing again. If every check took longer than the term, the processes
             # would otherwise keep taking the lease from each other, and none would finish.
-            self._check_at = monotonic() + _YIELD_FOR * self._seconds
+            self._check_at = monotonic() + _PAUSE_AFTER_LOST_LEASE * self._interval_seconds
         return self._ledger is not None
 
     def _note_deliveries(self, ledger: Ledger) -> None:
         """Record the time of the latest delivery in the ledger, on the server's clock."""
         times = [sender.delivered_at for sender in self._senders.values() if sender.delivered_at]
-        if times and self._clocks:
-            now, checked_at = self._clocks
+        if times and self._clocks_at_check:
+            now, checked_at = self._clocks_at_check
             ledger.note_delivery(now + timedelta(seconds=max(times) - checked_at))
 
     def _save_outages(self) -> None:
@@ -280,8 +295,8 @@ class Watcher:
     def _note_failure(self, error: psycopg.Error) -> None:
         """Count a check that failed. From the second one in a row, treat it as an outage."""
         self._failures += 1
-        self._check_at = monotonic() + self._seconds / 2
-        self._reconnected_at = None
+        self._check_at = monotonic() + self._interval_seconds / 2
+        self._trust_workers_at = None
         if self._failures == 1:
             self._failed_at = monotonic()
             logger.warning(
@@ -293,7 +308,7 @@ class Watcher:
             age = timedelta(seconds=monotonic() - self._failed_at)
             problem = replace(self._explain(error), age=age)
             is_holder = self._ledger is not None
-            _log(self._outages.note_failure(problem, self._failures, is_holder=is_holder))
+            _log_alerts(self._outages.note_failure(problem, self._failures, is_holder=is_holder))
 
     def _explain(self, error: psycopg.Error) -> Problem:
         """Return the problem to report for the error that made a check fail."""
@@ -335,17 +350,17 @@ class Watcher:
         )
         alerts = label(alerts)
         ledger.add(alerts, self._senders, now=now)
-        ledger.expect_delivery(alerts, self._reporters, now=now)
-        _log(alerts)
+        ledger.update_delivery_timer(alerts, self._reporters, now=now)
+        _log_alerts(alerts)
 
-    def _send_heartbeat(self, ledger: Ledger, now: datetime) -> None:
+    def _ping_monitor(self, ledger: Ledger, now: datetime) -> None:
         """Ping the external monitor if that is due, unless alerts can't be delivered."""
         url = self._settings.alert_heartbeat_url
         database = self._settings.database
         # Ping only for the first database, or one shard's pings would hide another's silence.
         if not url or get_shards()[database].number or monotonic() < self._ping_at:
             return
-        self._ping_at = monotonic() + (_PING_EVERY - 0.5) * self._seconds
+        self._ping_at = monotonic() + (_PING_EVERY - 0.5) * self._interval_seconds
         if ledger.is_unheard(now, self._interval):
             logger.warning(
                 "PGJOBS['ALERT_HEARTBEAT_URL'] is not requested, because no channel has delivered "
@@ -374,10 +389,15 @@ def _label_tenants(
     ]
 
 
-def _log(alerts: Iterable[Alert]) -> None:
+def _log_alerts(alerts: Iterable[Alert]) -> None:
     for alert in alerts:
-        event = "escalated" if alert.escalated_at else "started"
-        logger.info("problem %s: %s", "ended" if alert.ended_at else event, alert.text)
+        if alert.ended_at:
+            event = "ended"
+        elif alert.escalated_at:
+            event = "escalated"
+        else:
+            event = "started"
+        logger.info("problem %s: %s", event, alert.text)
 
 
 def _log_failed_ping(call: Future[None]) -> None:
@@ -432,10 +452,10 @@ def alerts_on_demand(
 def problems_to_alert(health_data: HealthData) -> list[Problem]:
     """Return the problems that are causes, as opposed to symptoms.
 
-    A check reads a limited number of rows, so it may overlook a problem and report a false
-    recovery. To prevent that, each problem gets an "unread" key for its kind among its
-    ``sequels``, the keys that keep its incident open. ``ongoing_keys`` returns that key while the
-    kind is at its row limit.
+    A check reads a limited number of rows of each kind. So a problem that is missing may just be
+    unread, and must not count as recovered. ``ongoing_keys`` returns an "unread" key for each kind
+    that is at its row limit. Here each problem gets that key among its ``sequels``, which are the
+    keys that keep its incident open.
     """
     return [
         replace(cause, sequels=(*cause.sequels, problem_key("unread", cause.kind)))
