@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import django_pgjobs
-from tests.releases.behavior.renaming import RENAMES, Renames
+from tests.releases.behavior.renaming import Renames, renames_since
 from tests.releases.behavior.running import judge, run_tests, stage
 from tests.releases.catalog import RELEASES
 
@@ -36,6 +36,7 @@ EXAMPLES = Renames(
     modules={"worker.old": "worker.new"},
     names={"worker.old.Old": "New", "store.rows.key_of": "read_key"},
     members={"futile": "failed_picks"},
+    members_by_file={"tests/test_due.py": {"owed": "unreported"}},
 )
 
 
@@ -71,14 +72,30 @@ def test_renames_leave_strings_and_namesakes_alone(source):
     assert EXAMPLES.apply(source) == source
 
 
+def test_a_name_with_namesakes_changes_only_in_its_file():
+    assert EXAMPLES.apply("due.owed", "tests/test_due.py") == "due.unreported"
+    assert EXAMPLES.apply("bill.owed", "tests/test_bills.py") == "bill.owed"
+
+
+def test_a_release_gets_only_the_renames_that_came_after_it():
+    renamed = {
+        str(release): {old for renames in renames_since(release) for old in renames.members}
+        for release in RELEASES
+    }
+
+    assert "is_hurried" in renamed["1701a7b"] & renamed["ffa5a9c"]
+    assert "is_hurried" not in renamed["9438a2e"]
+
+
 def test_no_rename_hides_the_loss_of_a_public_name():
     snapshot = Path(__file__).with_name("surface").joinpath("snapshot.txt").read_text("utf-8")
     code = re.findall(r"^\w+ (django_pgjobs\b.*)", snapshot, re.MULTILINE)
     words = {word for line in code for word in re.findall(r"\w+", line)}
     paths = {line.split()[0] for line in code}
 
-    assert RENAMES.members.keys() & words == set()
-    assert [path for path in paths if RENAMES.new_path(path) != path] == []
+    for renames in renames_since(RELEASES[0]):
+        assert renames.members.keys() & words == set()
+        assert [path for path in paths if renames.new_path(path) != path] == []
 
 
 CASES = f"""

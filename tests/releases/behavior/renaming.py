@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import ast
 import tomllib
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+
+from tests.releases.catalog import RELEASES
 
 PACKAGE = "django_pgjobs"
 
@@ -25,16 +27,18 @@ _IDENTIFIER_FIELDS = {
 
 @dataclass(frozen=True)
 class Renames:
-    """The tables of ``renames.toml``, which explains them."""
+    """One release's tables in ``renames.toml``, which explains them."""
 
-    modules: dict[str, str]
-    names: dict[str, str]
-    members: dict[str, str]
+    modules: dict[str, str] = field(default_factory=dict)
+    names: dict[str, str] = field(default_factory=dict)
+    members: dict[str, str] = field(default_factory=dict)
+    members_by_file: dict[str, dict[str, str]] = field(default_factory=dict)
 
-    def apply(self, source):
-        """Return a test module's source with today's names, or unchanged if it uses none."""
+    def apply(self, source, file=""):
+        """Return a test module's source with the new names, or unchanged if it uses none."""
         tree = ast.parse(source)
-        renamer = _Renamer(self)
+        members = self.members | self.members_by_file.get(file, {})
+        renamer = _Renamer(replace(self, members=members))
         renamer.visit(tree)
         return ast.unparse(tree) if renamer.has_changed else source
 
@@ -49,7 +53,13 @@ class Renames:
         return f"{self.new_path(parent)}.{self.names.get(relative, name)}"
 
 
-RENAMES = Renames(**tomllib.loads(Path(__file__).with_name("renames.toml").read_text("utf-8")))
+_LISTED = tomllib.loads(Path(__file__).with_name("renames.toml").read_text("utf-8"))
+
+
+def renames_since(release):
+    """Return the renames that lead from a release's names to today's, in order."""
+    releases = RELEASES[RELEASES.index(release) :]
+    return [Renames(**_LISTED[str(later)]) for later in releases if str(later) in _LISTED]
 
 
 class _Renamer(ast.NodeTransformer):
@@ -89,11 +99,11 @@ class _Renamer(ast.NodeTransformer):
         return self.generic_visit(node)
 
     def generic_visit(self, node):
-        if field := _IDENTIFIER_FIELDS.get(type(node)):
-            self._rename(node, field, self._renames.members.get(getattr(node, field)))
+        if attribute := _IDENTIFIER_FIELDS.get(type(node)):
+            self._rename(node, attribute, self._renames.members.get(getattr(node, attribute)))
         return super().generic_visit(node)
 
-    def _rename(self, node, field, name):
-        if name is not None and name != getattr(node, field):
-            setattr(node, field, name)
+    def _rename(self, node, attribute, name):
+        if name is not None and name != getattr(node, attribute):
+            setattr(node, attribute, name)
             self.has_changed = True

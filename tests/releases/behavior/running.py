@@ -16,7 +16,7 @@ from tests.releases.catalog import extract, git
 from tests.releases.sites import TODAY
 from tools.postgres_binaries import home
 
-from .renaming import RENAMES
+from .renaming import renames_since
 
 #: The tests that use the package as a project does, for a release that names no suite.
 PROGRAMS = ["tests/acceptance", "tests/docs", "tests/example"]
@@ -54,7 +54,9 @@ def stage(release, folder, listed=()):
             source = source.replace(f"from django_pgjobs.{old}", f"from django_pgjobs.{new}")
         for old, new in _LISTED["renamed"].items():
             source = source.replace(old, new)
-        path.write_text(RENAMES.apply(source), encoding="utf-8")
+        for renames in renames_since(release):
+            source = renames.apply(source, path.relative_to(folder).as_posix())
+        path.write_text(source, encoding="utf-8")
     return folder
 
 
