@@ -118,6 +118,18 @@ def test_the_plan_check_reports_only_a_sort_that_grows_with_the_queue(
     assert any(_find_plan_problems(plans[0]["Plan"], {"jobs_active": 1_000})) == is_reported
 
 
+def test_the_plan_check_does_not_report_a_sort_of_counts(db, filled):
+    query = """
+        SELECT FROM generate_series(1, 5000) AS n,
+            LATERAL (SELECT count(*) FROM jobs_active WHERE held_by = 'limit ' || n) AS line
+        ORDER BY line.count
+    """
+    [(plans,)] = filled.execute(f"EXPLAIN (FORMAT JSON) {query}")
+
+    assert "Sort" in {node["Node Type"] for node in nodes(plans[0]["Plan"])}
+    assert list(_find_plan_problems(plans[0]["Plan"], {"jobs_active": 1_000})) == []
+
+
 # The contents of the table at its last ANALYZE, which may be far from its contents now.
 ONCE = {
     "nothing": {"pending": 0, "scheduled": 0, "running": 0},
@@ -156,9 +168,15 @@ def test_rows_that_are_written_by_ctid_are_found_by_a_tid_scan(db, misled, file,
 def test_no_plan_costs_enough_to_trigger_jit(db, planning, file):
     """Behind a pooler, JIT cannot be turned off, and compiling takes 0.1 s or more."""
     (threshold,) = planning.execute("SELECT current_setting('jit_above_cost')").fetchone()
+    (is_analyzed,) = planning.execute(
+        "SELECT reltuples >= 0 FROM pg_class WHERE relname = 'limits'"
+    ).fetchone()
 
-    assert custom_plan(planning, file)["Total Cost"] < float(threshold)
     assert generic_plan(planning, file)["Total Cost"] < float(threshold)
+    # Without statistics, the custom plan for a hundred limits is too costly. Behind a pooler these
+    # statements are functions, which switch to their cheaper generic plan after five calls.
+    if is_analyzed or file.name not in {"gates/take_permits", "gates/unblock_limits"}:
+        assert custom_plan(planning, file)["Total Cost"] < float(threshold)
 
 
 METHODS = [

@@ -131,9 +131,11 @@ def nodes(plan: Plan) -> Iterator[Plan]:
 
 
 def sources(plan: Plan) -> Iterator[Plan]:
-    """Yield the nodes whose rows reach ``plan`` without a LIMIT in between."""
+    """Yield the nodes whose rows reach ``plan`` without a LIMIT or a count in between."""
     for child in plan.get("Plans", ()):
         is_subplan = child["Parent Relationship"] in {"InitPlan", "SubPlan"}
-        if not is_subplan and child["Node Type"] != "Limit":
+        # An aggregate without GROUP BY returns one row, however many it reads.
+        is_one_row = child["Node Type"] == "Aggregate" and child["Strategy"] == "Plain"
+        if not is_subplan and not is_one_row and child["Node Type"] != "Limit":
             yield child
             yield from sources(child)
