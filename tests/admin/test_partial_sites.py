@@ -40,7 +40,8 @@ def test_each_model_works_alone(connection, admin_client, subtests, monkeypatch)
             for page in {"", f"{model}/", *(one for one in pages if one.startswith(model))}:
                 response = admin_client.get(f"/{model}/django_pgjobs/{page}")
                 # A job in the table that the site lacks is not found, or is forbidden.
-                assert response.status_code == 200 or "job/" in page, page
+                needs_jobs = "job/" in page or page.startswith("jobbatch/cancel/")
+                assert response.status_code == 200 or needs_jobs, page
                 assert "#no-page" not in response.text, page
                 for link in set(re.findall(r'="(/\w+/django_pgjobs/[^"?#]*)', response.text)):
                     assert (resolve(link).namespace, bool(resolve(link).url_name)) == (model, True)

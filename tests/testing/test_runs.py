@@ -555,7 +555,8 @@ def test_no_job_dies_of_an_outage_behind_a_breaker(declare):
     enqueue_many(pay.prepare() for _ in range(20))
     for _ in range(60):
         run_jobs(raise_errors=False)
-        advance("1 minute")
+        # Longer than the longest wait between two probes.
+        advance("15 minutes")
     assert models.JobAttempt.objects.count() > 60
     assert models.CompletedJob.objects.count() == 0
 
