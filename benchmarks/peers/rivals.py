@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from itertools import product
@@ -27,20 +27,38 @@ from .program import Program
 
 CASES: Final = ("quickstart", "tuned")
 
+_COLUMNS: Final = ("queue", "version", "case", "jobs/s", "ratio", "range", "enqueue ms", "MB")
+
 _CORES: Final = os.cpu_count() or 1
 
 #: A turn ends when its backlog is done, or this many seconds after the first job.
 _SECONDS: Final = 3
-_BACKLOG: Final = 500 * _CORES
+_BACKLOG: Final = 1000 * _CORES
+
+#: The threads per process that each queue is tuned with, if it has threads. The fastest counts.
+_THREAD_COUNTS: Final = (1, 2, 8)
+
+
+class _Workers(NamedTuple):
+    """One way to run a queue: the options of its command, and how often that is started."""
+
+    options: str = ""
+    copies: int = 1
+
+    def __str__(self) -> str:
+        return self.options if self.copies == 1 else f"{self.copies} times {self.options}".strip()
 
 
 class _Rival(NamedTuple):
-    """A queue. When tuned, its ``command`` gets the options in ``tuning``, and has ``copies``."""
+    """A queue. Each of its ``tunings`` runs a process per core."""
 
     requirements: tuple[str, ...]
     command: str
-    tuning: str = ""
-    copies: int = 1
+    tunings: Sequence[_Workers]
+
+    def choices(self, case: str) -> Sequence[_Workers]:
+        """Return the ways to run the queue in one of ``CASES``."""
+        return self.tunings if case == "tuned" else [_Workers()]
 
 
 class _Turn(NamedTuple):
@@ -49,26 +67,52 @@ class _Turn(NamedTuple):
     megabytes: float
 
 
+def _with_threads(option: str, *, copies: int = 1) -> list[_Workers]:
+    return [_Workers(f"{option} {count}", copies) for count in _THREAD_COUNTS]
+
+
 _DRIVER: Final = "psycopg[binary]"
 
-#: Ours comes first. Celery and Dramatiq start a process per core by default.
+#: Ours comes first. A pool of Celery or huey has either processes or threads, so they get both.
 RIVALS: Final = {
-    "django-pgjobs": _Rival((), "django pgjobs_worker --maintain", f"--processes {_CORES}"),
-    "celery": _Rival(
-        ("celery[redis]", _DRIVER), f"celery -A {__package__}.adapters.shop.tasks worker -l INFO"
+    "django-pgjobs": _Rival(
+        (), "django pgjobs_worker --maintain", _with_threads(f"--processes {_CORES} --concurrency")
     ),
-    "dramatiq": _Rival(("dramatiq[redis]", "django-dramatiq", _DRIVER), "django rundramatiq"),
+    "celery": _Rival(
+        ("celery[redis]", _DRIVER),
+        f"celery -A {__package__}.adapters.shop.tasks worker -l INFO",
+        [
+            _Workers(f"--concurrency {_CORES}"),
+            *_with_threads("--pool threads --concurrency", copies=_CORES),
+        ],
+    ),
+    "dramatiq": _Rival(
+        ("dramatiq[redis]", "django-dramatiq", _DRIVER),
+        "django rundramatiq",
+        _with_threads(f"--processes {_CORES} --threads"),
+    ),
     "huey": _Rival(
-        ("huey", "redis", _DRIVER), "django run_huey", f"--workers {_CORES} --worker-type process"
+        ("huey", "redis", _DRIVER),
+        "django run_huey",
+        [
+            _Workers(f"--worker-type process --workers {_CORES}"),
+            *_with_threads("--workers", copies=_CORES),
+        ],
     ),
     # Its default worker forks for each job, and so can't keep a connection.
     "rq": _Rival(
-        ("django-rq", _DRIVER), "django rqworker", "--worker-class rq.SimpleWorker", _CORES
+        ("django-rq", _DRIVER),
+        "django rqworker",
+        [_Workers("--worker-class rq.SimpleWorker", _CORES)],
     ),
     "procrastinate": _Rival(
-        ("procrastinate", _DRIVER), "django procrastinate worker", copies=_CORES
+        ("procrastinate", _DRIVER),
+        "django procrastinate worker",
+        _with_threads("--concurrency", copies=_CORES),
     ),
-    "django-tasks-db": _Rival(TASKS_DB.requirements, "django db_worker", copies=_CORES),
+    "django-tasks-db": _Rival(
+        TASKS_DB.requirements, "django db_worker", [_Workers(copies=_CORES)]
+    ),
 }
 
 
@@ -77,7 +121,7 @@ def run(context: Context) -> None:
     if not HAS_PROC or shutil.which("redis-server") is None:
         print("rivals: left out, it needs Linux and redis-server")
         return
-    turns = defaultdict[tuple[str, Entry], list[_Turn]](list)
+    turns = defaultdict[tuple[str, Entry], dict[_Workers, list[_Turn]]](lambda: defaultdict(list))
     with ExitStack() as stack:
         with redis() as broker:
             peers = [shop_peer(name, CASES[0], broker) for name in RIVALS]
@@ -87,17 +131,21 @@ def run(context: Context) -> None:
             print(f"  {case}, round {number + 1}", flush=True)
             # Reversed in every other round, so that a steady drift favors no queue.
             for entry in working(entries[::-1] if number % 2 else entries):
-                with entry.guarded(), entry.program.copy(context.server_url) as program:
-                    turns[case, entry].append(_take_turn(program, case))
+                with entry.guarded():
+                    for workers in RIVALS[entry.peer.name].choices(case):
+                        with entry.program.copy(context.server_url) as program:
+                            turns[case, entry][workers].append(_take_turn(program, case, workers))
     for case, entry in product(context.cases_of(CASES), entries):
         row = {"queue": entry.peer.name, "case": case, "problem": entry.problem, **entry.versions}
         if not entry.problem and not entries[0].problem:
-            row |= _summarize(turns[case, entry], ours=turns[case, entries[0]])
+            workers, fastest = _find_fastest(turns[case, entry])
+            _, ours = _find_fastest(turns[case, entries[0]])
+            row |= _summarize(fastest, ours=ours) | {"options": str(workers)}
         context.report.add("rivals", row)
     context.report.print_table(
         "rivals",
         "rivals: a job that reads and saves a row",
-        ["queue", "version", "case", "jobs/s", "ratio", "range", "enqueue ms", "MB", "problem"],
+        [*_COLUMNS, "options", "problem"],
     )
 
 
@@ -114,25 +162,23 @@ def shop_peer(name: str, case: str, broker: str) -> Peer:
     )
 
 
-def _take_turn(program: Program, case: str) -> _Turn:
-    rival = RIVALS[program.peer.name]
-    commands = [rival.command]
-    if case == "tuned":
-        commands = [f"{rival.command} {rival.tuning}"] * rival.copies
+def _take_turn(program: Program, case: str, workers: _Workers) -> _Turn:
+    command = f"{RIVALS[program.peer.name].command} {workers.options}".split()
     with ExitStack() as stack:
         broker = stack.enter_context(redis())
         program = replace(program, peer=shop_peer(program.peer.name, case, broker))
         enqueue_ms = float(program.run("load", str(_BACKLOG)))
         connection = stack.enter_context(psycopg.connect(program.url, autocommit=True))
         connection.execute("ANALYZE")
-        workers = [stack.enter_context(program.worker(*command.split())) for command in commands]
+        processes = [stack.enter_context(program.worker(*command)) for _ in range(workers.copies)]
         rate = _wait_for_rate(connection)
-        if any(worker.poll() is not None for worker in workers):
+        if any(process.poll() is not None for process in processes):
             raise Unavailable("its worker exited")
-        megabytes = sum(tree_megabytes(worker.pid) for worker in workers)
+        megabytes = sum(tree_megabytes(process.pid) for process in processes)
         # A graceful shutdown can take much longer than the turn.
-        for worker in workers:
-            kill_tree(worker.pid)
+        for process in processes:
+            kill_tree(process.pid)
+    print(f"    {program.peer.name} {workers}: {rate:.0f} jobs/s", flush=True)
     return _Turn(rate, enqueue_ms, megabytes)
 
 
@@ -149,6 +195,12 @@ def _wait_for_rate(connection: psycopg.Connection[Any]) -> float:
         wait_until(lambda: count_saved() == _BACKLOG, seconds=_SECONDS, pause=0.2)
     ((rate,),) = connection.execute(RATE)
     return float(rate)
+
+
+def _find_fastest(turns: Mapping[_Workers, list[_Turn]]) -> tuple[_Workers, list[_Turn]]:
+    """Return the workers with the highest median rate, and their turns."""
+    fastest = max(turns, key=lambda workers: median(turn.rate for turn in turns[workers]))
+    return fastest, turns[fastest]
 
 
 def _summarize(turns: Sequence[_Turn], *, ours: Sequence[_Turn]) -> dict[str, Any]:
