@@ -14,21 +14,18 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, NamedTuple, TypeVar, cast
 
 from ...outcomes import Suspended
 
 T = TypeVar("T")
 
-#: The order in which the handler gets outcomes: (category, turn, position of the step). Outcomes
-#: with the same category and turn are delivered together. Each result has its own turn, and all
-#: exceptions have turn 0. In the categories below, OLD means stored by an earlier attempt, and
-#: NEW_WORK is a new step that has raised Deferred.
-Rank = tuple[int, int, int]
-NEW_RESULT, OLD_RESULT, OLD_FAILURE, NEW_WORK, NEW_ERROR, SUSPENSION = range(6)
+#: The categories of outcomes, in the order in which the handler gets them. STORED means stored by
+#: an earlier attempt, and DEFERRED_STEP is a new step that has raised Deferred.
+NEW_RESULT, STORED_RESULT, STORED_FAILURE, DEFERRED_STEP, NEW_ERROR, SUSPENSION = range(6)
 
 #: Event loop iterations that an outcome needs to pass through nested gathers and task groups.
-_ITERATIONS: Final = 16
+_NESTING_ITERATIONS: Final = 16
 
 #: Wraps each call in its task. The worker sets it, to halt the call along with its handler.
 call_wrapper: Final = ContextVar[Callable[[Awaitable[Any]], Awaitable[Any]]](
@@ -37,6 +34,17 @@ call_wrapper: Final = ContextVar[Callable[[Awaitable[Any]], Awaitable[Any]]](
 
 #: Whether a new step may raise Deferred. It is set for the first try of an async call.
 may_defer: Final = ContextVar("pgjobs_may_defer", default=False)
+
+
+class Rank(NamedTuple):
+    """An outcome's place in the order of delivery. The lowest rank comes first."""
+
+    category: int
+    # Outcomes with the same category and turn are delivered together. Each result has its own
+    # turn, and all exceptions have turn 0.
+    turn: int = 0
+    # The position of the step that has failed.
+    position: int = 0
 
 
 class Deferred(BaseException):
@@ -54,11 +62,11 @@ class Branches:
     """The calls in flight.
 
     Args:
-        is_late: Tells whether the job has timed out, so that a cancellation can't wait.
+        has_timed_out: Tells whether the job has timed out, so that a cancellation can't wait.
     """
 
-    def __init__(self, is_late: Callable[[], bool]) -> None:
-        self._is_late = is_late
+    def __init__(self, has_timed_out: Callable[[], bool]) -> None:
+        self._has_timed_out = has_timed_out
         self._calls: set[asyncio.Task[Any]] = set()
         self._held_outcomes: dict[asyncio.Future[None], Rank] = {}
         # Whether two calls have ever been in flight at once.
@@ -76,15 +84,16 @@ class Branches:
         ``rank`` takes the call's exception, or None, and returns its place in the delivery order.
         """
         # Don't begin if a cancellation is due, or an exception is about to end the handler.
-        await _yield_to_loop(_ITERATIONS if self._has_raised else 1)
-        if self._is_aborted or self._closing_task not in {None, asyncio.current_task()}:
+        await _yield_to_loop(_NESTING_ITERATIONS if self._has_raised else 1)
+        is_closed_by_other_task = self._closing_task not in {None, asyncio.current_task()}
+        if self._is_aborted or is_closed_by_other_task:
             raise asyncio.CancelledError
         task = asyncio.create_task(_capture(call))
         self._calls.add(task)
         self.is_concurrent |= len(self._calls) > 1
         was_cancelled = False
         try:
-            was_cancelled = await self._wait_uncancelled(task)
+            was_cancelled = await self._wait_ignoring_cancellation(task)
             if task.cancelled():
                 result = None
                 error: BaseException | None = asyncio.CancelledError()
@@ -92,7 +101,7 @@ class Branches:
                 result, error = task.result()
             # Wait for this outcome's turn, unless it is the result of a handler without branches.
             if self.is_concurrent or error is not None:
-                was_cancelled |= await self._wait_uncancelled(self._hold(rank(error)))
+                was_cancelled |= await self._wait_ignoring_cancellation(self._hold(rank(error)))
             if error is None:
                 return cast("T", result)
             # If the caller was cancelled and its call has no real outcome, cancel it right now.
@@ -110,10 +119,10 @@ class Branches:
     async def close(self) -> None:
         """Refuse the calls of other tasks, and wait for those that have begun."""
         self._closing_task = asyncio.current_task()
-        if self._is_late():
+        if self._has_timed_out():
             self.abort()
         # This also consumes a held-back cancellation, which must not reach the worker's code.
-        if await self._wait_uncancelled(asyncio.gather(_yield_to_loop(1), *self._calls)):
+        if await self._wait_ignoring_cancellation(asyncio.gather(_yield_to_loop(1), *self._calls)):
             raise asyncio.CancelledError
 
     def abort(self) -> None:
@@ -123,7 +132,7 @@ class Branches:
             for task in self._calls:
                 task.cancel()
 
-    async def _wait_uncancelled(self, future: asyncio.Future[Any]) -> bool:
+    async def _wait_ignoring_cancellation(self, future: asyncio.Future[Any]) -> bool:
         """Wait for a future, and return whether this task was cancelled meanwhile."""
         was_cancelled = False
         while not future.done():
@@ -131,7 +140,7 @@ class Branches:
                 await asyncio.wait([future])
             except asyncio.CancelledError:
                 was_cancelled = True
-                if self._is_late():
+                if self._has_timed_out():
                     self.abort()
         return was_cancelled
 
@@ -141,7 +150,7 @@ class Branches:
         self._held_outcomes[delivery] = rank
         if not self._is_delivering:
             self._is_delivering = True
-            self._deliver(2 * _ITERATIONS)
+            self._deliver(2 * _NESTING_ITERATIONS)
         return delivery
 
     def _deliver(self, iterations_left: int) -> None:
@@ -150,25 +159,27 @@ class Branches:
         This schedules itself once per iteration of the event loop, and delivers the first outcomes
         in the order whenever ``iterations_left`` has counted down to zero.
         """
-        if not iterations_left:
-            first_rank = min(self._held_outcomes.values(), default=None)
-            # Stop if nothing is held, or if the first outcome must wait for a call that is still
-            # running. That call's _hold() starts the delivery again.
-            if first_rank is None or (
-                first_rank[0] != NEW_RESULT and len(self._held_outcomes) < len(self._calls)
-            ):
-                self._is_delivering = False
-                return
-            together = [
-                delivery
-                for delivery, rank in self._held_outcomes.items()
-                if rank[:2] == first_rank[:2]
-            ]
-            # pop() both removes each outcome and returns its rank to sort by.
-            for delivery in sorted(together, key=self._held_outcomes.pop):
-                delivery.set_result(None)
-        next_count = iterations_left - 1 if iterations_left else 2 * _ITERATIONS
-        asyncio.get_running_loop().call_soon(self._deliver, next_count)
+        loop = asyncio.get_running_loop()
+        if iterations_left:
+            loop.call_soon(self._deliver, iterations_left - 1)
+            return
+        first = min(self._held_outcomes.values(), default=None)
+        is_any_call_running = len(self._held_outcomes) < len(self._calls)
+        # Stop if nothing is held, or if the first outcome must wait for a call that is still
+        # running. That call's _hold() starts the delivery again.
+        if first is None or (first.category != NEW_RESULT and is_any_call_running):
+            self._is_delivering = False
+            return
+        together = [
+            delivery
+            for delivery, rank in self._held_outcomes.items()
+            if rank.category == first.category and rank.turn == first.turn
+        ]
+        together.sort(key=lambda delivery: self._held_outcomes[delivery].position)
+        for delivery in together:
+            del self._held_outcomes[delivery]
+            delivery.set_result(None)
+        loop.call_soon(self._deliver, 2 * _NESTING_ITERATIONS)
 
 
 async def _capture(call: Callable[[], Awaitable[Any]]) -> tuple[Any, BaseException | None]:

@@ -2,7 +2,8 @@
 
 The *journal* (journal.py) stores the job's steps. A *try* is one call of a step's function. A step
 with its own ``max_attempts`` gets further tries, and the job is suspended between them, which uses
-none of the job's attempts. A *free* retry doesn't count as a try either.
+none of the job's attempts. A *free retry* doesn't count against the step's ``max_attempts``
+either. A step gets one if the failure isn't its fault, as during a deploy.
 """
 
 from __future__ import annotations
@@ -74,8 +75,9 @@ class Call:
                 started = perf_counter()
                 try:
                     if self.atomic:
-                        return journal.read(journal.finish_atomically(step, self._result, started))
-                    text = self._result()
+                        finished = journal.finish_atomically(step, self._call_and_encode, started)
+                        return journal.read(finished)
+                    text = self._call_and_encode()
                 except Exception as error:
                     self._fail(step, error)
                 step = journal.finish(step, text, started)
@@ -91,32 +93,36 @@ class Call:
             with journal.running(step):
                 started = perf_counter()
                 try:
-                    is_async = iscoroutinefunction(self.function)
-                    # Only the call tells whether a lambda blocks or returns a coroutine.
-                    value = self.function() if is_async else await sync_to_async(self._call)()
-                    text = self._encode(await value if isawaitable(value) else value)
-                    journal.check_time()
+                    if iscoroutinefunction(self.function):
+                        value = self.function()
+                    else:
+                        # Only the call tells whether a lambda blocks or returns a coroutine.
+                        value = await sync_to_async(self._call)()
+                    if isawaitable(value):
+                        value = await value
+                    text = self._encode(value)
+                    journal.raise_if_timed_out()
                 except Exception as error:
                     await sync_to_async(self._fail)(step, error)
-                step = await _complete(sync_to_async(journal.finish)(step, text, started))
+                step = await _await_shielded(sync_to_async(journal.finish)(step, text, started))
         return journal.read(step)
 
     @interruptible
     def _call(self) -> Any:
         return self.function()
 
-    def _result(self) -> str:
+    def _call_and_encode(self) -> str:
         """Call the function, and return its encoded result."""
         value = self._call()
         # The function may have swallowed the timeout, and skipped some of its work.
-        self.journal.check_time()
+        self.journal.raise_if_timed_out()
         return self._encode(value)
 
     def _encode(self, value: Any) -> str:
         """Return the function's result as JSON, or raise StepError if it can't be stored."""
         raise_if_outcome(value)
         if isawaitable(value):
-            _discard(value)
+            _close_if_coroutine(value)
             raise StepError(
                 f"The function of step {self.name!r} is async. Use `await context.astep()`, and "
                 "no atomic=True: async code has no transactions."
@@ -135,7 +141,8 @@ class Call:
         _check_function(self.name, self.function)
         max_tries = self.max_attempts
         backoff = self.backoff
-        if (max_tries, backoff) != (None, None) and (type(max_tries) is not int or max_tries < 1):
+        has_retry_options = max_tries is not None or backoff is not None
+        if has_retry_options and (type(max_tries) is not int or max_tries < 1):
             raise StepError(
                 f"To retry step {short_repr(self.name)}, max_attempts must be a positive integer, "
                 f"not {short_repr(max_tries)}."
@@ -154,55 +161,57 @@ class Call:
     def _fail(self, step: Step, error: Exception) -> NoReturn:
         """Suspend the job until the step's next try, or raise its error."""
         journal = self.journal
-        self._mark_call(step, error)
+        if self._is_unstorable:
+            # Store that the function has succeeded, but its result couldn't be stored.
+            with suppress(Error, LeaseLost):
+                journal.open(step, is_unstorable=True)
+        journal.forget_start(step, error)
         # Pass on an error that isn't the step's fault: an outage, a snooze or a timeout.
         # exhaustion_in() finds a LimitExhausted even inside an exception group.
         is_interrupted = isinstance(exhaustion_in(error) or error, _INTERRUPTIONS)
-        if self._is_outage(error) or is_interrupted or journal.is_late():
+        if self._is_outage(error) or is_interrupted or journal.has_timed_out():
             raise error
         # The step may have been committed anyway, as when an on_commit hook raises.
         if self.atomic and journal.has_finished(step):
             raise error
         # Retry for free after a shutdown signal, or if a migration is missing, unless the step or
         # the job must run only once.
-        may_repeat = 1 not in {self.max_attempts, journal.context.max_attempts}
-        if may_repeat:
+        must_run_once = self.max_attempts == 1 or journal.context.max_attempts == 1
+        if not must_run_once:
             self._suspend_if_signaled(step, error)
-        if may_repeat and awaited_migration(error_chain(error)):
-            retry = count_retry(journal.context, "unmigrated")
-            if retry.is_allowed:
-                # The worker requeues the job, and the step keeps its tries.
-                raise error
-            journal.free_retries = retry.counts
+            self._raise_if_unmigrated(error)
+        self._count_failed_try(step, error)
+
+    def _count_failed_try(self, step: Step, error: Exception) -> NoReturn:
+        """Suspend the job until the step's next try, or raise to the handler if there is none."""
+        journal = self.journal
+        max_tries = self.max_attempts or 1
         try_number = step.retries + 1
-        # Count the try, unless the step has retries and the job's circuit breaker is open.
-        counted_tries = (
-            step.retries if self._has_retries and journal.is_breaker_open() else try_number
-        )
-        # If no try is left or the error is permanent, raise it to the handler.
-        if (
-            counted_tries >= (self.max_attempts or 1)
-            or (delay := self._delay(try_number, error)) is None
-        ):
-            # A final failure makes the job dead if the handler doesn't catch it.
+        # A step with retries keeps its tries while the job's circuit breaker is open.
+        is_free_retry = self._has_retries and journal.is_breaker_open()
+        used_tries = step.retries if is_free_retry else try_number
+        delay = self._next_backoff(try_number, error) if used_tries < max_tries else None
+        if delay is None:
+            # No try is left, or the error is permanent. A final failure makes the job dead if the
+            # handler doesn't catch it.
             journal.fail(step, error, is_final=self.max_attempts is not None)
-        # Slow down the uncounted tries, because max_attempts doesn't limit them.
-        if counted_tries < try_number:
+        if is_free_retry:
+            # Slow these tries down, because max_attempts doesn't limit them.
             retry = count_retry(journal.context, "breaker")
             delay = max(delay, slowdown(retry.number))
             journal.free_retries = retry.counts
-        journal.retries.append(StepRetry(step.name, error, try_number, self.max_attempts or 1))
-        self._retry(replace(step, retries=counted_tries), error, delay, try_number)
+        journal.retries.append(StepRetry(step.name, error, try_number, max_tries))
+        self._suspend_for_retry(replace(step, retries=used_tries), error, delay, try_number)
 
-    def _mark_call(self, step: Step, error: Exception) -> None:
-        """Flag a step whose result was unstorable. Let one that has snoozed start again.
-
-        The latter matters for a step that runs at most once, whose start is stored beforehand.
-        """
-        if self._is_unstorable:
-            with suppress(Error, LeaseLost):
-                self.journal.open(step, is_unstorable=True)
-        self.journal.forget_start(step, error)
+    def _raise_if_unmigrated(self, error: Exception) -> None:
+        """Raise ``error`` if a missing migration explains it, and a free retry is left."""
+        if not awaited_migration(error_chain(error)):
+            return
+        retry = count_retry(self.journal.context, "unmigrated")
+        if retry.is_allowed:
+            # The worker requeues the job, and the step keeps its tries.
+            raise error
+        self.journal.free_retries = retry.counts
 
     def _suspend_if_signaled(self, step: Step, error: Exception) -> None:
         """Retry the step without counting the try, if a deploy's stop signal caused ``error``.
@@ -213,9 +222,11 @@ class Call:
         wait_for_shutdown(context, error)
         if is_caused_by_shutdown(context, error) and not isinstance(error, Cancel):
             self.journal.free_retries = count_retry(context, SHUTDOWN).counts
-            self._retry(step, error, timedelta(0), step.retries + 1)
+            self._suspend_for_retry(step, error, timedelta(0), step.retries + 1)
 
-    def _retry(self, step: Step, error: Exception, delay: timedelta, try_number: int) -> NoReturn:
+    def _suspend_for_retry(
+        self, step: Step, error: Exception, delay: timedelta, try_number: int
+    ) -> NoReturn:
         """Store the error, and suspend the job for ``delay``, until the step's next try."""
         journal = self.journal
         journal.save_failure(replace(step, time_left=delay), error)
@@ -238,7 +249,7 @@ class Call:
             for cause in causes
         )
 
-    def _delay(self, try_number: int, error: Exception) -> timedelta | None:
+    def _next_backoff(self, try_number: int, error: Exception) -> timedelta | None:
         """Return the backoff after a failure, or None if it is final."""
         if isinstance(error, Cancel):
             return None
@@ -253,7 +264,7 @@ class Call:
         return longest_backoff(*backoff_bounds(policy), try_number) * random.random()  # noqa: S311
 
 
-async def _complete(record: Awaitable[Step]) -> Step:
+async def _await_shielded(record: Awaitable[Step]) -> Step:
     """Await a step's write. Unshielded, a cancellation would drop it before its thread starts."""
     task = asyncio.ensure_future(record)
     try:
@@ -264,14 +275,14 @@ async def _complete(record: Awaitable[Step]) -> Step:
 
 def _check_function(name: str, function: object) -> None:
     if not callable(function):
-        _discard(function)
+        _close_if_coroutine(function)
         raise StepError(
             f"Step {short_repr(name)} takes a function, not a {type(function).__name__}. Pass "
             "`lambda: f(x)` instead of `f(x)`, which runs in every attempt."
         )
 
 
-def _discard(value: object) -> None:
+def _close_if_coroutine(value: object) -> None:
     """Prevent the warning about a coroutine that was never awaited."""
     if iscoroutine(value):
         value.close()

@@ -37,7 +37,7 @@ from .unrecorded import Unrecorded, integer_attributes, redact
 PYDANTIC_ERROR: Final = "pydantic_core._pydantic_core.ValidationError"
 
 #: The start of the paths of the exception classes that botocore generates.
-CLIENT_ERRORS: Final = "botocore.errorfactory."
+BOTOCORE_ERROR_PREFIX: Final = "botocore.errorfactory."
 
 _SECRET_HEADER: Final = re.compile(r"cookie|authorization|secret|session|(token|api.?key)$", re.I)
 _PRIVATE_IN_URL: Final = re.compile(r"(?<=://)[^/]*@|[?#].*")
@@ -47,7 +47,11 @@ _loaded_clients: Final = WeakSet[type]()
 
 
 class Message(str):
-    """A validation error's message, whose text doesn't depend on which params are recorded."""
+    """The message template of a Django ValidationError, which remembers its finished ``text``.
+
+    Django formats a message with ``message % params``. This one ignores the params, because some
+    of them may not have been stored.
+    """
 
     __slots__ = ("text",)
     text: str
@@ -99,14 +103,12 @@ def load_relation_errors() -> None:
                 _ = descriptor.RelatedObjectDoesNotExist
 
 
-def load_client_errors() -> None:
+def load_botocore_errors() -> None:
     """Create the exception classes of each boto3 client, which botocore does on first use."""
     base = getattr(sys.modules.get("botocore.client"), "BaseClient", None)
-    client_classes = (
-        [subclass for subclass in base.__subclasses__() if subclass not in _loaded_clients]
-        if base
-        else []
-    )
+    if not base:
+        return
+    client_classes = [kind for kind in base.__subclasses__() if kind not in _loaded_clients]
     if not client_classes:
         return
     # The classes differ between sessions, and only the garbage collector can list the clients.
@@ -129,7 +131,8 @@ def pydantic_parts(error: Any, text: str) -> list[Any]:
     for line in lines:
         # The text lacks the input if the model sets hide_input_in_errors.
         is_shown = "input_value=" in text
-        line["input"] = redact(line["input"], *line["loc"][-1:]) if is_shown else REDACTED
+        field_name = line["loc"][-1] if line["loc"] else ""
+        line["input"] = redact(line["input"], field_name) if is_shown else REDACTED
     return [error.title, lines]
 
 
@@ -157,14 +160,14 @@ def _model_parts(row: Model, text: str) -> list[Any]:
     return [row._meta.label, row._state.db, row.pk, Unrecorded(integer_attributes(row))]
 
 
-def _build_model(label: str, alias: str | None, pk: Any, numbers: Unrecorded) -> Any:
+def _build_model(label: str, alias: str | None, pk: Any, integer_fields: Unrecorded) -> Any:
     """Reverse ``_model_parts``. An unsaved instance is replaced by its integer attributes."""
     if alias is None or pk is None:
-        return numbers
+        return integer_fields
     # The other fields are deferred: Django reads them when they are used.
     row = apps.get_model(label).from_db(alias, [], [])
     row.pk = pk
-    vars(row).update(vars(numbers))
+    vars(row).update(vars(integer_fields))
     return row
 
 
@@ -199,12 +202,12 @@ def _requests_parts(response: Any, text: str) -> list[Any]:
     return [state, *_response_parts(response)]
 
 
-def _build_requests_request(method: str, url: str, private: Unrecorded) -> Any:
+def _build_requests_request(method: str, url: str, placeholder: Unrecorded) -> Any:
     request = import_module("requests").PreparedRequest()
     request.method = method
     request.url = url
-    request.headers = private
-    request.body = private
+    request.headers = placeholder
+    request.body = placeholder
     return request
 
 
@@ -228,9 +231,9 @@ def _httpx_parts(response: Any, text: str) -> list[Any]:
     return [state, *_response_parts(response)]
 
 
-def _build_httpx_request(method: str, url: str, private: Unrecorded) -> Any:
-    request = import_module("httpx").Request(method, url, stream=private)
-    request.headers = private
+def _build_httpx_request(method: str, url: str, placeholder: Unrecorded) -> Any:
+    request = import_module("httpx").Request(method, url, stream=placeholder)
+    request.headers = placeholder
     return request
 
 

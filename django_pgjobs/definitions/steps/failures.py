@@ -3,11 +3,14 @@
 An exception is stored as a dict with its class and bases, its message, its cause, the members of
 an exception group, and its values in up to two versions:
 
-- ``args`` and ``attributes`` have the *plain* version, which every release reads: the value
-  encoded like a job's argument or, if that is impossible, only its integer attributes.
-- ``details`` has a more exact version of the values that need one, such as an HTTP response. A
-  *detail* is *packed* as a tree of ``[kind, *parts]``. If it can't be written or read, a replay
-  gets the plain version.
+- ``args`` and ``attributes`` have the *plain* version, which every release reads. It is the value,
+  encoded like a job's argument. If that is impossible, it is only the value's integer attributes.
+- ``details`` has a more exact version of the values that need one. If a *detail* can't be written
+  or read, a replay gets the plain version. A detail is *packed* as nested lists that each start
+  with a type's name: ``(1, b"a")`` becomes ``["tuple", ["value", 1], ["bytes", "a", "utf-8"]]``.
+
+For example, the plain version of an ``HTTPError``'s ``response`` has its ``status_code``, and the
+detail also has its headers and body.
 
 ``FORMS`` says how to take the objects of known libraries apart and build them again. A value that
 can't be stored is replayed as ``Unrecorded``, a placeholder that raises when it is used.
@@ -36,11 +39,11 @@ from ..arguments.old_workers import needs_guard
 from ..arguments.payloads import decode_value, encode
 from ..attempts.errors import error_message_text
 from .error_objects import (
-    CLIENT_ERRORS,
+    BOTOCORE_ERROR_PREFIX,
     FORMS,
     PYDANTIC_ERROR,
     build_pydantic_error,
-    load_client_errors,
+    load_botocore_errors,
     load_relation_errors,
     message_with_params,
     pydantic_parts,
@@ -60,7 +63,7 @@ _COLLECTIONS: Final = {kind.__name__: kind for kind in (list, tuple, set, frozen
 _FORM_NAMES: Final = {form.path: name for name, form in FORMS.items()}
 
 #: The key in ``details`` for the contents of a pydantic error, which are not attributes.
-_LINES: Final = "errors"
+_PYDANTIC_DETAIL: Final = "errors"
 
 
 def describe(error: BaseException, room: int = MAX_DETAIL_BYTES) -> dict[str, Any]:
@@ -103,9 +106,9 @@ class _Writer:
         }
         self._bytes_left -= len(encode(stored))
         details = {}
-        for name, read in _detail_readers(error, state, stored).items():
-            with _optional():
-                details[name] = self._pack(read(), error, depth)
+        for name, get_value in _detail_getters(error, state, stored).items():
+            with _skipping_on_error():
+                details[name] = self._pack(get_value(), error, depth)
             self.is_partial |= name not in details
         cause = error.__cause__ if depth > 0 else None
         return stored | {
@@ -119,7 +122,7 @@ class _Writer:
 
         Raises OverflowError once the size limit is used up, so that the caller skips the detail.
         """
-        # Count a few bytes for each node, so that even a cyclic value runs out of room.
+        # Count a few bytes for each node, so that even a cyclic value reaches the limit.
         self._bytes_left -= 10
         if self._bytes_left < 0:
             raise OverflowError
@@ -131,7 +134,7 @@ class _Writer:
             kind, parts = composite
             return [kind, *(self._pack(part, owner, depth) for part in parts)]
         with suppress(InvalidPayload):
-            packed = _pack_single(value)
+            packed = _pack_leaf(value)
             if (size := len(encode(packed).encode())) < self._bytes_left:
                 self._bytes_left -= size
                 return packed
@@ -143,10 +146,15 @@ def _read_state(error: BaseException) -> dict[str, Any]:
     """Return an exception's attributes by name."""
     # Slots, such as OSError.errno, are not in vars().
     slots = (name for name, _ in getmembers_static(type(error), ismemberdescriptor))
-    state = {name: value for name in slots if (value := getattr(error, name, None)) is not None}
+    state = {}
+    for name in slots:
+        if (value := getattr(error, name, None)) is not None:
+            state[name] = value
     if isinstance(error, psycopg.Error):
         # Add the state that psycopg would pickle, which has the fields of ``diag`` as plain data.
-        return state | dict(*error.__reduce__()[2:3])
+        # __reduce__() returns the class, the arguments and, optionally, that state.
+        pickled_state = error.__reduce__()[2:3]
+        return state | dict(*pickled_state)
     return state | vars(error)
 
 
@@ -158,7 +166,7 @@ def _plain_form(value: Any) -> str | dict[str, int]:
     return integer_attributes(value)
 
 
-def _detail_readers(
+def _detail_getters(
     error: BaseException, state: dict[str, Any], stored: dict[str, Any]
 ) -> dict[str, Callable[[], Any]]:
     """Return a function, by name, that gets each value whose plain version may be inexact.
@@ -166,25 +174,26 @@ def _detail_readers(
     They are functions because getting a value may raise, which must skip only that detail.
     """
 
-    def read(value: Any, plain: object) -> Any:
+    def redacted(value: Any, plain: object) -> Any:
+        # A string is the whole value as JSON, so it is stored anyway and needs no redacting.
         return value if isinstance(plain, str) else redact(value)
 
-    def is_exact(value: Any, plain: object) -> bool:
+    def is_plain_enough(value: Any, plain: object) -> bool:
         return isinstance(plain, str) and type(value) in {str, int, float, bool, type(None)}
 
     details: dict[str, Callable[[], Any]] = {
-        name: partial(read, state[name], plain)
+        name: partial(redacted, state[name], plain)
         for name, plain in stored["attributes"].items()
-        if not is_exact(state[name], plain)
+        if not is_plain_enough(state[name], plain)
     }
     if isinstance(error, ValidationError) and state.get("params") is not None:
         details["message"] = partial(message_with_params, error)
     if PYDANTIC_ERROR in stored["classes"]:
-        details[_LINES] = partial(pydantic_parts, error, stored["message"])
+        details[_PYDANTIC_DETAIL] = partial(pydantic_parts, error, stored["message"])
     if isinstance(error, BaseExceptionGroup):
         details.pop("exceptions", None)
-    elif not all(map(is_exact, error.args, stored["args"])):
-        details["args"] = lambda: tuple(map(read, error.args, stored["args"]))
+    elif not all(map(is_plain_enough, error.args, stored["args"])):
+        details["args"] = lambda: tuple(map(redacted, error.args, stored["args"]))
     return details
 
 
@@ -203,7 +212,7 @@ def _take_apart(value: Any, message: str) -> tuple[str, Any] | None:
     return (kind.__name__, value) if kind in _COLLECTIONS.values() else None
 
 
-def _pack_single(value: Any) -> list[Any]:
+def _pack_leaf(value: Any) -> list[Any]:
     """Pack a value that has no parts, or raise InvalidPayload."""
     if type(value) is not bytes:
         return ["value", to_json(value, ("value",))]
@@ -218,18 +227,20 @@ class _Reader:
     """Builds an exception from its stored form."""
 
     @cached_property
-    def _errors(self) -> dict[str, list[type]]:
+    def _exception_classes(self) -> dict[str, list[type]]:
         """All loaded exception classes, by dotted path."""
         load_relation_errors()
         return _loaded_subclasses(BaseException)
 
     def find_classes(self, stored: dict[str, Any]) -> tuple[str, list[type]]:
         """Return the first stored class path that is loaded, and all classes with that path."""
-        if stored["classes"][0].startswith(CLIENT_ERRORS):
-            load_client_errors()
-            vars(self).pop("_errors", None)
+        if stored["classes"][0].startswith(BOTOCORE_ERROR_PREFIX):
+            load_botocore_errors()
+            # Clear the cached property, so that it includes the new classes.
+            vars(self).pop("_exception_classes", None)
         candidates = (
-            (path, self._errors.get(path) or _find_moved_class(path)) for path in stored["classes"]
+            (path, self._exception_classes.get(path) or _find_moved_class(path))
+            for path in stored["classes"]
         )
         return next((path, kinds) for path, kinds in candidates if kinds)
 
@@ -262,8 +273,9 @@ class _Reader:
         error = None
         # Only pydantic can fill in one of its errors, whose contents aren't attributes.
         if PYDANTIC_ERROR in stored["classes"] and "details" in stored:
-            with _optional():
-                error = build_pydantic_error(kind, *self._unpack(details.pop(_LINES), None))
+            with _skipping_on_error():
+                title_and_lines = self._unpack(details.pop(_PYDANTIC_DETAIL), owner=None)
+                error = build_pydantic_error(kind, *title_and_lines)
             if error is None:
                 # Make these methods raise, or the empty instance would claim to have no errors.
                 state |= dict.fromkeys(["errors", "error_count", "json"], Unrecorded())
@@ -271,7 +283,7 @@ class _Reader:
             error = self._allocate(kind, stored)
         # Replace the plain version of each value whose detail can be read.
         for name, packed in details.items():
-            with _optional():
+            with _skipping_on_error():
                 state[name] = self._unpack(packed, error)
         for name, value in state.items():
             with suppress(AttributeError, TypeError):
@@ -296,18 +308,20 @@ class _Reader:
     def _unpack(self, packed: list[Any], owner: BaseException | None) -> Any:
         """Reverse ``_Writer._pack``."""
         kind, *parts = packed
-        singles: dict[str, Callable[..., Any]] = {
+        leaf_builders: dict[str, Callable[..., Any]] = {
             "self": lambda: owner,
             "error": self.rebuild,
             "value": from_json,
             "bytes": str.encode,
             "unrecorded": Unrecorded,
         }
-        if kind in singles:
-            return singles[kind](*parts)
+        if kind in leaf_builders:
+            return leaf_builders[kind](*parts)
         parts = [self._unpack(part, owner) for part in parts]
         if kind == "enum":
-            return _loaded_subclasses(Enum)[parts[0]][-1](parts[1])
+            class_path = parts[0]
+            enum_class = _loaded_subclasses(Enum)[class_path][-1]
+            return enum_class(parts[1])
         return FORMS[kind].build(*parts) if kind in FORMS else _COLLECTIONS[kind](parts)
 
 
@@ -316,7 +330,7 @@ def _read_plain(value: str | dict[str, int]) -> Any:
 
 
 @contextmanager
-def _optional() -> Iterator[None]:
+def _skipping_on_error() -> Iterator[None]:
     """Skip a detail that fails: the code of its class may raise anything, or have changed."""
     try:
         yield

@@ -4,19 +4,18 @@ A handler always runs from the top. A step that is in the journal returns its st
 any other step runs and is added. A *wait* is a step that suspends the job, such as ``sleep``. A
 *branch* is one of the concurrent steps or waits of an async handler.
 
-The handler *continues past* an exception if it catches it, and then calls another step or returns.
-An exception from a step or a wait is one of two kinds:
+``JobContext`` passes each step or wait to ``call``, during which ``enter`` looks it up. The worker
+calls ``settle`` once the handler has ended. The base classes do the reading and writing.
 
-- A *failure* of the step's function is *recorded* as the step's outcome as soon as the handler
-  continues past it, and every replay raises it again. If it ends the handler instead, the next
-  attempt runs the step. It is *final* if retrying the job is pointless: the step has used its own
-  ``max_attempts``, or the failure is recorded.
-- Any other exception, such as a suspension or a StepError, *halts* the attempt. A replay would not
-  raise it, so the handler must not continue past it: its next step, or its return, raises it
-  again. A suspension also replaces any error that follows it.
+Suppose that the step "charge" raises CardDeclined. That is a *failure* of the step:
 
-``open`` stores an unfinished step without an outcome, so that we can tell if a replay misses it.
-``call`` wraps each step or wait, ``enter`` looks it up, and ``settle`` runs after the handler.
+- If the handler catches it, and then calls another step or returns, it has *continued past* the
+  failure. The failure is then *recorded* as the step's outcome, and every replay raises it again.
+- If the failure ends the handler instead, the next attempt runs "charge" again.
+
+Any other exception from a step or a wait, such as a suspension or a StepError, *halts* the
+attempt. A replay would not raise it, so the handler must not continue past it: its next step, or
+its return, raises it again. A suspension also replaces any error that follows it.
 """
 
 from __future__ import annotations
@@ -36,20 +35,16 @@ from asgiref.sync import sync_to_async
 from django.db import Error
 
 from ...exceptions import JobTimeout, LeaseLost, StepError
-from ...outcomes import Cancel, Retry, Snooze, Suspended, suspension_in
-from ...store.step_marks import mark_fatal, mark_replayed
+from ...outcomes import Cancel, Suspended, suspension_in
 from ...store.steps import Step
-from ..attempts.errors import error_chain
 from ..attempts.output import Section
 from ..attempts.timeouts import has_timed_out
-from ..gates.exhaustion import exhaustion_in
 from . import branches
-from .branches import Branches, Deferred, deferrable, may_defer
-from .failure_records import FailureRecords
-from .failures import rebuild_with_stand_in
+from .branches import Branches, Deferred, Rank, deferrable, may_defer
+from .failure_records import FailureRecords, ids_in_chain
 from .raised import Failure, Halt
 from .records import enclosing_step
-from .values import FAILED, name_problem
+from .values import name_problem
 from .withdrawals import is_withdrawn
 
 if TYPE_CHECKING:
@@ -66,7 +61,7 @@ MAX_BYTES: Final = 64 * 1024 * 1024
 _TIME_MARGIN: Final = 1.5
 
 #: These halt the attempt even if the handler tries the same step again.
-_PERMANENT: Final = (StepError, Suspended)
+_ALWAYS_HALTING: Final = (StepError, Suspended)
 
 
 class Journal(FailureRecords):
@@ -84,18 +79,18 @@ class Journal(FailureRecords):
         self._last_step = last_step
         self.has_reached_last_step = False
         self.reached: set[str] = set()
-        # The stored names of the steps that this attempt has entered. None may be entered twice.
+        # The stored names of the steps that this attempt has entered. Each is entered only once.
         self._used_names: set[str] = set()
         # The steps that were about to run, whether or not their functions were then called.
-        self._due_steps: dict[str, Step] = {}
+        self._steps_about_to_run: dict[str, Step] = {}
         self._longest_step = timedelta(0)
         self._failures: dict[str, Failure] = {}
         self._halt: Halt | None = None
         # Whether a step, and not only a wait, has suspended the attempt.
         self._has_paused_step = False
         # The finished steps that the handler has yet to replay, numbered as they finished.
-        self._unreplayed: dict[str, int] = {}
-        self._sequence = itertools.count()
+        self._steps_to_replay: dict[str, int] = {}
+        self._new_result_turns = itertools.count()
 
     def call(self, name: str, function: Callable[[], T]) -> T:
         """Run a step or a wait for the handler."""
@@ -104,7 +99,7 @@ class Journal(FailureRecords):
 
     async def acall(self, name: str, function: Callable[[], Awaitable[T]]) -> T:
         """Async version of ``call``."""
-        self._branches = self._branches or Branches(self.is_late)
+        self._branches = self._branches or Branches(self.has_timed_out)
         rank = partial(self._rank, name)
         with self._tracking_outcome(name):
             try:
@@ -115,9 +110,8 @@ class Journal(FailureRecords):
             except Exception as error:
                 # If a concurrent step has suspended the job, raise that suspension instead of a
                 # new failure: the handler must not react while that step has tries left.
-                is_unrecorded = any(
-                    failure.step.result is None for failure in self._failures_with(error)
-                )
+                failures = self._failures_with(error)
+                is_unrecorded = any(failure.step.result is None for failure in failures)
                 if is_unrecorded and self._has_paused_step and self._suspension:
                     raise self._suspension from None
                 raise
@@ -130,15 +124,8 @@ class Journal(FailureRecords):
     def enter(self, name: str, kind: str, awaited_id: int | None = None) -> Step:
         """Return the stored step with this name or a new one, or raise its recorded failure."""
         self._check_call(name)
-        # Read the stored steps on first use, and note which of them have yet to be replayed.
-        if not self._is_current:
-            self.persist(self._load)
-            finished_names = [
-                step.name
-                for step in self._steps.values()
-                if step.result and not step.stopped_early and step.name not in self._used_names
-            ]
-            self._unreplayed = {finished: index for index, finished in enumerate(finished_names)}
+        if not self._is_loaded:
+            self._load_for_replay()
         # By calling a step, the handler has continued past the failures that it has received.
         self._record_failures(self._unrecorded_failures())
         step = self._find(self._stored_name(name), kind, awaited_id)
@@ -148,15 +135,18 @@ class Journal(FailureRecords):
         if step.result is None:
             self._check_may_begin(step)
         self._used_names.add(step.name)
-        # Raise a recorded failure again, or one that the last attempt never passed to the handler.
-        stored_error = self.decrypt(step.name, step.error or "{}")
-        if step.result == FAILED or stored_error.get("is_held"):
-            error, substitute_class = rebuild_with_stand_in(stored_error)
-            # If the error's class isn't loaded, a base class is raised. Tell operators which.
-            if substitute_class != step.replayed_as:
-                self.mark(mark_replayed, step.name, substitute_class)
-            self.fail(step, error, is_final=stored_error.get("is_final", True))
+        self._raise_stored_failure(step)
         return replace(step, error=None, time_left=None) if kind == "step" else step
+
+    def _load_for_replay(self) -> None:
+        """Read the stored steps, and note which of them have yet to be replayed."""
+        self.persist(self._load)
+        finished_names = [
+            step.name
+            for step in self._steps.values()
+            if step.result and not step.stopped_early and step.name not in self._used_names
+        ]
+        self._steps_to_replay = {name: index for index, name in enumerate(finished_names)}
 
     def start(self, step: Step, *, runs_once: bool) -> Step:
         """Prepare to call a step's function. Only the unusual cases below write to the database.
@@ -177,12 +167,6 @@ class Journal(FailureRecords):
             return self.open(replace(step, is_started=runs_once))
         return step
 
-    def forget_start(self, step: Step, error: BaseException | None) -> Step:
-        """Let a step that runs at most once start again, if ``error`` is a snooze."""
-        if step.is_started and error and isinstance(exhaustion_in(error) or error, Snooze):
-            return self.open(replace(step, is_started=False))
-        return step
-
     @contextmanager
     def running(self, step: Step) -> Iterator[None]:
         """Mark the block that calls a step's function and records it."""
@@ -197,23 +181,13 @@ class Journal(FailureRecords):
             self._longest_step = max(self._longest_step, duration)
             enclosing_step.reset(token)
 
-    def fail(self, step: Step, error: BaseException, *, is_final: bool) -> NoReturn:
-        """Raise the failure of a step, which the handler may catch and continue past."""
-        self._failures[step.name] = Failure(step, error, is_final)
-        raise error
-
-    def last_failure(self) -> BaseException | None:
-        """Return the latest failure that the handler has received and not continued past."""
-        failures = self._unrecorded_failures()
-        return failures[-1].error if failures else None
-
-    def is_late(self) -> bool:
+    def has_timed_out(self) -> bool:
         """Return whether the job has timed out."""
         return has_timed_out(self.context)
 
-    def check_time(self) -> None:
+    def raise_if_timed_out(self) -> None:
         """Raise JobTimeout if the job has timed out, unless it keeps its partial work."""
-        if self.is_late() and not self.context._keeps_partial_work:
+        if self.has_timed_out() and not self.context._keeps_partial_work:
             raise JobTimeout
 
     def settle(self, error: BaseException | None) -> None:
@@ -228,14 +202,11 @@ class Journal(FailureRecords):
         """
         if not isinstance(error, Exception | BaseExceptionGroup) or isinstance(error, StepError):
             return None
+        if self._halt is None or self.has_timed_out():
+            return None
         # A step's failure reaches the handler before the waits of other branches, so it stands,
         # unless another step has suspended the job.
-        cause_ids = set(map(id, error_chain(error)))
-        is_from_step = any(
-            id(failure.error) in cause_ids for failure in self._unrecorded_failures()
-        )
-        is_from_step |= any(map(self._failures_with, (error, error.__cause__)))
-        if self._halt is None or self.is_late() or (is_from_step and not self._has_paused_step):
+        if self._comes_from_step(error) and not self._has_paused_step:
             return None
         return suspension_in(self._halt.error)
 
@@ -245,41 +216,38 @@ class Journal(FailureRecords):
         failures = self._unrecorded_failures()
         if self._suspension and isinstance(error, Suspended | None):
             # The next attempt raises the failures that the handler hasn't received yet.
-            self._hold_failures()
-        # The ids of the handler's exception and of the exceptions that led to it.
-        cause_ids = set() if error is None else set(map(id, error_chain(error)))
-        is_interrupted = self.is_late() or not isinstance(error, Exception | Suspended | None)
-        if self._halt and not isinstance(self._halt.error, Suspended):
-            # Concurrent steps may have failed too, while gather() raised only the exception that
-            # halts the attempt. The handler has then not continued past their failures.
-            is_interrupted = True
-        # Record the failures, unless the handler was interrupted or one of them has ended it.
-        if is_interrupted or any(id(failure.error) in cause_ids for failure in failures):
+            self._save_unreceived_failures()
+        cause_ids = ids_in_chain(error)
+        is_interrupted = self._was_interrupted(error)
+        has_ended_with_failure = any(id(failure.error) in cause_ids for failure in failures)
+        if is_interrupted or has_ended_with_failure:
             # The handler has not continued past these failures, so their steps run again.
             self._save_for_display(failures, error)
         else:
             self._record_failures(failures)
-            # If an error was stored incompletely, replay now to see if the handler needs the rest.
-            self._replay_early()
-        # If the handler has ended with a final failure, tell the worker not to retry the job.
-        raised = error.exceptions if isinstance(error, BaseExceptionGroup) else (error,)
-        raised_ids = set(map(id, raised))
-        if error is not None and not (is_interrupted or isinstance(error, Retry)):
-            # The handler may have wrapped a failure in an error of its own.
-            failure_ids = {id(failure.error) for failure in failures}
-            raised_ids |= {id(error.__cause__)} | (cause_ids & failure_ids)
-        if any(
-            failure.is_final and id(failure.error) in raised_ids
-            for failure in self._failures.values()
-        ):
+            self._resume_at_once_if_partial()
+        if self._is_final_failure(error, cause_ids, failures, is_interrupted=is_interrupted):
+            # This tells the worker not to retry the job.
             self.context._final_error = error
-        self._store_ending(error, cause_ids)
+        # Store the steps that didn't get to run, so that we can tell if a replay misses them.
+        with suppress(Error, LeaseLost):
+            for step in self._postponed_steps(error):
+                self.open(step)
+        self._mark_fatal_failures(error, cause_ids)
         # Replace the handler's outcome with a StepError or a suspension that it has caught. If it
         # has returned although the attempt was halted, raise that too.
         if replacement := self.context._step_error or suspension:
             raise replacement
         if error is None:
             self.check_not_suspended()
+
+    def _was_interrupted(self, error: BaseException | None) -> bool:
+        """Return whether the handler was stopped before it could react to its steps' failures."""
+        if self.has_timed_out() or not isinstance(error, Exception | Suspended | None):
+            return True
+        # Concurrent steps may have failed too, while gather() raised only the exception that
+        # halts the attempt.
+        return self._halt is not None and not isinstance(self._halt.error, Suspended)
 
     async def asettle(self, error: BaseException | None) -> None:
         """Like ``settle``, after waiting for the steps that have begun."""
@@ -323,37 +291,38 @@ class Journal(FailureRecords):
             failures = self._failures_with(error)
             for failure in failures:
                 failure.has_reached_handler = True
-                self._unreplayed.pop(failure.step.name, None)
+                self._steps_to_replay.pop(failure.step.name, None)
                 # Direct further output to the section after this step.
-                self._passed = Section(failure.step.position)
+                self._section_after_step = Section(failure.step.position)
                 self.failed_positions.add(failure.step.position)
-            # Any other exception halts the attempt, except a timeout: check_time() raises that
-            # again.
+            # Any other exception halts the attempt, except a timeout: raise_if_timed_out() raises
+            # that again.
             if not (failures or self._halt or isinstance(error, JobTimeout)):
                 self._halt = Halt(error, name)
             if isinstance(error, Suspended):
                 # Drop further output: a finally block writes it again when the job really ends.
-                self._passed = None
+                self._section_after_step = None
             raise
         stored_name = self._stored_name(name)
-        self._unreplayed.pop(stored_name, None)
+        self._steps_to_replay.pop(stored_name, None)
         # Direct further output to the section after this step. A step that middleware has repeated
         # is stored under its first name, without "#2".
         if step := self._steps.get(stored_name) or self._steps.get(name):
-            self._passed = Section(step.position)
+            self._section_after_step = Section(step.position)
 
-    def _rank(self, name: str, error: object) -> branches.Rank:
+    def _rank(self, name: str, error: object) -> Rank:
         """Return the rank that decides when an async handler gets the outcome of a call."""
         if error is None:
-            if (index := self._unreplayed.get(self._stored_name(name))) is not None:
-                return branches.OLD_RESULT, index, 0
-            return branches.NEW_RESULT, next(self._sequence), 0
+            if (index := self._steps_to_replay.get(self._stored_name(name))) is not None:
+                return Rank(branches.STORED_RESULT, turn=index)
+            return Rank(branches.NEW_RESULT, turn=next(self._new_result_turns))
         if failures := self._failures_with(error):
             step = failures[0].step
-            return branches.OLD_FAILURE if step.result else branches.NEW_ERROR, 0, step.position
+            category = branches.STORED_FAILURE if step.result else branches.NEW_ERROR
+            return Rank(category, position=step.position)
         if isinstance(error, Deferred):
-            return branches.NEW_WORK, 0, 0
-        return branches.SUSPENSION if isinstance(error, Suspended) else branches.NEW_ERROR, 0, 0
+            return Rank(branches.DEFERRED_STEP)
+        return Rank(branches.SUSPENSION if isinstance(error, Suspended) else branches.NEW_ERROR)
 
     def _postponed_steps(self, error: BaseException | None) -> list[Step]:
         """Return the steps that the attempt leaves for the next one, and has not stored."""
@@ -361,41 +330,18 @@ class Journal(FailureRecords):
         if not self._steps or (error is None and self._halt is None):
             return []
         # Storing them needs the ORM thread, which may be stuck in an interrupted step.
-        if self._branches and (self.is_late() or isinstance(error, CancelledError)):
+        if self._branches and (self.has_timed_out() or isinstance(error, CancelledError)):
             return []
-        return [step for name, step in self._due_steps.items() if name not in self._steps]
-
-    def _store_ending(self, error: BaseException | None, cause_ids: set[int]) -> None:
-        """Store the postponed steps, and flag the recorded failures that have led to ``error``."""
-        with suppress(Error, LeaseLost):
-            for step in self._postponed_steps(error):
-                self.open(step)
-        recorded = (
-            failure for failure in self._failures.values() if failure.step.result == FAILED
-        )
-        names = [failure.step.name for failure in recorded if id(failure.error) in cause_ids]
-        if names and isinstance(error, Exception) and not isinstance(error, Snooze):
-            self.mark(mark_fatal, names)
-
-    def _save_for_display(self, failures: list[Failure], error: BaseException | None) -> None:
-        """Store the errors for operators to see. A replay runs these steps again."""
-        # These writes only show which step failed, so their errors must not replace the step's.
-        with suppress(Error, LeaseLost):
-            for failure in failures:
-                step = self.forget_start(failure.step, error)
-                self.save_failure(replace(step, retries=0), failure.error)
-                # Middleware may call the handler again.
-                self._used_names.discard(failure.step.name)
-                failure.has_reached_handler = False
+        return [step for name, step in self._steps_about_to_run.items() if name not in self._steps]
 
     def _check_call(self, name: str) -> None:
         """Raise if the handler may not call this step or wait now."""
         halt = self._halt
-        if halt and halt.step_name == name and not isinstance(halt.error, _PERMANENT):
+        if halt and halt.step_name == name and not isinstance(halt.error, _ALWAYS_HALTING):
             # The handler tries the same step again, which is not continuing past it. Read the
             # steps again, because that step may have been committed despite the error.
             self._halt = None
-            self._is_current = False
+            self._is_loaded = False
             self._used_names.discard(self._stored_name(name))
         self.check_not_suspended()
         if problem := name_problem(name):
@@ -453,25 +399,27 @@ class Journal(FailureRecords):
         """Raise or suspend if a step without a result must not begin now."""
         context = self.context
         # In an async handler, let the other branches replay their stored steps first.
-        if may_defer.get() and self._unreplayed:
+        if may_defer.get() and self._steps_to_replay:
             raise Deferred
         # Remember the step, so that it is stored as unfinished if it doesn't get to run. Skip a
         # step that responds to a cancellation or a timeout: the next attempt won't reach it.
-        if step.kind == "step" and not (context._has_seen_stop or self.is_late()):
-            self._due_steps[step.name] = step
+        if step.kind == "step" and not (context._has_seen_stop or self.has_timed_out()):
+            self._steps_about_to_run[step.name] = step
         # A job is "withdrawn" if it, or a workflow that it is a child of, has been superseded.
         if self._cancel_requested or context.is_cancelled or is_withdrawn(self):
             raise Cancel(f"The job was cancelled before step {step.name!r}.")
-        self.check_time()
+        self.raise_if_timed_out()
         if self._size >= MAX_BYTES:
             raise StepError(
                 f"Job {self.job_id} can't add step {step.name!r}, because its steps have reached "
                 f"{MAX_BYTES} bytes. Store large results in your own table, and return their ids."
             )
-        if step.kind != "step":
-            return
-        # Suspend the job if the step's backoff isn't over, if the worker is shutting down, or if
-        # the step might not finish before the timeout.
+        if step.kind == "step":
+            self._suspend_if_unready(step)
+
+    def _suspend_if_unready(self, step: Step) -> None:
+        """Suspend the job during a backoff or a shutdown, or if the step might time out."""
+        context = self.context
         backoff = max(step.time_left or timedelta(0), timedelta(0))
         if backoff and not (self._branches and self._unfinished_count > 1):
             # Skip the backoff. With no other unfinished branch to resume the job early, an

@@ -45,8 +45,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 #: Tries to update a job whose row is locked (by a heartbeat, say), and the seconds between them.
-_TRIES: Final = 20
-_PAUSE: Final = 0.01
+_RESET_TRIES: Final = 20
+_RESET_PAUSE: Final = 0.01
 
 #: Failures are stored with details until all steps take this many bytes. The rest is for results.
 _DETAILS_UNTIL_BYTES: Final = 8 * MAX_DETAIL_BYTES
@@ -108,7 +108,7 @@ class Records:
         self._owner = Owner(context.id, context.tenant_id)
         self._steps: dict[str, Step] = {}
         # Whether _steps matches the database. On a job's first claim, there is nothing to read.
-        self._is_current = context.claims == 1
+        self._is_loaded = context.claims == 1
         self._last_position = 0
         # The bytes that the stored steps take.
         self._size = 0
@@ -121,8 +121,9 @@ class Records:
         # The positions of the steps that have begun and are not recorded yet.
         self._running: dict[str, int] = {}
         self._branches: Branches | None = None
-        # The output section after the last step whose result or error the handler has received.
-        self._passed: Section | None = START
+        # Where output outside of steps goes: the section after the last step whose result or error
+        # the handler has received. None drops that output.
+        self._section_after_step: Section | None = START
 
     @property
     def is_in_step(self) -> bool:
@@ -155,7 +156,7 @@ class Records:
         if name is None and (is_foreign or not self._branches) and len(running) == 1:
             (name,) = running
         position = self._running.get(name or "")
-        return self._passed if position is None else Section(position, in_step=True)
+        return self._section_after_step if position is None else Section(position, in_step=True)
 
     @property
     def connection(self) -> BaseDatabaseWrapper:
@@ -199,11 +200,12 @@ class Records:
                     self.suspend(step.name, timedelta(0))
                 except Suspended as suspension:
                     raise suspension from error
-            # Go on only if the connection was lost while recording or committing. Even then, raise
-            # if the handler had changed its session, such as by taking an advisory lock: it can't
-            # go on without that state.
-            had_state = session is getattr(self.connection, "pgjobs_changed_session", None)
-            if had_state or not (handler_transaction.is_recording and is_unavailable(error)):
+            # The handler can't go on if it has lost the state of its session, such as an advisory
+            # lock.
+            if session is getattr(self.connection, "pgjobs_changed_session", None):
+                raise
+            # Go on only if the connection was lost while recording or committing.
+            if not (handler_transaction.is_recording and is_unavailable(error)):
                 raise
             # The commit may have succeeded and only its response been lost, so ask the database.
             if not self.has_finished(step):
@@ -211,10 +213,11 @@ class Records:
         return self._note(step)
 
     def save_failure(self, step: Step, error: BaseException, **notes: bool) -> None:
-        """Store a step's error. A replay raises it only if the step's result is FAILED.
+        """Store a step's error, along with ``notes``.
 
-        It also does with the note ``is_held``, which means that the handler has yet to receive the
-        error. Only errors that will be replayed are stored with details (see failures.py).
+        A replay raises the error in two cases: the step's result is FAILED, or the note
+        ``is_held`` says that the handler has yet to receive it. Only then is it stored with its
+        details (see failures.py). Otherwise it is only for operators to see.
         """
         is_replayed = step.result == FAILED or "is_held" in notes
         has_room = is_replayed and self._size < _DETAILS_UNTIL_BYTES
@@ -230,7 +233,7 @@ class Records:
     def open(self, step: Step, *, is_unstorable: bool = False) -> Step:
         """Store and return a step without an outcome."""
         step = replace(step, result=None, error=None, stopped_early=False, is_unreached=False)
-        self.persist(partial(self._open, step, is_unstorable=is_unstorable))
+        self.persist(partial(self._write_open_step, step, is_unstorable=is_unstorable))
         self._steps[step.name] = step
         return step
 
@@ -268,7 +271,8 @@ class Records:
         if output := self.context._output:
             output.close_sections()
         # Of concurrent waits, the one that ends first decides.
-        suspension = self._suspension = self._suspension or Suspended(name, delay)
+        suspension = self._suspension or Suspended(name, delay)
+        self._suspension = suspension
         suspension.delay = min(suspension.delay, delay)
         raise suspension
 
@@ -294,14 +298,14 @@ class Records:
         self._unfinished_count = sum(
             step.result is None or step.stopped_early for step in self._steps.values()
         )
-        self._is_current = True
+        self._is_loaded = True
 
     def _encrypt(self, step: Step, text: str) -> str:
         # An on_failure job may have inherited encrypted arguments.
         encrypts = self.context._has_encrypted or is_encrypted(self.context.name)  # noqa: SLF001
         return self._owner.encrypt(step.name, text, encrypts=encrypts)
 
-    def _open(self, step: Step, *, is_unstorable: bool = False) -> None:
+    def _write_open_step(self, step: Step, *, is_unstorable: bool = False) -> None:
         key = self.job_id, self.fence_token
         if not open_step(self.connection, *key, step, is_unstorable=is_unstorable):
             raise self.lost()
@@ -316,7 +320,7 @@ class Records:
             output.flush()
         if self._has_stopped_early(step):
             # The mark comes first, so that a crash can't leave the outcome without it.
-            self._open(replace(step, stopped_early=True))
+            self._write_open_step(replace(step, stopped_early=True))
         # If an earlier attempt has failed, the attempts are reset below. Do both writes in one
         # transaction, so that a crash can't separate them.
         needs_transaction = self.context.attempt > 1 and not connection.in_atomic_block
@@ -336,7 +340,10 @@ class Records:
                 transaction.on_commit(reset, using=connection.alias)
 
     def _has_stopped_early(self, step: Step) -> bool:
-        """Return whether a redrive must run a step again, although it has an outcome."""
+        """Return whether a step has an outcome, but may have skipped work after a cancellation.
+
+        A redrive runs such a step again.
+        """
         if step.result is None or step.name not in self.stopped_steps:
             return False
         # Without STRICT_STEPS, a step that returned a value counts as finished, because the next
@@ -347,10 +354,10 @@ class Records:
         """Give the job its full ``max_attempts`` again, because a step has an outcome."""
         # This transaction holds other locks, so it must not wait for the job's row. If every try
         # finds the row locked, the next step resets the attempts.
-        for _ in range(_TRIES):
+        for _ in range(_RESET_TRIES):
             if reset_attempts(self.connection, self.job_id, self.fence_token):
                 return
-            time.sleep(_PAUSE)
+            time.sleep(_RESET_PAUSE)
 
     def _note(self, step: Step) -> Step:
         """Update this object's copy and counts after a step has been stored, and return it."""

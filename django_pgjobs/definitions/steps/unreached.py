@@ -1,5 +1,7 @@
 """Notice that a handler has returned without reaching a step that an earlier attempt left open.
 
+For example, the step "ship" fails, and the retry returns early because the order is now marked as
+paid. The job would complete without shipping. So that is logged, or with ``STRICT_STEPS`` raised.
 Waits don't count: a handler may return early after one, and a deploy may remove one.
 
 A step is *open* if it was stored without an outcome, because it failed or was postponed. The
@@ -53,7 +55,9 @@ def check_reached(context: JobContext) -> None:
     if is_in_transaction(connection):
         return
     if (journal := context._journal) is None:
-        steps: Sequence[Step] = _query(context, partial(read_steps, connection, context.id)) or []
+        steps: Sequence[Step] = (
+            _query_or_none(context, partial(read_steps, connection, context.id)) or []
+        )
     else:
         steps = journal.stored_steps()
     names = [
@@ -65,7 +69,7 @@ def check_reached(context: JobContext) -> None:
     ]
     if names or any(step.is_unreached for step in steps):
         key = context.id, context._fence_token
-        _query(context, partial(mark_unreached, connection, *key, names))
+        _query_or_none(context, partial(mark_unreached, connection, *key, names))
     if not names:
         return
     if get_settings().strict_steps:
@@ -77,12 +81,12 @@ def check_reached(context: JobContext) -> None:
     logger.warning(message, context.id, context.name, len(names))
 
 
-def _query(context: JobContext, query: Callable[[], T]) -> T | None:
+def _query_or_none(context: JobContext, query: Callable[[], T]) -> T | None:
     """Return None if a query fails. The handler has succeeded, so that must not fail the job."""
     try:
         if get_settings().strict_steps:
             return outlast_outage(context, query)
-        return retry_write(query, [0.0])
+        return retry_write(query, pauses=[0.0])
     except Error as error:
         message = "The job could not be checked for unfinished steps: id=%s error=%s"
         logger.warning(message, context.id, type(error).__name__)

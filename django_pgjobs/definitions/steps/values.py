@@ -1,7 +1,8 @@
 """The names and stored values of steps and messages.
 
-Values are encrypted like a job's arguments. The *guard* around some of them makes a worker of an
-older release requeue the job, instead of failing on a type that it can't read.
+Values are encrypted like a job's arguments. A value with a type that older releases can't read,
+such as a tuple, is also wrapped in a *guard*. That makes their workers requeue the job instead of
+failing it: see arguments/old_workers.py.
 """
 
 from __future__ import annotations

@@ -59,7 +59,7 @@ _POLL_OTHER_SHARD_EVERY: Final = timedelta(minutes=1)
 
 #: During a deploy, a message can arrive before the code that waits for it. So ``receive``
 #: looks at an unread message again after this time, and then whenever its age has doubled.
-_REVIEW_UNREAD_AFTER: Final = timedelta(seconds=10)
+_RECHECK_UNREAD_AFTER: Final = timedelta(seconds=10)
 
 _ENQUEUE_AGAIN: Final = "To enqueue it again, redrive this job from the step that enqueued it"
 
@@ -84,7 +84,7 @@ def sleep(journal: Journal, name: str, duration: Deadline) -> None:
     step = journal.enter(name, "sleep")
     if step.result is None:
         if step.time_left is None or step.time_left > timedelta(0):
-            _suspend_until_deadline(journal, step, _begin(journal, step, duration))
+            _suspend_until_deadline(journal, step, _store_wait(journal, step, duration))
         journal.finish(step, "null")
 
 
@@ -97,15 +97,15 @@ def receive(
         # step.message is the name of the message that this wait has taken, if any.
         if step.message is None:
             step.topics = None if on is None else _parse_topics(name, on)
-        wait = _begin(journal, step, timeout)
+        wait = _store_wait(journal, step, timeout)
         if wait.message is None:
-            # Suspend until the deadline, or until it is time to review an unread message.
+            # Suspend until the deadline, or until it is time to recheck an unread message.
             # unread_for is the age of the job's newest unread message, whatever its name.
             at_most = LONGEST_DURATION if wait.unread_for is None else wait.unread_for
-            _suspend_until_deadline(journal, step, wait, max(at_most, _REVIEW_UNREAD_AFTER))
+            _suspend_until_deadline(journal, step, wait, max(at_most, _RECHECK_UNREAD_AFTER))
             # The deadline has passed. Let open transactions commit their messages, and look again.
             journal.persist(lambda: _wait_for_senders(journal, step))
-            wait = _begin(journal, step, timeout)
+            wait = _store_wait(journal, step, timeout)
         step = replace(step, message=wait.message, timed_out=wait.message is None)
         try:
             text = encode(journal.decrypt(wait.message or name, wait.payload or "null"))
@@ -116,11 +116,12 @@ def receive(
             raise
         step = journal.finish(step, text)
     if step.timed_out:
-        return Message(False)
+        return Message(arrived=False)
     # A further message on a topic is stored as "topic#key", so strip that suffix.
     sent_name = step.message or name
-    topic = sent_name if sent_name in (step.topics or [name]) else sent_name.rpartition("#")[0]
-    return Message(True, journal.read(step), topic)
+    topics = step.topics or [name]
+    topic = sent_name if sent_name in topics else sent_name.rpartition("#")[0]
+    return Message(arrived=True, value=journal.read(step), name=topic)
 
 
 def wait_for(
@@ -135,9 +136,10 @@ def wait_for(
             _refuse(step, f"the outcome that it returned was erased. {_ENQUEUE_AGAIN}")
         shard, outcomes = _read_outcomes(journal, step, awaited_id)
         is_on_this_shard = shard == journal.connection.alias
-        # Store the wait if it must go on, is new, or has moved to the awaited job's successor.
-        if outcomes is None or not step.is_stored or step.awaited_id != awaited_id:
-            wait = _begin(journal, step, timeout, is_watched=is_on_this_shard)
+        # _read_outcomes() changes the id if the awaited job has been superseded.
+        awaits_successor = step.awaited_id != awaited_id
+        if outcomes is None or not step.is_stored or awaits_successor:
+            wait = _store_wait(journal, step, timeout, is_watched=is_on_this_shard)
             if outcomes is None:
                 at_most = LONGEST_DURATION if is_on_this_shard else _POLL_OTHER_SHARD_EVERY
                 _suspend_until_deadline(journal, step, wait, at_most)
@@ -148,7 +150,10 @@ def wait_for(
 
 
 def _parse_topics(name: str, on: object) -> list[str]:
-    topics: list[Any] = list(on) if isinstance(on, list | tuple | set | frozenset) and on else [on]
+    # An empty collection is taken for a single topic, which is invalid.
+    topics: list[Any] = [on]
+    if isinstance(on, list | tuple | set | frozenset) and on:
+        topics = list(on)
     for topic in topics:
         if problem := name_problem(topic):
             raise StepError(f"Step {name!r} has an invalid `on`. {problem}")
@@ -167,7 +172,7 @@ def _parse_deadline(step: Step, deadline: Deadline | None) -> timedelta | dateti
         raise StepError(f"Step {step.name!r} takes a duration or a datetime. {error}") from None
 
 
-def _begin(
+def _store_wait(
     journal: Journal, step: Step, deadline: Deadline | None, *, is_watched: bool = False
 ) -> Wait:
     """Store a wait unless it exists, and return its remaining time and any message for it.
@@ -200,7 +205,8 @@ def _wait_for_senders(journal: Journal, step: Step) -> None:
     This also *closes* the message's name, so that a later ``send()`` is refused. If a sender's
     transaction stays open for too long, the job is suspended and checks again.
     """
-    connection, topics = journal.connection, step.topics or [step.name]
+    connection = journal.connection
+    topics = step.topics or [step.name]
     try:
         with transaction.atomic(using=connection.alias):
             previous = limit_lock_wait(connection, timeout=_LOCK_TIMEOUT)
