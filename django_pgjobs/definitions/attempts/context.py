@@ -112,14 +112,16 @@ class JobContext(BaseWriter, BaseJobContext):
     _has_replaced_itself: bool = field(default=False, repr=False)
     # The worker reads this instead of is_cancelled, which also sets _has_seen_stop.
     _stop_reason: StopReason = StopReason.NONE
+    # The handler has read is_cancelled, and found it to be true.
     _has_seen_stop: bool = field(default=False, repr=False, compare=False)
-    # Shared by all attempts of a worker.
+    # Set when the worker begins to shut down. All its attempts share this event.
     _stopping: threading.Event | None = None
     _progress: Progress | None = None
     _sink: OutputSink | None = field(default=None, repr=False)
     # In tests, run_jobs() has no heartbeat thread, so it sets this function to do that work.
     _relay: Callable[[], None] | None = field(default=None, repr=False, compare=False)
     _output: Output | None = field(default=None, repr=False)
+    # The job isn't retried if its attempt ends with this very exception.
     _final_error: BaseException | None = field(default=None, repr=False)
     _journal: Journal | None = field(default=None, repr=False)
     # Creates the journal, which tracks the job's steps. That happens on first use, because a job
@@ -360,13 +362,13 @@ def reported_progress(context: JobContext) -> Progress | None:
     return context._progress
 
 
-_opening: Final = threading.Lock()
+_open_output_lock: Final = threading.Lock()
 
 
 @uninterruptible
 def open_output(context: JobContext) -> Output | None:
     """Return the attempt's output, or None if it has no worker to store it."""
-    with _opening:
+    with _open_output_lock:
         if context._output is None and context._sink is not None:
             key = context.id, context._fence_token
             context._output = Output(

@@ -1,4 +1,8 @@
-"""Checkpoints: the cursor from which a job's next attempt resumes."""
+"""Checkpoints: the cursor from which a job's next attempt resumes.
+
+An attempt *takes over* the cursor before it uses it. From then on, the writes of earlier attempts
+fail the fencing check.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +26,13 @@ def load_cursor(job_id: int, fence_token: int) -> Any:
         LeaseLost: this attempt no longer owns the job.
         EncryptionKeyMissing: this process doesn't have its key.
     """
-    return decode_stored(CURSOR.decrypt(job_id, _take(job_id, fence_token)))
+    return decode_stored(CURSOR.decrypt(job_id, _take_over_and_read(job_id, fence_token)))
 
 
-def _take(job_id: int, fence_token: int) -> Any:
+def _take_over_and_read(job_id: int, fence_token: int) -> Any:
     rows = take_cursor(get_connection(), job_id, fence_token)
     if not rows:
-        raise _lost(job_id, fence_token)
+        raise _lease_lost_error(job_id, fence_token)
     return json.loads(rows[0] or "null")
 
 
@@ -43,7 +47,7 @@ def move_cursor(job_id: int, fence_token: int, value: Any, *, encrypts: bool = F
     limit = max(MAX_CURSOR_BYTES, get_settings().max_payload_bytes)
     text = encode_bounded(value, "cursor", limit, "that a cursor may take")
     if encrypts:
-        text = _encrypt(job_id, json.loads(text), _take(job_id, fence_token))
+        text = _encrypt(job_id, json.loads(text), _take_over_and_read(job_id, fence_token))
     if save_cursor(connection, job_id, fence_token, text):
         return
     # An attempt that has not read the cursor yet has to take it over first.
@@ -51,7 +55,7 @@ def move_cursor(job_id: int, fence_token: int, value: Any, *, encrypts: bool = F
         connection, job_id, fence_token, text
     ):
         return
-    raise _lost(job_id, fence_token)
+    raise _lease_lost_error(job_id, fence_token)
 
 
 def _encrypt(job_id: int, value: Any, stored: Any) -> str:
@@ -61,7 +65,7 @@ def _encrypt(job_id: int, value: Any, stored: Any) -> str:
     return json.dumps(stored) if is_same else CURSOR.dumps(job_id, value)
 
 
-def _lost(job_id: int, fence_token: int) -> LeaseLost:
+def _lease_lost_error(job_id: int, fence_token: int) -> LeaseLost:
     return LeaseLost(
         f"The lease of job {job_id} was lost, so this attempt can no longer use its cursor. The "
         "next attempt resumes from the last committed cursor.",

@@ -1,8 +1,10 @@
 """Encryption of what an attempt stores: its result, cursor, output and log.
 
-An encrypted value looks like an encrypted argument. It is bound to its kind and its job's id, but
-not to a tenant or a job name, which the saved copies of a result lack. Readers check the stored
-form and never the setting, so that the setting can be turned on and off.
+An encrypted value looks like an encrypted argument. It is *bound* to its kind and to its job's
+id: decrypting fails if it was copied to another job, or from a result to a cursor. Unlike an
+argument, it isn't bound to a tenant or a job name, which the saved copies of a result lack.
+
+Readers check the stored form and never the setting, so that the setting can be turned on and off.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ UNREADABLE: Final = (EncryptionKeyMissing, UndecodablePayload)
 _ENCRYPTED_TEXT: Final = re.compile(rf'\{{"\$encrypted": \[{CIPHERTEXT}\]\}}')
 
 #: A prefix that no serializer accepts, so a release that can't decrypt the rest raises an error.
-_ENCRYPTED_BYTES: Final = b"\xc1pgjobs-encrypted:"
+_CELERY_PREFIX: Final = b"\xc1pgjobs-encrypted:"
 
 
 def encrypts_results() -> bool:
@@ -91,7 +93,8 @@ def _binding(job_id: int | None) -> dict[str, Any]:
 
 
 def parse_log(stored: str | None) -> Any:
-    """Return a stored log as ``decrypt`` takes it. A plain one starts with a time or a note."""
+    """Return an encrypted log as parsed JSON, for ``decrypt``, and any other log as it is."""
+    # The two can't be confused, because an unencrypted log starts with a time or a note.
     return json.loads(stored) if stored and _ENCRYPTED_TEXT.fullmatch(stored) else stored
 
 
@@ -108,16 +111,14 @@ def encrypt_bytes(data: bytes) -> bytes:
 
 def dump_bytes(encrypted: Any) -> bytes:
     """Reverse ``parse_bytes``."""
-    return _ENCRYPTED_BYTES + json.dumps(encrypted).encode()
+    return _CELERY_PREFIX + json.dumps(encrypted).encode()
 
 
 def parse_bytes(stored: bytes) -> Any:
     """Return the encrypted value in a Celery result, or None if it is plain."""
-    return (
-        json.loads(stored[len(_ENCRYPTED_BYTES) :])
-        if stored.startswith(_ENCRYPTED_BYTES)
-        else None
-    )
+    if not stored.startswith(_CELERY_PREFIX):
+        return None
+    return json.loads(stored[len(_CELERY_PREFIX) :])
 
 
 def decrypt_bytes(stored: bytes) -> bytes:

@@ -42,16 +42,16 @@ WORKER_FRAME_PATHS: Final = tuple(
 
 #: A fingerprint starts with a *stem* of this many digits. Up to two *variants* follow, which tell
 #: class names and job names apart. See ``fingerprint_error``.
-_DIGITS: Final = 16
+_STEM_DIGITS: Final = 16
 _VARIANT_DIGITS: Final = 6
 
 #: The attribute in which ``group_under`` stores a chosen stem on an exception.
-_STEM: Final = "_pgjobs_fingerprint_stem"
+_STEM_ATTRIBUTE: Final = "_pgjobs_fingerprint_stem"
 
 #: A fingerprint that ends in an HTTP status code.
 _WITH_STATUS: Final = re.compile(r"[0-9a-f]{16}(?:[0-9a-f]{6}){0,2}([345][0-9]{2})")
 
-_UNSUCCESSFUL: Final = range(300, 600)
+_ERROR_STATUSES: Final = range(300, 600)
 
 #: Where the errors of HTTP clients and of the SDKs built on them keep the status code.
 _STATUS_READERS: Final[tuple[Callable[[Any], object], ...]] = (
@@ -63,7 +63,7 @@ _STATUS_READERS: Final[tuple[Callable[[Any], object], ...]] = (
 )
 
 _LINE_NUMBER: Final = re.compile(r"\bline \d+")
-_VARYING: Final = re.compile(r"0x[0-9a-fA-F]+|\d+")
+_NUMBER_OR_ADDRESS: Final = re.compile(r"0x[0-9a-fA-F]+|\d+")
 
 
 def class_path(error: BaseException) -> str:
@@ -112,30 +112,37 @@ def fingerprint_error(error: BaseException, job_name: str = "") -> str:
     numbers, memory addresses and ids, so it survives unrelated edits to a file. It also ignores
     recursion depth and the pool that ran the handler.
 
-    It starts with 16 digits. Six more follow if the class's name has digits, like ``Http404``, and
-    six for ``job_name``. An HTTP error's status code comes last. So a fingerprint contains the
-    shorter ones that older releases stored, and that operators may have muted.
+    Its parts are, in this order:
+
+    - the *stem*, 16 digits for the class and the functions;
+    - 6 digits for the exact class, if its name has digits that the stem ignores, like ``Http404``;
+    - 6 digits for ``job_name``, if that is given;
+    - the status code, if it is an HTTP error.
+
+    So a fingerprint contains the shorter ones that older releases stored, and that operators may
+    have muted.
     """
     # Leave out the worker's own frames, unless there are no others.
     all_frames = traceback.extract_tb(error.__traceback__)
-    frames = [
+    project_frames = [
         frame for frame in all_frames if not frame.filename.startswith(WORKER_FRAME_PATHS)
-    ] or all_frames
+    ]
+    frames = project_frames or all_frames
     # Collapse consecutive frames of one function, so that recursion depth doesn't matter.
     locations = (f"{frame.filename.rpartition('/')[2]}:{frame.name}" for frame in frames)
     path = [location for location, _ in itertools.groupby(locations)]
     kind = class_path(error)
     text = "\n".join([kind, *path])
-    text = _VARYING.sub("N", _LINE_NUMBER.sub("line N", text))
-    class_digits = _hash(kind)[:_VARIANT_DIGITS] if _VARYING.search(kind) else ""
+    text = _NUMBER_OR_ADDRESS.sub("N", _LINE_NUMBER.sub("line N", text))
+    class_digits = _hash(kind)[:_VARIANT_DIGITS] if _NUMBER_OR_ADDRESS.search(kind) else ""
     job_digits = _hash(kind + job_name)[:_VARIANT_DIGITS] if job_name else ""
-    stem: str = vars(error).get(_STEM) or _hash(text)[:_DIGITS]
+    stem: str = vars(error).get(_STEM_ATTRIBUTE) or _hash(text)[:_STEM_DIGITS]
     return stem + class_digits + job_digits + _find_http_status(error)
 
 
 def group_under(error: BaseException, stem: str) -> None:
     """Choose the first 16 digits of an error's fingerprint, if its class has several causes."""
-    vars(error)[_STEM] = stem
+    vars(error)[_STEM_ATTRIBUTE] = stem
 
 
 def fingerprint_refusal(error_class: str, job_name: str) -> str:
@@ -153,7 +160,7 @@ def _find_http_status(error: BaseException) -> str:
     for cause, read in itertools.product(error_chain(error), _STATUS_READERS):
         # The attribute may be missing, or a property that raises anything.
         with suppress(Exception):
-            if isinstance(status := read(cause), int) and status in _UNSUCCESSFUL:
+            if isinstance(status := read(cause), int) and status in _ERROR_STATUSES:
                 return str(int(status))
     return ""
 
@@ -167,8 +174,8 @@ def http_status_in(fingerprint: str) -> str:
 def fingerprint_families(fingerprint: str) -> list[str]:
     """Return a fingerprint, and then the broader ones that older releases gave its error."""
     status = http_status_in(fingerprint)
-    stem = fingerprint[:_DIGITS]
-    variants = fingerprint.removesuffix(status)[_DIGITS:]
+    stem = fingerprint[:_STEM_DIGITS]
+    variants = fingerprint.removesuffix(status)[_STEM_DIGITS:]
     families = []
     # Combine the stem with both variants, each one alone and none, with and without the status.
     for variant in (variants, variants[-_VARIANT_DIGITS:], variants[:_VARIANT_DIGITS], ""):

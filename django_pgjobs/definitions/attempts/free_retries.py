@@ -1,5 +1,6 @@
 """Free retries: count the retries that use no attempt, to limit them or to slow them down.
 
+A job gets one when a failure isn't its fault, as after a database outage or during a deploy.
 The counts are in the job's meta, by cause. A handler's snooze, a wait or a redrive clears them.
 docs/reference/retries.md lists every such retry.
 """
@@ -27,14 +28,15 @@ UNBUILT: Final = "unbuilt"
 #: The cause when a chunk fails again before its samples have run. See chunk_splits.py.
 UNSAMPLED: Final = "unsampled"
 
-#: The number of free retries for each cause. Further retries use an attempt. "interrupted" is a
-#: database outage during the attempt. It needs few: an outage interrupts a job once, because
-#: nothing is claimed until it is over. "refused" means that the job got no connection. It needs
-#: many: while only new connections are refused, workers go on claiming. "unmigrated" means that
-#: the job needs a migration that hasn't been applied.
+#: The number of free retries for each cause. Further retries use an attempt.
 _LIMITS: Final = {
+    # A database outage during the attempt. Few are needed: an outage interrupts a job once,
+    # because nothing is claimed until it is over.
     "interrupted": 5,
+    # The job got no connection. Many are needed: while only new connections are refused, workers
+    # go on claiming.
     "refused": 100,
+    # The job needs a migration that hasn't been applied.
     "unmigrated": 25,
     UNBUILT: 25,
     UNSAMPLED: 10,
@@ -72,7 +74,12 @@ def count_retry(context: JobContext, cause: str) -> FreeRetry:
     number = counts.get(cause, 0) + 1
     counts[cause] = number
     limit = _LIMITS.get(cause, number)
-    return FreeRetry(number, json.dumps(counts), number <= limit, number == limit + 1)
+    return FreeRetry(
+        number=number,
+        counts=json.dumps(counts),
+        is_allowed=number <= limit,
+        is_first_excess=number == limit + 1,
+    )
 
 
 def slowdown(
@@ -82,7 +89,11 @@ def slowdown(
     base: timedelta = timedelta(seconds=1),
     cap: timedelta = timedelta(minutes=10),
 ) -> timedelta:
-    """Return the minimum delay of a retry: none at first, then doubling from ``base``."""
+    """Return the minimum delay of the retry with this ``number``.
+
+    The first ``after`` retries have none. Then ``base`` is doubled for each, up to ``cap``.
+    """
     if number <= after:
         return timedelta(0)
-    return min(min(base, cap) * (1 << min(number - after, 20)), cap)
+    doublings = min(number - after, 20)
+    return min(min(base, cap) * (1 << doublings), cap)

@@ -48,7 +48,7 @@ class Lifecycle:
             # Store the failures of its steps. This may raise an error that replaces the handler's.
             context._journal.settle(error)
         # In a replay, check that the handler hasn't returned before a step that is unfinished.
-        if context.claims > 1 and self._needs_check(context, error):
+        if context.claims > 1 and self._may_have_missed_step(context, error):
             check_reached(context)
         if error is not None and not self.is_external:
             # If a stop signal may have caused the error, give it time to reach the worker too.
@@ -58,12 +58,12 @@ class Lifecycle:
         """Async version of ``after_call``."""
         if context._journal is not None:
             await context._journal.asettle(error)
-        if context.claims > 1 and self._needs_check(context, error):
+        if context.claims > 1 and self._may_have_missed_step(context, error):
             await sync_to_async(check_reached)(context)
         if error is not None and not self.is_external and signal_codes(context, error):
             await asyncio.to_thread(wait_for_shutdown, context, error)
 
-    def _needs_check(self, context: JobContext, error: BaseException | None) -> bool:
+    def _may_have_missed_step(self, context: JobContext, error: BaseException | None) -> bool:
         """Return whether the handler may have returned without reaching an unfinished step."""
         return error is None and not self.is_external and may_have_unreached(context)
 
@@ -89,15 +89,16 @@ class Lifecycle:
             return ending
         # A workflow pauses either at a wait or to retry a failed step. Only the latter counts as a
         # failure for its circuit breaker.
-        is_pause = ending.outcome is Outcome.SNOOZED and suspension_in(error) is not None
+        is_suspended = ending.outcome is Outcome.SNOOZED and suspension_in(error) is not None
         return replace(
             ending,
-            is_suspension=is_pause and not journal.failed_steps,
-            # The circuit breaker counts each finished step as a success.
+            is_suspension=is_suspended and not journal.failed_steps,
+            # The circuit breaker counts each finished step as a success, and a step's retry as a
+            # failed call.
             successful_calls=journal.finished_steps,
-            retries_call=journal.failed_steps > 0 if is_pause else ending.retries_call,
+            retries_call=journal.failed_steps > 0 if is_suspended else ending.retries_call,
             # The counts of retries that have used no attempt, whatever their cause.
-            outages=journal.free_retries if is_pause else ending.outages,
+            outages=journal.free_retries if is_suspended else ending.outages,
         )
 
     def retried_step(self, context: JobContext, error: BaseException) -> StepRetry | None:

@@ -65,40 +65,42 @@ class Output:
         self._sink = sink
         # The sections between steps that have text, and are yet to be closed.
         self._open_sections: set[Section] = set()
-        self._writes = 0
-        self._flushed = 0
+        self._write_count = 0
+        self._flushed_write_count = 0
         # This only bounds memory. The worker applies MAX_OUTPUT after it has dropped the text that
         # a replay repeats, so leave room for both that text and new text.
         self._characters_left = 2 * MAX_OUTPUT
-        # The characters written to each section, by section[:2], which is (step, in_step).
+        # The characters written to each section, by its (step, in_step).
         self._sizes: dict[tuple[int, bool], int] = {}
-        self._discarded = 0
+        self._discarded_characters = 0
 
     def write(self, section: Section, text: str) -> None:
         """Append text, or a mark that the section is closed or discarded."""
-        size = self._sizes.get(section[:2], 0)
+        location = (section.step, section.in_step)
+        size = self._sizes.get(location, 0)
         # Discarded text no longer counts toward the size limits.
         if section.is_discard:
             self._characters_left += size
-            self._discarded += size
+            self._discarded_characters += size
             size = 0
         # Cut the text at the limits. Keep one character more than MAX_OUTPUT, which tells the
         # worker that the text was cut.
-        text = text[: max(min(self._characters_left, MAX_OUTPUT + 1 - size), 0)]
+        allowed_length = min(self._characters_left, MAX_OUTPUT + 1 - size)
+        text = text[: max(allowed_length, 0)]
         if text or section.is_closed or section.is_discard:
             self._characters_left -= len(text)
-            self._sizes[section[:2]] = size + len(text)
+            self._sizes[location] = size + len(text)
             self._sink.add(self, section, text)
-            self._writes += 1
+            self._write_count += 1
             if text and not section.in_step:
                 self._open_sections.add(section)
 
     def discard(self, section: Section) -> None:
         """Delete a section's text, including that of earlier attempts."""
         # 0 means already discarded. A section with no entry may have text from an earlier attempt.
-        if self._sizes.get(section[:2]) == 0:
+        if self._sizes.get((section.step, section.in_step)) == 0:
             return
-        if self._discarded >= _MAX_DISCARDED:
+        if self._discarded_characters >= _MAX_DISCARDED:
             raise RuntimeError(
                 f"Job {self.key[0]} has discarded {_MAX_DISCARDED:,} characters of output, the "
                 "limit for one attempt. Write only the new text, instead of replacing all of it."
@@ -114,6 +116,6 @@ class Output:
 
     def flush(self) -> bool:
         """Wait until the text so far is stored, and return whether it is."""
-        if (writes := self._writes) > self._flushed and self._sink.flush():
-            self._flushed = writes
-        return self._flushed >= writes
+        if (writes := self._write_count) > self._flushed_write_count and self._sink.flush():
+            self._flushed_write_count = writes
+        return self._flushed_write_count >= writes

@@ -45,7 +45,9 @@ def decode_progress(stored: Mapping[str, Any] | None) -> JobProgress | None:
 
 def percent_of(current: float, total: float | None) -> int | None:
     """Return the percentage, rounded down, or None if there is no total."""
-    return None if not total else max(0, min(100, int(100 * current / total)))
+    if not total:
+        return None
+    return max(0, min(100, int(100 * current / total)))
 
 
 class Progress:

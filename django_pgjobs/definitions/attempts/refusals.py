@@ -1,10 +1,10 @@
 """Why a worker can't run a job, in words that are safe for health checks, alerts and all staff.
 
-Workers of 0.9 quote values when they can't rebuild an argument: a validator's message, or a dict's
-key. Newer workers quote none, and their messages start differently.
+A worker *refuses* an attempt that it can't run, and requeues the job. One reason is *unbuilt*
+arguments, whose stored data could not be rebuilt as the annotated classes.
 
-Such an attempt is *refused*: the worker requeues it. *Unbuilt* arguments are those whose stored
-data could not be rebuilt as the annotated classes.
+The stored message must not quote an argument. Ours don't, but those from workers of release 0.9
+may have a validator's message or a dict's key. ``public_reason`` recognizes them by their start.
 """
 
 from __future__ import annotations
@@ -16,18 +16,16 @@ from django.conf import settings
 from ...exceptions import InvalidPayload
 from .errors import error_message_text
 
-_UNBUILT: Final = "The stored arguments don't fit their annotations."
+_UNBUILT_MESSAGE: Final = "The stored arguments don't fit their annotations."
 
-_START_IN_0_9: Final = "The argument "
+_MESSAGE_START_IN_0_9: Final = "The argument "
 
 
 def describe_unbuilt(error: BaseException) -> str:
     """Return the message to store for arguments that could not be rebuilt."""
-    return (
-        f"{_UNBUILT} {error_message_text(error)}"
-        if isinstance(error, InvalidPayload)
-        else _UNBUILT
-    )
+    if isinstance(error, InvalidPayload):
+        return f"{_UNBUILT_MESSAGE} {error_message_text(error)}"
+    return _UNBUILT_MESSAGE
 
 
 def with_restart_advice(problem: str) -> str:
@@ -40,6 +38,6 @@ def with_restart_advice(problem: str) -> str:
 def public_reason(error_class: str | None, message: str) -> str:
     """Return the stored message of a refused attempt, unless it may quote an argument."""
     is_about_arguments = (error_class or "").endswith(f".{InvalidPayload.__name__}")
-    if is_about_arguments and message.startswith(_START_IN_0_9):
-        return _UNBUILT
+    if is_about_arguments and message.startswith(_MESSAGE_START_IN_0_9):
+        return _UNBUILT_MESSAGE
     return message

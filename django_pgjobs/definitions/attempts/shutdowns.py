@@ -24,14 +24,14 @@ if TYPE_CHECKING:
 SIGNAL_SPREAD: Final = 2.0
 
 #: SIGHUP, SIGINT and SIGTERM, as Python and as a shell report them.
-_STOPPED: Final = frozenset({-1, -2, -15, 129, 130, 143})
+_STOP_SIGNAL_CODES: Final = frozenset({-1, -2, -15, 129, 130, 143})
 #: SIGKILL, in the same two forms. It may come from a deploy or from the OOM killer.
-_KILLED: Final = frozenset({-9, 137})
+_SIGKILL_CODES: Final = frozenset({-9, 137})
 
 #: The exit code of ffmpeg after a signal. Ordinary failures have it too, so the attempt waits only
-#: for _UNCLEAR_SPREAD seconds.
-_UNCLEAR: Final = 255
-_UNCLEAR_SPREAD: Final = 0.25
+#: for _AMBIGUOUS_SPREAD seconds.
+_AMBIGUOUS_CODE: Final = 255
+_AMBIGUOUS_SPREAD: Final = 0.25
 
 #: Functions that return the exit codes of an attempt's programs, because many libraries' errors
 #: leave them out.
@@ -42,7 +42,7 @@ def is_caused_by_shutdown(context: JobContext, error: BaseException) -> bool:
     """Return whether a stop signal explains ``error``, and the job gets a free retry for it."""
     return (
         context.is_stopping
-        and bool(signal_codes(context, error) - _KILLED)
+        and bool(signal_codes(context, error) - _SIGKILL_CODES)
         and count_retry(context, SHUTDOWN).is_allowed
     )
 
@@ -52,8 +52,8 @@ def wait_for_shutdown(context: JobContext, error: BaseException) -> None:
     stopping = context._stopping  # noqa: SLF001
     if stopping is None or not (codes := signal_codes(context, error)):
         return
-    if codes - _KILLED:
-        stopping.wait(SIGNAL_SPREAD if codes & _STOPPED else _UNCLEAR_SPREAD)
+    if codes - _SIGKILL_CODES:
+        stopping.wait(SIGNAL_SPREAD if codes & _STOP_SIGNAL_CODES else _AMBIGUOUS_SPREAD)
     elif context.is_stopping:
         # After a deploy's SIGKILL, the worker is killed next, and the reaper doesn't count the
         # attempt. If the worker survives this wait, the OOM killer was the cause.
@@ -62,8 +62,8 @@ def wait_for_shutdown(context: JobContext, error: BaseException) -> None:
 
 def signal_codes(context: JobContext, error: BaseException) -> set[int]:
     """Return the exit codes that point to a signal, for a failed job that may run again."""
-    is_over = context.max_attempts == 1 or context._stop_reason or context._is_cut_short
-    if is_over or not issubclass(type(error), Exception):
+    was_told_to_stop = context._stop_reason or context._is_cut_short
+    if context.max_attempts == 1 or was_told_to_stop or not issubclass(type(error), Exception):
         return set()
     codes = {code for read in exit_code_readers for code in read(context)}
     # Inspecting an exception runs the project's code.
@@ -72,5 +72,5 @@ def signal_codes(context: JobContext, error: BaseException) -> set[int]:
             cause_codes = (getattr(cause, name, None) for name in ("returncode", "exit_code"))
             codes.update(code for code in cause_codes if type(code) is int)
             if isinstance(cause, BrokenExecutor):
-                codes.add(_UNCLEAR)
-    return codes & {*_STOPPED, *_KILLED, _UNCLEAR}
+                codes.add(_AMBIGUOUS_CODE)
+    return codes & {*_STOP_SIGNAL_CODES, *_SIGKILL_CODES, _AMBIGUOUS_CODE}

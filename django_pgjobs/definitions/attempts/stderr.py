@@ -60,7 +60,8 @@ def with_stderr(traceback: str, error: BaseException, context: JobContext) -> st
 
 def _has_private_arguments(context: JobContext) -> bool:
     # Programs quote their input, and errors are stored and shown in plain text.
-    is_redacted = (definition := registry.peek(context.name)) and definition.redact
+    definition = registry.peek(context.name)
+    is_redacted = definition is not None and definition.redact
     return bool(is_redacted or context._has_encrypted or is_encrypted(context.name))  # noqa: SLF001
 
 

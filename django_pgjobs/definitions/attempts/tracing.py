@@ -2,7 +2,8 @@
 
 The spans are ``send`` for the enqueue, ``wait`` for the time in the queue, and ``process`` for
 each attempt. Imported only if ``PGJOBS["TRACING"]`` is set, because OpenTelemetry is optional.
-The tracer is an observer: every call of it goes through ``observers.py``.
+A broken tracer must not fail a job, so every call of it is wrapped in ``observing`` or
+``observed_by``, which only log its errors.
 
 See https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/
 """
@@ -140,13 +141,13 @@ def _process_span(context: JobContext) -> Iterator[Span]:
     trace, which only links to it.
     """
     meta = claimed_meta(context)
-    creation = _enqueue_context(context)
-    sent = trace.get_current_span(creation).get_span_context()
-    links = [Link(sent)] if sent.is_valid else []
+    enqueue_context = _enqueue_context(context)
+    send_span = trace.get_current_span(enqueue_context).get_span_context()
+    links = [Link(send_span)] if send_span.is_valid else []
     is_child = get_settings().tracing == "parent"
     entries = _shared_baggage(context)
     # Span processors read the baggage from the parent, and handlers from the current context.
-    parent = _with_baggage(creation if is_child else Context(), entries)
+    parent = _with_baggage(enqueue_context if is_child else Context(), entries)
     attributes: dict[str, Any] = {
         "messaging.message.id": str(context.id),
         "messaging.client.id": context.worker_id,

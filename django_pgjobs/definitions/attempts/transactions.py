@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from .context import JobContext
 
 #: One in this many conflicts counts as a failure, so that a job that always conflicts ends.
-_COUNT_EVERY: Final = 10
+_CONFLICTS_PER_COUNTED_FAILURE: Final = 10
 
 
 @dataclass(slots=True)
@@ -63,5 +63,5 @@ class HandlerTransaction:
             and isinstance(error, OperationalError)
             and not is_unavailable(error)
             and self.context.max_attempts > 1
-            and self.context.claims % _COUNT_EVERY != 0
+            and self.context.claims % _CONFLICTS_PER_COUNTED_FAILURE != 0
         )

@@ -1,17 +1,20 @@
 """Store returned pydantic models, dataclasses and enum members, and rebuild them by annotation.
 
 Such a result is *typed*. Like an argument, it is stored as its *data*, such as a dict of its
-fields, and with *notes* if the data alone doesn't give the same object. ``Typed`` holds both.
+fields, and with *notes* if the data alone doesn't give the same object. ``Typed`` holds both. A
+returned ``Receipt(id=7)`` is stored as::
 
-An argument gets the *tag* ``$typed``, but older releases can't read a result with a tag that they
-don't know. So a result reuses the tag ``$unkept``, twice: ``{"$unkept": {"$unkept": <data>}}``.
-Releases from 0.7 on unwrap both layers and get the data. No plain result has two layers, so a
-returned dict stays a dict. Three more rules serve those older releases:
+    {"$unkept": {"$unkept": {"id": 7}}}
+
+A key that starts with ``$`` is a type *tag*. An argument would get the tag ``$typed``, but older
+releases can't read a result with a tag that they don't know. They do know ``$unkept``: releases
+from 0.7 on unwrap both layers and get the data. No other result has two layers, so a returned dict
+stays a dict. Three more rules serve those older releases:
 
 - The object's notes, if it has any, are in one more key of the data, ``$notes``.
-- A scalar, which they can't unwrap, is *boxed* as ``{"$value": <data>}``. So is a list with notes.
-- The tag ``$pairs``, for a dict with keys of any type, is spelled ``$unkept``, so they get a list
-  of pairs.
+- They can't unwrap a scalar, so it is *boxed* as ``{"$value": <data>}``. So is a list with notes.
+- They don't know the tag ``$pairs``, for a dict with keys of any type. It is replaced by
+  ``$unkept``, so they get a list of pairs.
 """
 
 from __future__ import annotations
@@ -45,7 +48,7 @@ _NOTES: Final = "$notes"
 
 def returned_classes(handler: Handler) -> list[Any]:
     """Return the models, dataclasses and enums that a handler's return annotation leads to."""
-    kinds = get_catalog(annotation_of(_result_receiver(handler), _NAME)).classes.values()
+    kinds = get_catalog(annotation_of(_as_function_of_result(handler), _NAME)).classes.values()
     return [kind for kind in kinds if has_fields(kind) or isinstance(kind, EnumType)]
 
 
@@ -57,8 +60,8 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
     except InvalidPayload as error:
         if handler is None or isinstance(error, PayloadTooLarge):
             raise
-        receiver = _result_receiver(handler)
-        with _named_result(), _savepoints():
+        receiver = _as_function_of_result(handler)
+        with _rewording_errors_for_result(), _savepoints():
             typed = to_storable(receiver, _NAME, result, is_result=True)
         if not isinstance(typed, Typed):
             raise
@@ -69,8 +72,8 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
 
 
 def _encode_typed(typed: Typed, max_bytes: int) -> str:
-    encoded = json.loads(encode_result(Typed(_boxed(typed)), max_bytes=max_bytes))[TYPED]
-    return encode({UNKEPT: {UNKEPT: _retagged(encoded, PAIRS, UNKEPT)}})
+    encoded = json.loads(encode_result(Typed(_merge_notes(typed)), max_bytes=max_bytes))[TYPED]
+    return encode({UNKEPT: {UNKEPT: _replace_tag(encoded, PAIRS, UNKEPT)}})
 
 
 def is_typed(decrypted: Any) -> bool:
@@ -88,7 +91,7 @@ def unwrapped(decrypted: Any) -> Any:
 
 def decode_typed(decrypted: Any) -> Typed:
     """Return the data and notes of a result that ``is_typed``, or raise UndecodablePayload."""
-    data = decode_stored(_retagged(decrypted[UNKEPT][UNKEPT], UNKEPT, PAIRS))
+    data = decode_stored(_replace_tag(decrypted[UNKEPT][UNKEPT], UNKEPT, PAIRS))
     if not isinstance(data, dict):
         return Typed(data)
     notes = data.pop(_NOTES, {})
@@ -99,13 +102,13 @@ def rebuild_returned(handler: Handler, typed: Typed) -> Any:
     """Return the object that a handler has returned, or raise InvalidPayload. Runs validators."""
     if not returned_classes(handler):
         return typed.data
-    with _named_result():
-        return rebuild(_result_receiver(handler), _NAME, typed, is_result=True)
+    with _rewording_errors_for_result():
+        return rebuild(_as_function_of_result(handler), _NAME, typed, is_result=True)
 
 
 def with_members(handler: Handler, plain: Any) -> Any:
-    """Restore the members of choices in a result. They are stored as their plain values."""
-    receiver = _result_receiver(handler)
+    """Restore the enum members in a result, such as TextChoices, from their stored values."""
+    receiver = _as_function_of_result(handler)
     kinds = classes_in(annotation_of(receiver, _NAME)) or returned_classes(handler)
     if kinds and all(isinstance(kind, EnumType) for kind in kinds):
         with suppress(InvalidPayload):
@@ -114,7 +117,7 @@ def with_members(handler: Handler, plain: Any) -> Any:
     return plain
 
 
-def _boxed(typed: Typed) -> Any:
+def _merge_notes(typed: Typed) -> Any:
     """Merge a result's notes into its data, which is boxed first if necessary."""
     data = typed.data
     notes = {_NOTES: typed.notes} if typed.notes else {}
@@ -125,21 +128,24 @@ def _boxed(typed: Typed) -> Any:
     return data
 
 
-def _retagged(encoded: Any, old: str, new: str) -> Any:
+def _replace_tag(encoded: Any, old: str, new: str) -> Any:
     """Replace a type tag throughout an encoded value, but no dict's key that looks like it."""
     tag, content = split_tag(encoded)
     if isinstance(content, list):
-        content = [_retagged(member, old, new) for member in content]
+        content = [_replace_tag(member, old, new) for member in content]
     elif isinstance(content, dict):
-        content = {key: _retagged(member, old, new) for key, member in content.items()}
+        content = {key: _replace_tag(member, old, new) for key, member in content.items()}
     if tag is None:
         return content
     return {new if tag == old else tag: content}
 
 
 @lru_cache(1024)
-def _result_receiver(handler: Handler) -> Handler:
-    """Return a function that takes what a handler returns, so results follow arguments' rules."""
+def _as_function_of_result(handler: Handler) -> Handler:
+    """Return a dummy function whose parameter ``result`` has the handler's return annotation.
+
+    With it, the code for arguments can store and rebuild a result too.
+    """
     annotation = read_signature(handler).return_annotation
     parameter = Parameter(_NAME, Parameter.KEYWORD_ONLY, annotation=annotation)
     receiver: Any = wraps(handler)(lambda result: None)
@@ -148,7 +154,7 @@ def _result_receiver(handler: Handler) -> Handler:
 
 
 @contextmanager
-def _named_result() -> Iterator[None]:
+def _rewording_errors_for_result() -> Iterator[None]:
     """Make an error that is raised in the block say "The result", not "The argument result"."""
     try:
         yield
