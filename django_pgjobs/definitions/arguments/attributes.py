@@ -126,28 +126,28 @@ def constructor_inputs(instance: Any) -> dict[str, Any]:
         return {
             field.name: getattr(instance, field.name)
             for field in fields(kind)
-            if _is_input(field, instance)
+            if _belongs_in_data(field, instance)
         }
     if is_root_model(kind):
         return {"root": instance.root}
     declared = kind.model_fields
-    inputs = {
-        name: value
-        for name, value in vars(instance).items()
-        if name in declared
-        and (name in instance.model_fields_set or not _stays_unset(declared[name], value))
-    }
+    inputs = {}
+    for name, value in vars(instance).items():
+        if name not in declared:
+            continue
+        if name in instance.model_fields_set or not _is_given_by_default(declared[name], value):
+            inputs[name] = value
     return inputs | (instance.model_extra or {})
 
 
-def _is_input(field: Field[Any], instance: Any) -> bool:
+def _belongs_in_data(field: Field[Any], instance: Any) -> bool:
     """Return whether a dataclass's field belongs in its data. See ``ADDED_FIELD``."""
     if dict(field.metadata) == ADDED_FIELD:
         return not is_equal(getattr(instance, field.name), field.default)
     return field.init
 
 
-def _stays_unset(field: Any, value: Any) -> bool:
+def _is_given_by_default(field: Any, value: Any) -> bool:
     """Return whether a field can be left out of the data, because its default gives ``value``.
 
     A Literal field is always stored, because it may tell the models of a union apart.
@@ -188,9 +188,10 @@ def to_data(value: Any, leaf: Callable[[Any], Any] = lambda value: value) -> Any
 
 
 def data_of_field(value: Any) -> Any:
-    """Return pydantic's JSON for what we can't store, such as a URL.
+    """Return the value of a model's field in a form that we can store.
 
-    A secret is returned as it is, because pydantic would mask it.
+    A plain value stays as it is, and so does a secret, which pydantic would mask. Any other value,
+    such as a URL, becomes pydantic's JSON for it.
     """
     if type(value) is bytes:
         text = value.decode(errors="replace")
@@ -222,9 +223,10 @@ def is_equal(first: Any, second: Any) -> bool:
 
 
 def find_change(sent: Any, arrived: Any, seen: set[tuple[int, int]] | None = None) -> str | None:
-    """Return where two values differ in type or state, such as ``.lines.key``.
+    """Return the path of the first attribute in which two values differ, such as ``.lines.key``.
 
-    The result is "" if they differ in no named attribute, and None if they don't differ.
+    Return None if they have the same types and state. Return "" if they differ, but not inside an
+    attribute, as 1 and 2 do. ``seen`` has the pairs that were compared already, to survive cycles.
     """
     if sent is arrived:
         return None
@@ -236,13 +238,13 @@ def find_change(sent: Any, arrived: Any, seen: set[tuple[int, int]] | None = Non
         return ""
     if (id(sent), id(arrived)) not in seen:
         seen.add((id(sent), id(arrived)))
-        for label, first, second in _pair_parts(sent, arrived):
+        for label, first, second in _corresponding_parts(sent, arrived):
             if (change := find_change(first, second, seen)) is not None:
                 return label + change
     return None
 
 
-def _pair_parts(sent: Any, arrived: Any) -> Iterator[tuple[str, Any, Any]]:
+def _corresponding_parts(sent: Any, arrived: Any) -> Iterator[tuple[str, Any, Any]]:
     """Yield the label and both versions of each attribute or item of two values of one type."""
     if has_fields(type(sent)):
         first = read_attributes(sent)

@@ -7,9 +7,9 @@ alternative that fits. Here, a model is always a pydantic model, and ``kind`` is
 ``Builder`` is the default. If it can't build an object, the enqueue stores a note with the data
 that tells the worker to use ``LenientBuilder``.
 
-The same code builds a job's result, whose classes may have changed since it was stored. ``former``
-then knows which fields they used to have, so that the data of a removed field can be ignored. It
-is None for arguments.
+The same code builds a job's result. A result is kept for long, so its classes may have changed
+since it was stored. For a result, a builder therefore gets ``former``, which knows the fields that
+they used to have, so that the data of a removed field can be ignored. It is None for arguments.
 """
 
 from __future__ import annotations
@@ -69,32 +69,33 @@ class Builder:
         if data is None or not classes_in(annotation):
             return data
         if is_union(annotation):
-            return self._build_first(data, list(filter(classes_in, get_args(annotation))))
+            return self._build_first_fitting(data, list(filter(classes_in, get_args(annotation))))
         return self._build_as(data, annotation)
 
-    def _build_first(self, data: Any, alternatives: list[Any]) -> Any:
+    def _build_first_fitting(self, data: Any, alternatives: list[Any]) -> Any:
         """Build the first alternative of a union that fits, or raise the last one's error."""
         if self._former is not None:
-            return self._build_result(data, alternatives, self._former)
+            return self._build_first_fitting_for_result(data, alternatives, self._former)
         for alternative in alternatives[:-1]:
             with suppress(TypeError, ValueError):
                 return self.build(data, alternative)
         return self.build(data, alternatives[-1])
 
-    def _build_result(self, data: Any, alternatives: list[Any], former: FormerFields) -> Any:
+    def _build_first_fitting_for_result(
+        self, data: Any, alternatives: list[Any], former: FormerFields
+    ) -> Any:
         """Build the first alternative that fits, or raise the error of the most similar one."""
         failures: list[tuple[Any, Exception]] = []
-        # Try last the classes of which the result is known to have had no instance. After a change
-        # to the code, the data may also fit an alternative that it didn't come from.
-        for alternative in sorted(
-            alternatives, key=lambda alternative: former.lacks_class(unwrapped(alternative))
-        ):
+        # After a change to the code, the data may also fit an alternative that it didn't come
+        # from. So if we know that the result had no instance of a class, try that class last.
+        likely_first = sorted(alternatives, key=lambda kind: former.is_ruled_out(unwrapped(kind)))
+        for alternative in likely_first:
             try:
                 return self.build(data, alternative)
             except (TypeError, ValueError) as error:
                 failures.append((unwrapped(alternative), error))
         _alternative, closest_error = max(
-            failures, key=lambda failure: former.likeness(failure[0], data)
+            failures, key=lambda failure: former.similarity(failure[0], data)
         )
         raise closest_error
 
@@ -103,19 +104,20 @@ class Builder:
         kind = get_origin(annotation) or annotation
         parts = get_args(annotation)
         if is_dataclass(kind) and isinstance(data, dict):
-            return self._build_once(data, kind)
+            return self._build_dataclass_cached(data, kind)
         if is_model(kind):
             return self._build_model(data, kind)
         if isinstance(kind, EnumType):
             with suppress(ValueError):
                 return kind(data)
         elif isinstance(data, dict):
+            # The annotation is like dict[K, V], so its parts are the types of keys and values.
             return {self.build(key, parts[0]): self.build(data[key], parts[1]) for key in data}
         elif type(data) in COLLECTIONS and not is_dataclass(kind):
             return type(data)(map(self.build, data, item_types(annotation)))
         raise _not_valid(data, kind)
 
-    def _build_once(self, data: dict[str, Any], kind: Any) -> Any:
+    def _build_dataclass_cached(self, data: dict[str, Any], kind: Any) -> Any:
         """Build a dataclass, and cache the instance or the error.
 
         Without the cache, nested unions would take exponential time.
@@ -135,7 +137,7 @@ class Builder:
         """Call a dataclass's constructor. A result's removed fields are dropped first."""
         if self._former is not None and (unknown := _unknown_keys(data, kind)):
             supplied = {*data, *_aliases_in(data, kind).values()}
-            _check_removed(kind, data, unknown, supplied, self._former)
+            _reject_unless_removed(kind, data, unknown, supplied, self._former)
             data = {name: data[name] for name in data if name not in unknown}
         hints = self._get_hints(kind)
         inputs = {name: self.build(value, hints.get(name)) for name, value in data.items()}
@@ -158,14 +160,20 @@ class Builder:
             if self._former is None:
                 raise unknown_field(kind)
             # A result may have the keys of fields that were removed since.
-            _check_used(data, model, self._former)
+            _reject_ignored_keys(data, model, self._former)
         return model
 
 
 class LenientBuilder(Builder):
-    """Also builds literals, blank choices, plain values in unions, and aliased fields by name.
+    """Builds what ``Builder`` can't. It also accepts:
 
-    ``read`` converts a value whose annotation has no class, such as text for a Decimal.
+    - the value of a ``Literal``;
+    - "" for Django's choices, as from a column with ``blank=True``;
+    - a plain value for a union that allows one, such as ``Address | str``;
+    - a field that has an alias, under its own name.
+
+    ``read`` converts a value whose annotation names no model, dataclass or enum, such as the text
+    "12.50" for a Decimal.
     """
 
     def __init__(
@@ -200,10 +208,10 @@ class LenientBuilder(Builder):
     def _build_as(self, data: Any, annotation: Any) -> Any:
         kind = get_origin(annotation) or annotation
         if kind is Literal:
-            return _choose(data, get_args(annotation))
+            return _find_choice(data, get_args(annotation))
         if data == "" and hasattr(kind, "choices") and isinstance(kind, EnumType):
             # The value of a column with blank=True.
-            return _choose(data, (*annotation, ""))
+            return _find_choice(data, (*annotation, ""))
         if kind in COLLECTIONS:
             raise _not_valid(data, kind)
         return super()._build_as(data, annotation)
@@ -219,7 +227,7 @@ class LenientBuilder(Builder):
         if not object_types:
             return self._read(data, annotation)
         try:
-            return self._build_first(data, object_types)
+            return self._build_first_fitting(data, object_types)
         except (TypeError, ValueError):
             # No class fits. Accept the data as it is, or converted to another alternative.
             if has_type(data, annotation):
@@ -232,16 +240,15 @@ class LenientBuilder(Builder):
 
     def _build_model(self, data: Any, kind: Any) -> Any:
         model = kind.model_validate(data, strict=False, **by_name_option(kind))
-        _check_used(data, model, self._former)
+        _reject_ignored_keys(data, model, self._former)
         return model
 
 
 @cache
 def by_name_option(model: Any) -> dict[str, bool]:
     """Return the option of pydantic 2.11 that lets a field with an alias be given by its name."""
-    return (
-        {"by_name": True} if "by_name" in read_signature(model.model_validate).parameters else {}
-    )
+    is_supported = "by_name" in read_signature(model.model_validate).parameters
+    return {"by_name": True} if is_supported else {}
 
 
 def input_fields(kind: Any) -> dict[str, Any]:
@@ -263,7 +270,7 @@ def _not_valid(data: Any, kind: Any) -> Misfit:
     return Misfit(f"this {type(data).__name__} is not a valid {kind.__name__}.")
 
 
-def _choose(data: Any, choices: tuple[Any, ...]) -> Any:
+def _find_choice(data: Any, choices: tuple[Any, ...]) -> Any:
     """Return the literal or the enum member whose value is ``data``, or raise Misfit."""
     for choice in choices:
         if data == (choice.value if isinstance(choice, Enum) else choice):
@@ -303,7 +310,7 @@ def _aliases_in(data: dict[str, Any], kind: Any) -> dict[str, str]:
     return {key: name for name in declared for key in field_aliases(declared[name]) if key in data}
 
 
-def _check_removed(
+def _reject_unless_removed(
     kind: Any, data: Any, unknown: set[str], supplied: Container[str], former: FormerFields | None
 ) -> None:
     """Raise Misfit unless the ``unknown`` keys are fields that a result's class has lost.
@@ -311,32 +318,33 @@ def _check_removed(
     ``supplied`` has the fields that did get a value. Any other field may be the new name of an
     unknown key, whose data must not be dropped.
     """
-    lacking = {stored_name(kind, name) for name in input_fields(kind) if name not in supplied}
-    if former is None or not former.ignore(kind, data, unknown, lacking):
+    unfilled = {stored_name(kind, name) for name in input_fields(kind) if name not in supplied}
+    if former is None or not former.ignore_if_removed(kind, data, unknown, unfilled):
         raise unknown_field(kind)
 
 
-def _check_used(data: Any, built: Any, former: FormerFields | None) -> None:
+def _reject_ignored_keys(data: Any, built: Any, former: FormerFields | None) -> None:
     """Raise Misfit if ``built`` has ignored a key of its data, other than a removed field.
 
     Unlike in ``_has_kept_data``, the data may use either a field's name or an alias.
     """
     kind = type(built)
     if is_root_model(kind):
-        _check_used(data, built.root, former)
+        _reject_ignored_keys(data, built.root, former)
     elif isinstance(data, dict) and (is_model(kind) or is_dataclass(kind)):
         used = _used_inputs(built)
         if unknown := data.keys() - used.keys():
-            _check_removed(kind, data, unknown, used if is_model(kind) else data, former)
+            supplied = used if is_model(kind) else data
+            _reject_unless_removed(kind, data, unknown, supplied, former)
         for key in data.keys() - unknown:
-            _check_used(data[key], used[key], former)
+            _reject_ignored_keys(data[key], used[key], former)
     elif isinstance(data, dict) and isinstance(built, dict):
         # A TypedDict may reorder its keys, and a dict may convert them.
         keys = built if built.keys() <= data.keys() else data
-        _check_used([data[key] for key in keys], list(built.values()), former)
+        _reject_ignored_keys([data[key] for key in keys], list(built.values()), former)
     elif isinstance(data, list | tuple) and isinstance(built, list | tuple):
         for stored_part, built_part in zip(data, built, strict=False):
-            _check_used(stored_part, built_part, former)
+            _reject_ignored_keys(stored_part, built_part, former)
 
 
 def _used_inputs(instance: Any) -> dict[str, Any]:

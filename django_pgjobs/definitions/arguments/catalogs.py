@@ -33,7 +33,7 @@ SCALARS: Final = (NoneType, bool, str, int, float, datetime, date, time, timedel
 _PLAIN: Final = (*SCALARS, *COLLECTIONS, dict)
 
 #: The names that linters tend to move under TYPE_CHECKING, and that we can supply instead.
-_USUAL_NAMES: Final = (
+_FALLBACK_NAMES: Final = (
     vars(typing) | vars(collections.abc) | {kind.__name__: kind for kind in SCALARS}
 )
 
@@ -97,9 +97,8 @@ def _expand_alias(alias: Any) -> Any:
         with suppress(AttributeError, TypeError):
             if isinstance(value, typing.TypeVar):
                 return substitutions.get(value, value)
-            return value[
-                tuple(substitutions.get(variable, variable) for variable in value.__parameters__)
-            ]
+            filled = (substitutions.get(variable, variable) for variable in value.__parameters__)
+            return value[tuple(filled)]
     return value
 
 
@@ -123,7 +122,7 @@ def field_annotations(kind: Any) -> dict[str, Any]:
     hints = {}
     for base in reversed(kind.__mro__):
         module = getattr(sys.modules.get(base.__module__), "__dict__", {})
-        names = _USUAL_NAMES | dict(vars(base)) | module | {base.__name__: base}
+        names = _FALLBACK_NAMES | dict(vars(base)) | module | {base.__name__: base}
         for name, annotation in _own_annotations(base).items():
             hints[name] = _Unresolved
             with suppress(Exception):
@@ -141,6 +140,7 @@ def _own_annotations(kind: type) -> dict[str, Any]:
 
 def field_aliases(info: Any) -> list[str]:
     """Return the keys, other than its name, that a model's field is read from."""
+    # An alias may be a string, an AliasChoices with ``choices``, or an AliasPath with a ``path``.
     choices = getattr(info.validation_alias, "choices", [info.validation_alias])
     return [getattr(choice, "path", [choice])[0] for choice in choices if choice]
 
@@ -156,10 +156,10 @@ def get_catalog(annotation: Any) -> Catalog:
 def _read_catalog(roots: tuple[Any, ...]) -> Catalog:
     """Collect the classes ``roots``, and all classes that their fields lead to."""
     catalog = Catalog()
-    waiting = list(roots)
+    unvisited = list(roots)
     seen = set()
-    while waiting:
-        if (kind := waiting.pop()) in seen:
+    while unvisited:
+        if (kind := unvisited.pop()) in seen:
             continue
         seen.add(kind)
         catalog.classes[qualified_name(kind)] = kind
@@ -170,7 +170,7 @@ def _read_catalog(roots: tuple[Any, ...]) -> Catalog:
         names = field_names(kind) if has_fields(kind) else hints
         for name in names:
             types = list(_types_in(hints.get(name)))
-            waiting += types
+            unvisited += types
             catalog.names.add(name)
             if is_model(kind):
                 catalog.names.update(field_aliases(kind.model_fields[name]))
@@ -209,10 +209,10 @@ def has_alternatives(annotation: Any) -> bool:
     for kind in get_catalog(annotation).classes.values():
         if has_fields(kind) or is_typed_dict(kind):
             annotations += field_annotations(kind).values()
-    return any(_is_choice(part) for root in annotations for part in _parts_in(root, []))
+    return any(_is_union_with_object(part) for root in annotations for part in _parts_in(root, []))
 
 
-def _is_choice(annotation: Any) -> bool:
+def _is_union_with_object(annotation: Any) -> bool:
     """Return whether this is a union of a model or a dataclass and anything but None."""
     members = [part for part in get_args(annotation) if part is not NoneType]
     if not is_union(annotation) or len(members) == 1:
@@ -222,9 +222,11 @@ def _is_choice(annotation: Any) -> bool:
 
 def _field_problems(owner: Any, name: str, types: list[Any]) -> Iterator[str]:
     """Yield a message for each of ``types`` that can't be stored in a field of ``owner``."""
-    if is_dataclass(owner) and name not in {field.name for field in fields(owner) if field.init}:
-        # The field isn't passed to the constructor, which may compute it, so it needn't be stored.
-        return
+    if is_dataclass(owner):
+        constructor_names = {field.name for field in fields(owner) if field.init}
+        if name not in constructor_names:
+            # The constructor may compute this field, so it needn't be stored.
+            return
     label = f"the field {owner.__name__}.{name}"
     for kind in types:
         if kind is _Unresolved:
@@ -238,7 +240,10 @@ def _can_store(kind: Any, owner: Any, name: str) -> bool:
     if kind is Any or has_fields(kind) or isinstance(kind, EnumType) or is_typed_dict(kind):
         return True
     # A protocol says nothing about the class, and doesn't support issubclass().
-    if getattr(kind, "_is_protocol", False) or any(issubclass(plain, kind) for plain in _PLAIN):
+    if getattr(kind, "_is_protocol", False):
+        return True
+    # It is a plain type, or a base class of one, such as Sequence.
+    if any(issubclass(plain, kind) for plain in _PLAIN):
         return True
     # Any other class needs pydantic to convert it, which a dataclass doesn't use. Secrets,
     # functions and classes are never stored.
@@ -295,6 +300,10 @@ def has_type(value: Any, annotation: Any) -> bool:  # noqa: PLR0911
 
 
 def item_types(annotation: Any) -> Iterator[Any]:
-    """Yield the annotation of each item of a collection, without end."""
+    """Yield the annotation of each item of a collection, without end, for use with ``map``.
+
+    ``list[int]`` gives int, int, …, and ``tuple[int, str]`` gives int, str, int, str, ….
+    """
+    annotations = [part for part in get_args(annotation) if part is not ...]
     while True:
-        yield from [part for part in get_args(annotation) if part is not ...] or [Any]
+        yield from annotations or [Any]

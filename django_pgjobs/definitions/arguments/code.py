@@ -33,6 +33,7 @@ def format_enqueue_code(
     """Return code that enqueues a job. ``definition`` is None if the job is not registered."""
     defaults = {name: getattr(definition, name, None) for name in carried_fields(DECLARED)}
     defaults["queue"] = defaults["queue"] or get_settings().default_queue
+    # Leave out the options that have their defaults. All empty values count as the same.
     options = {
         option: value
         for option, value in options.items()

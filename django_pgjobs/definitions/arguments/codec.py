@@ -61,10 +61,10 @@ COLLECTION_TAGS: Final = (*ARRAY_TAGS, INT_KEYS)
 _NUMERIC: Final = re.compile("'*-?[0-9]+")
 
 _HINTS: Final[dict[type, str]] = {bytes: "Pass a string instead, such as base64."}
-_ANNOTATE: Final = (
+_ANNOTATION_ADVICE: Final = (
     "A job's own parameter or result needs an annotation with this class, imported at run time."
 )
-_ELSEWHERE: Final = "In a step, an event or anywhere else, use"
+_ADVICE_ELSEWHERE: Final = "In a step, an event or anywhere else, use"
 
 Path = tuple[Any, ...]
 
@@ -92,7 +92,7 @@ class EnteredFloat(float):
         return self.text
 
 
-class _TypedName(str):
+class _NameInsideTyped(str):
     """An argument's name at the start of a path, as a sign that the path is inside a ``Typed``."""
 
     __slots__ = ()
@@ -131,6 +131,7 @@ def _encode_float(value: float, path: Path) -> Any:
     if not isfinite(value):
         raise _invalid(path, f"is {float(value)!r}, which JSON cannot represent.")
     text = float.__repr__(value)
+    # jsonb would store 1e+16 as an integer, and -0.0 as 0.0.
     return {"$float": text} if "e+" in text or text == "-0.0" else value
 
 
@@ -147,7 +148,7 @@ def _encode_tuple(value: tuple[Any, ...], path: Path) -> dict[str, Any]:
     return {TUPLE: _encode_list(value, path)}
 
 
-def _encode_members(value: set[Any] | frozenset[Any], path: Path) -> list[Any]:
+def _encode_set_items(value: set[Any] | frozenset[Any], path: Path) -> list[Any]:
     members = _encode_list(value, path)
     try:
         set(from_json(members))
@@ -162,7 +163,8 @@ def _encode_members(value: set[Any] | frozenset[Any], path: Path) -> list[Any]:
 def _encode_dict(value: dict[Any, Any], path: Path) -> dict[str, Any]:
     """Encode a dict, with a tag if it has keys other than strings or looks like a tagged value."""
     _check_depth(path)
-    if type(path[0]) is _TypedName and not all(map(_is_plain_key, value)):
+    # Only the data of a Typed may have keys other than strings and integers.
+    if type(path[0]) is _NameInsideTyped and not all(map(_is_plain_key, value)):
         return {PAIRS: _encode_list(map(list, value.items()), path)}
     encoded: dict[Any, Any] = {}
     has_int_keys = False
@@ -183,9 +185,11 @@ def _encode_dict(value: dict[Any, Any], path: Path) -> dict[str, Any]:
 
 
 def _encode_typed(value: Typed, path: Path) -> dict[str, Any]:
-    path = (_TypedName(path[0]), *path[1:])
+    path = (_NameInsideTyped(path[0]), *path[1:])
     data = to_json(value.data, path)
-    return {TYPED: {NOTED: [data, to_json(value.notes, path)]} if value.notes else data}
+    if not value.notes:
+        return {TYPED: data}
+    return {TYPED: {NOTED: [data, to_json(value.notes, path)]}}
 
 
 def _is_plain_key(key: Any) -> bool:
@@ -223,11 +227,11 @@ def _encode_lazy_text(value: Any, path: Path) -> str:
     return checked_text(text, path)
 
 
-def _encode_member(value: Enum, path: Path) -> Any:
+def _encode_enum_member(value: Enum, path: Path) -> Any:
     # Otherwise a handler that compares the argument with the member would never find it equal.
     if value != value.value:
         member = f"{type(value).__name__}.{value.name}"
-        raise _invalid(path, f"is the enum member {member}. Pass its value. {_ANNOTATE}")
+        raise _invalid(path, f"is the enum member {member}. Pass its value. {_ANNOTATION_ADVICE}")
     return to_json(value.value, path)
 
 
@@ -269,8 +273,8 @@ _ENCODERS: Final[dict[type, Callable[[Any, Path], Any]]] = {
     list: _encode_list,
     dict: _encode_dict,
     tuple: _encode_tuple,
-    set: lambda value, path: {SET: _encode_members(value, path)},
-    frozenset: lambda value, path: {FROZENSET: _encode_members(value, path)},
+    set: lambda value, path: {SET: _encode_set_items(value, path)},
+    frozenset: lambda value, path: {FROZENSET: _encode_set_items(value, path)},
     # Before date, of which it is a subclass.
     datetime: _encode_datetime,
     date: lambda value, path: {"$date": date.isoformat(value)},
@@ -302,7 +306,7 @@ def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
     if isinstance(value, Promise):
         return _encode_lazy_text
     if isinstance(value, Enum):
-        return _encode_member
+        return _encode_enum_member
     if type(from_numpy(value)) in {bool, int, float}:
         return lambda number, path: to_json(from_numpy(number), path)
     # A subclass is stored as its base class: json ignores overridden methods.
@@ -316,9 +320,9 @@ def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
 
 def _advice_for(kind: type) -> str:
     if hasattr(kind, "model_fields"):
-        return f'{_ANNOTATE} {_ELSEWHERE} .model_dump(mode="json").'
+        return f'{_ANNOTATION_ADVICE} {_ADVICE_ELSEWHERE} .model_dump(mode="json").'
     if is_dataclass(kind):
-        return f"{_ANNOTATE} {_ELSEWHERE} dataclasses.asdict()."
+        return f"{_ANNOTATION_ADVICE} {_ADVICE_ELSEWHERE} dataclasses.asdict()."
     return _HINTS.get(kind, "Pass plain data, or the primary key of a row that holds it.")
 
 

@@ -1,9 +1,11 @@
 """The order of dict keys, which jsonb does not preserve, as an entry in the job's meta.
 
-The entry describes each object of the stored payload that has several keys, in the order of the
-JSON text. It lists the positions that the keys have in jsonb, so ``{"surname": …, "id": …,
-"name": …}`` is ``2,0,1``. A run of equal descriptions is written once, with a count:
-``"1,0 2,0,1*500"``.
+jsonb sorts keys by length, so it turns ``{"surname": …, "id": …, "name": …}`` into id, name,
+surname. For that dict we store ``2,0,1``: for each key in its original order, its position in
+jsonb.
+
+The entry has one such list for each dict with several keys, in the order of the JSON text. A run
+of equal lists is written once, with a count: ``"1,0 2,0,1*500"``.
 
 Meta is never encrypted, so the entry contains no names or values. It doesn't look inside an
 encrypted argument or a file either: these are stored as text, which keeps its order.
@@ -37,12 +39,12 @@ def describe_key_order(payload: str, *, has_kwargs: bool) -> str | None:
     arguments = json.loads(payload)
     objects: list[tuple[str, ...]] = []
     _collect_keys(arguments, objects)
-    stored = {keys: _as_in_jsonb(keys) for keys in set(objects)}
+    stored = {keys: _sort_like_jsonb(keys) for keys in set(objects)}
     # Without **kwargs, the handler can't see the order of the outermost object, so skip it.
     visible = objects[1:] if len(arguments) > 1 and not has_kwargs else objects
     if all(stored[keys] == keys for keys in visible):
         return None
-    described = {keys: _describe(keys, stored[keys]) for keys in stored}
+    described = {keys: _format_positions(keys, stored[keys]) for keys in stored}
     runs = [(text, len(list(run))) for text, run in groupby(described[keys] for keys in objects)]
     return " ".join(text if count == 1 else f"{text}*{count}" for text, count in runs)
 
@@ -57,14 +59,16 @@ def order_in(meta: Any) -> Any:
 def with_order(meta: dict[str, Any] | None, order: str | None) -> dict[str, Any] | None:
     """Return a copy of a job's meta that has this entry, or no entry. An empty meta is None."""
     others = {name: value for name, value in (meta or {}).items() if name != KEY_ORDER}
-    return (others if order is None else {**others, KEY_ORDER: order}) or None
+    if order is not None:
+        return {**others, KEY_ORDER: order}
+    return others or None
 
 
 def restore_order(payload: Any, order: Any) -> Any:
     """Return a parsed payload with its keys in their original order, if ``order`` fits it."""
     if not isinstance(order, str):
         return payload
-    positions = _parse(order)
+    positions = _parse_positions(order)
     try:
         restored = _reordered(payload, positions)
         return restored if next(positions, None) is None else payload
@@ -72,7 +76,7 @@ def restore_order(payload: Any, order: Any) -> Any:
         return payload
 
 
-def _as_in_jsonb(keys: Iterable[str]) -> tuple[str, ...]:
+def _sort_like_jsonb(keys: Iterable[str]) -> tuple[str, ...]:
     # Shorter keys first, then by their bytes. Code points sort like their UTF-8.
     return tuple(sorted(keys, key=lambda key: (len(key.encode()), key)))
 
@@ -88,13 +92,13 @@ def _collect_keys(value: Any, objects: list[tuple[str, ...]]) -> None:
             _collect_keys(child, objects)
 
 
-def _describe(keys: Iterable[str], stored: Iterable[str]) -> str:
+def _format_positions(keys: Iterable[str], stored: Iterable[str]) -> str:
     """Return the position of each key in jsonb's order, ``stored``, such as "2,0,1"."""
     positions = {key: str(position) for position, key in enumerate(stored)}
     return ",".join(positions[key] for key in keys)
 
 
-def _parse(order: str) -> Iterator[list[int]]:
+def _parse_positions(order: str) -> Iterator[list[int]]:
     """Yield the positions for each object, or raise ValueError."""
     for run in order.split():
         text, _, count = run.partition("*")
@@ -117,6 +121,6 @@ def _reordered(value: Any, remaining: Iterator[list[int]]) -> Any:
         if len(positions) != len(value):
             raise ValueError(positions)
         # Sorted here, because a payload that was sent through Celery has never been jsonb.
-        stored = _as_in_jsonb(value)
+        stored = _sort_like_jsonb(value)
         keys = [stored[position] for position in positions]
     return {key: _reordered(value[key], remaining) for key in keys}

@@ -1,11 +1,13 @@
-"""Keep ORM filters on ``payload`` from taking ciphertext for an argument's value.
+"""Keep ORM filters on ``payload`` from comparing a value with an argument's ciphertext.
 
-An encrypted argument is unknown, like a missing one, so neither ``filter()`` nor ``exclude()``
-selects its job. Because that is not what the caller meant, the query also warns or is refused.
+Suppose that ``email`` is encrypted. ``filter(payload__email="a@example.com")`` would silently find
+nothing, and ``exclude()`` would find every job. So we make the comparison NULL, as for a missing
+argument, and neither selects the job. Because that is not what the caller meant, the query also
+warns or is refused.
 
-*Unknown* is SQL's NULL. To tell which jobs a query is about, this module reads the *conditions*
-that are joined to the lookup by AND, such as one on ``job_name``. A *task* is a task of
-``django.tasks``, whose payload has only the two keys in ``WRAPPER``: ``args`` and ``kwargs``.
+To tell which jobs a query is about, this module reads the *conditions* that are joined to the
+lookup by AND, such as one on ``job_name``. A *task* is a task of ``django.tasks``, whose payload
+has only the two keys in ``WRAPPER``: ``args`` and ``kwargs``.
 """
 
 from __future__ import annotations
@@ -48,7 +50,7 @@ def reads_arguments(as_postgresql: _Compile) -> _Compile:
             sql, params = as_postgresql(variant, compiler, connection)
             if not (names and get_settings().encryption_keys):
                 return sql, params
-            return _unless_encrypted(sql, params, compiler.compile(column), names)
+            return _null_if_encrypted(sql, params, compiler.compile(column), names)
 
         if not (names and isinstance(column, Col)):
             return compile_lookup(lookup)
@@ -60,7 +62,7 @@ def reads_arguments(as_postgresql: _Compile) -> _Compile:
         ]
         if get_settings().encryption_keys:
             for name in names:
-                _check_argument(name, conditions, column, compiler)
+                _report_if_encrypted(name, conditions, column, compiler)
         # If the query names Django tasks, look the arguments up inside args and kwargs.
         if tasks := find_tasks(names, _job_names_in(conditions)):
             return compile_for_tasks(compile_lookup, lookup, column, tasks, compiler)
@@ -69,7 +71,7 @@ def reads_arguments(as_postgresql: _Compile) -> _Compile:
     return guarded
 
 
-def _unless_encrypted(sql: str, params: Any, column: tuple[str, Any], names: list[str]) -> Any:
+def _null_if_encrypted(sql: str, params: Any, column: tuple[str, Any], names: list[str]) -> Any:
     """Wrap a condition so that it is NULL for rows in which any of ``names`` is encrypted."""
     payload, payload_params = column
     is_encrypted = f"{payload} @> ANY (%s::jsonb[])"
@@ -94,7 +96,9 @@ def _compared_arguments(lookup: Any) -> tuple[Any, list[str]]:
     return column, keys[:1]
 
 
-def _check_argument(name: str, conditions: list[Any], column: Any, compiler: SQLCompiler) -> None:
+def _report_if_encrypted(
+    name: str, conditions: list[Any], column: Any, compiler: SQLCompiler
+) -> None:
     """Warn or raise if the argument ``name`` is encrypted in jobs that the query may be about.
 
     It is if a declaration or ``ENCRYPT`` says so, or if such jobs were stored encrypted earlier.
@@ -104,12 +108,12 @@ def _check_argument(name: str, conditions: list[Any], column: Any, compiler: SQL
     stored_names = [name, *WRAPPER] if tasks else [name]
     model = column.target.model
     if tasks and get_settings().encrypt:
-        _report(
+        _warn_or_refuse(
             f"ENCRYPT covers all arguments of the task {min(tasks)}, so a filter can't read "
             f"{name!r}. Keep the id of its result, and select the job by that."
         )
     elif job := _find_encrypting_job(name, job_names):
-        _report(
+        _warn_or_refuse(
             f"{job.name} encrypts the argument {name!r}, so a filter can't read it. List only the "
             "secret arguments in encrypt=[…], or declare unique_by and use find(). If the "
             "filter is meant for another job, name that with of_job()."
@@ -118,7 +122,7 @@ def _check_argument(name: str, conditions: list[Any], column: Any, compiler: SQL
         _has_encrypted_rows(stored_name, model, conditions, compiler)
         for stored_name in stored_names
     ):
-        _report(
+        _warn_or_refuse(
             f"The argument {name!r} of some {min(job_names)} jobs was stored encrypted, so a "
             "filter can't read it. Until they are gone, select them by id or by tag."
         )
@@ -156,12 +160,17 @@ def _compares_other_column(condition: Any, payload: Any) -> bool:
 
 def _job_names_in(conditions: list[Any]) -> set[str]:
     """Return the job names that all conditions allow. Empty if none of them names a job."""
-    choices = [
-        set(condition.rhs) if condition.lookup_name == "in" else {condition.rhs}
-        for condition in conditions
-        if condition.lhs.target.name == "job_name" and condition.lookup_name in {"exact", "in"}
-    ]
-    return set.intersection(*choices) - {None} if choices else set()
+    allowed_sets = []
+    for condition in conditions:
+        if condition.lhs.target.name != "job_name":
+            continue
+        if condition.lookup_name == "in":
+            allowed_sets.append(set(condition.rhs))
+        elif condition.lookup_name == "exact":
+            allowed_sets.append({condition.rhs})
+    if not allowed_sets:
+        return set()
+    return set.intersection(*allowed_sets) - {None}
 
 
 def _find_encrypting_job(name: str, job_names: set[str]) -> JobDefinition | None:
@@ -192,7 +201,7 @@ def _has_encrypted_rows(
     return bool(rows.filter(argument__gt={ENCRYPTED: []}, argument__lt={ENCRYPTED: {}}).exists())
 
 
-def _report(problem: str) -> None:
+def _warn_or_refuse(problem: str) -> None:
     """Raise OperationError if the settings ask for it, or else warn at the project's own line."""
     if get_settings().refuse_encrypted_filters:
         raise OperationError(problem)

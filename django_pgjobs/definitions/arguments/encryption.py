@@ -60,18 +60,12 @@ def encrypt_arguments(
             "Generate a key with manage.py pgjobs_encrypt --new-key."
         )
     key_id, fernet = next(iter(keys.items()))
-    encrypted = {
-        name: {
-            ENCRYPTED: [
-                key_id,
-                fernet.encrypt(
-                    encode([tenant_id, job_name, name, arguments[name]]).encode()
-                ).decode(),
-            ]
-        }
-        for name in names
-        if name in arguments
-    }
+    encrypted = {}
+    for name in names:
+        if name in arguments:
+            plaintext = encode([tenant_id, job_name, name, arguments[name]])
+            token = fernet.encrypt(plaintext.encode()).decode()
+            encrypted[name] = {ENCRYPTED: [key_id, token]}
     return {**arguments, **encrypted}
 
 
@@ -100,12 +94,11 @@ def decrypt_for_search(arguments: Any, *, job_name: str, tenant_id: int) -> Any:
     """
     if not isinstance(arguments, Mapping):
         return arguments
-    return {
-        name: _decrypt_token(value, name, job_name, tenant_id)[1]
-        if _is_encrypted(value)
-        else value
-        for name, value in unguard_payload(arguments).items()
-    }
+    decrypted = dict(unguard_payload(arguments))
+    for name, value in decrypted.items():
+        if _is_encrypted(value):
+            _owner, decrypted[name] = _decrypt_token(value, name, job_name, tenant_id)
+    return decrypted
 
 
 def reencrypt_arguments(
@@ -121,16 +114,19 @@ def reencrypt_arguments(
         value = arguments[name]
         if _is_encrypted(value):
             owner, value = _decrypt_token(value, name, job_name, tenant_id)
-        reader = job_name if _may_read(owner, job_name) else owner
-        encrypted |= encrypt_arguments({name: value}, [name], job_name=reader, tenant_id=tenant_id)
+        new_owner = job_name if _may_read(owner, job_name) else owner
+        encrypted |= encrypt_arguments(
+            {name: value}, [name], job_name=new_owner, tenant_id=tenant_id
+        )
     return encrypted
 
 
 def decrypt_for_keys(payload: str, names: Iterable[str], *, job_name: str, tenant_id: int) -> str:
-    """Return a JSON payload to build keys and costs from, with the arguments ``names`` decrypted.
+    """Decrypt the arguments ``names``, from which a job's limit keys and the like are derived.
 
-    They are encrypted in a row that is older than the option that names them, and in an
-    ``on_failure`` job. If they can't be read, the payload is returned as it is.
+    Such arguments are normally stored unencrypted. But the row may be older than the option that
+    names them, or be that of an ``on_failure`` job. If they can't be read, the payload is returned
+    as it is.
     """
     if not has_encrypted(payload):
         return payload

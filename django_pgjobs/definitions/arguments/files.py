@@ -8,9 +8,13 @@ A file is written before its job and never modified. No row or database owns it:
 copies the reference, and ``pgjobs_sweep`` deletes the files that no job needs. Its name starts
 with the ids of the installation that wrote it, because several may share a storage.
 
-An *installation* is one site's database, as opposed to a copy such as staging. It has two kinds of
-ids, which are both hashes: a *route* for each address at which it is configured, and a *server*
-id, which is the same at any address but changes when the server restarts.
+An *installation* is one site's database, as opposed to a copy such as staging, whose files the
+sweep must leave alone. It has two kinds of ids, which are both hashes:
+
+- A *route* id for each address at which the database is configured, such as a pooler's.
+- A *server* id, which is the same at any address, but changes when the server restarts.
+
+A file's name is a route id, then the server id, then random digits.
 """
 
 from __future__ import annotations
@@ -44,7 +48,7 @@ FILE_MARK: Final = f'"{_FILE}"'
 _FOLDER: Final = "pgjobs"
 
 #: Only files with such names are read or deleted, so a forged payload cannot reach other files.
-_NAME: Final = re.compile(rf"{_FOLDER}/(?P<day>\d{{4}}-\d\d-\d\d)/[0-9a-f]{{32}}\.json")
+_FILE_NAME: Final = re.compile(rf"{_FOLDER}/(?P<day>\d{{4}}-\d\d-\d\d)/[0-9a-f]{{32}}\.json")
 
 #: Upper bound on the size of a reference in a payload.
 _REFERENCE_BYTES: Final = 150
@@ -129,26 +133,28 @@ def referenced_files(arguments: Any) -> dict[str, PayloadFile]:
     files = {}
     for argument, value in arguments.items():
         # A dict with more keys is the caller's own data: see payloads.py.
-        match value.get(_FILE) if isinstance(value, dict) and len(value) == 1 else None:
-            case [str(name), int(size), str(digest)] if _NAME.fullmatch(name):
+        if not isinstance(value, dict) or len(value) != 1:
+            continue
+        match value.get(_FILE):
+            case [str(name), int(size), str(digest)] if _FILE_NAME.fullmatch(name):
                 files[argument] = PayloadFile(name, size, digest)
     return files
 
 
 def list_files(*, before: date = date.max, since: date = date.min) -> set[str]:
     """Return the names of the files that were written between two UTC dates."""
-    with _storage("list its files") as storage:
+    with _using_storage("list its files") as storage:
         folders = [
             f"{_FOLDER}/{day}" for day in _list_days(storage) if str(since) <= day < str(before)
         ]
         names = [name for folder in folders for name in _list_folder(storage, folder)]
-    return set(filter(_NAME.fullmatch, names))
+    return set(filter(_FILE_NAME.fullmatch, names))
 
 
 def select_own(names: Iterable[str]) -> set[str]:
     """Return the files that this installation is known to have written."""
     routes = {route for installation in _installations() for route in installation.routes}
-    return {name for name in names if _base_name(name)[:ROUTE_DIGITS] in routes}
+    return {name for name in names if _route_id(name) in routes}
 
 
 def select_foreign(names: set[str]) -> set[str]:
@@ -158,22 +164,29 @@ def select_foreign(names: set[str]) -> set[str]:
     route, such as a pooler, counts as ours if one of these files, or a recent one, has both that
     route and the server that is running now.
     """
-    if not names or not (others := names - select_own(names)):
+    if not names:
+        return set()
+    others = names - select_own(names)
+    if not others:
         return set()
     servers = tuple(installation.server for installation in _installations(fresh=True))
-    with suppress(StorageUnavailable), _storage("find its files") as storage:
+    with suppress(StorageUnavailable), _using_storage("find its files") as storage:
         # Find the routes that have been used to reach our running server, and drop their files.
-        stems = map(_base_name, others | list_files(since=datetime.now(UTC).date() - timedelta(1)))
-        routes = {stem[:ROUTE_DIGITS] for stem in stems if stem.startswith(servers, ROUTE_DIGITS)}
-        others = {name for name in others if _base_name(name)[:ROUTE_DIGITS] not in routes}
+        yesterday = datetime.now(UTC).date() - timedelta(days=1)
+        own_routes = {
+            _route_id(name)
+            for name in others | list_files(since=yesterday)
+            if _base_name(name)[ROUTE_DIGITS:].startswith(servers)
+        }
+        others = {name for name in others if _route_id(name) not in own_routes}
         others = set(filter(storage.exists, others))
     return others
 
 
 def delete_files(names: Iterable[str]) -> None:
     """Delete files, ignoring those that do not exist."""
-    for name in filter(_NAME.fullmatch, names):
-        with _storage(f"delete {name}") as storage:
+    for name in filter(_FILE_NAME.fullmatch, names):
+        with _using_storage(f"delete {name}") as storage:
             storage.delete(name)
 
 
@@ -190,7 +203,7 @@ def _arguments_needed_at_claim(definition: JobDefinition | None) -> set[str]:
 def _write(value: Any) -> PayloadFile:
     content = encode(value).encode()
     name = f"{_FOLDER}/{datetime.now(UTC).date()}/{_new_stem()}.json"
-    with _storage(f"write {name}") as storage:
+    with _using_storage(f"write {name}") as storage:
         saved = storage.save(name, ContentFile(content))
     if saved != name:
         raise StorageUnavailable(
@@ -203,10 +216,13 @@ def _write(value: Any) -> PayloadFile:
 def _new_stem() -> str:
     """Return a new file's name without its extension: route id, server id and random digits."""
     # Earlier releases read only names of 32 hexadecimal digits.
-    ids = next(
-        (installation.routes[0] + installation.server for installation in _installations()), ""
-    )
+    installation = next(_installations(), None)
+    ids = "" if installation is None else installation.routes[0] + installation.server
     return (ids + token_hex(16))[:32]
+
+
+def _route_id(name: str) -> str:
+    return _base_name(name)[:ROUTE_DIGITS]
 
 
 def _base_name(name: str) -> str:
@@ -223,7 +239,7 @@ def _installations(*, fresh: bool = False) -> Iterator[Installation]:
 
 def _read(file: PayloadFile) -> bytes | None:
     """Return a file's content, or None if it was deleted."""
-    with _storage(f"read {file.name}") as storage:
+    with _using_storage(f"read {file.name}") as storage:
         try:
             with storage.open(file.name) as stream:
                 content: bytes = stream.read()
@@ -250,7 +266,7 @@ def _list_days(storage: Storage) -> set[str]:
     except FileNotFoundError:
         return set()
     # Azure lists no folders, but every file below them, by its path in the container.
-    matches = filter(None, map(_NAME.search, files))
+    matches = filter(None, map(_FILE_NAME.search, files))
     return {*folders, *(match["day"] for match in matches)}
 
 
@@ -260,7 +276,7 @@ def _list_folder(storage: Storage, folder: str) -> list[str]:
 
 
 @contextmanager
-def _storage(purpose: str) -> Iterator[Storage]:
+def _using_storage(purpose: str) -> Iterator[Storage]:
     """Yield the storage, and convert its backend-specific errors to StorageUnavailable."""
     alias = get_settings().payload_storage
     if alias is None:

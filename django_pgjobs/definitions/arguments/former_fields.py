@@ -1,8 +1,12 @@
 """Tell a field that was removed from a result's class from one that was renamed.
 
-A result is kept for months, and has no ``upcast``. So a stored field that its class lacks is
-ignored, unless the class also has a new field, which may be the same one under another name.
-The same rule lets an old process read a result with an added field.
+A result is kept for months, and has no ``upcast``. Suppose that ``Receipt(id=7, total=5)`` was
+stored:
+
+- If Receipt now has only ``id``, then ``total`` was removed, and is ignored. The same rule lets an
+  old process read a result with an added field.
+- If Receipt now has ``id`` and ``amount``, then ``total`` may have been renamed. Ignoring it would
+  lose data, so the result doesn't fit the class.
 
 The stored dict of fields can't always show what is new: a pydantic model leaves out the fields
 that have their defaults, one with ``extra="allow"`` adds undeclared ones, and a union's data
@@ -39,8 +43,8 @@ class FormerFields:
         #: The fields that were ignored so far.
         self.removed: set[str] = set()
 
-    def lacks_class(self, kind: Any) -> bool:
-        """Return whether this is a class of which the result is known to have no instance."""
+    def is_ruled_out(self, kind: Any) -> bool:
+        """Return whether the note shows that the result had no instance of this class."""
         if self._noted is None or not isinstance(kind, type):
             return False
         if not has_fields(kind) or kind.__name__ in self._noted:
@@ -49,33 +53,37 @@ class FormerFields:
         current_fields = {stored_name(kind, name) for name in field_names(kind)}
         return current_fields not in self._vanished_classes
 
-    def likeness(self, kind: Any, data: Any) -> tuple[bool, int]:
+    def similarity(self, kind: Any, data: Any) -> tuple[bool, int]:
         """Score how likely the data is from this class: by the note, then by common fields."""
         is_object = isinstance(kind, type) and has_fields(kind) and isinstance(data, dict)
         names = field_names(kind) if is_object else ()
-        return not self.lacks_class(kind), sum(stored_name(kind, name) in data for name in names)
+        common_field_count = sum(stored_name(kind, name) in data for name in names)
+        return not self.is_ruled_out(kind), common_field_count
 
-    def ignore(self, kind: Any, data: Any, unknown: set[str], lacking: set[str]) -> bool:
+    def ignore_if_removed(
+        self, kind: Any, data: Any, unknown: set[str], unfilled: set[str]
+    ) -> bool:
         """Ignore an object's ``unknown`` keys and return True, if they were removed fields.
 
-        ``lacking`` has the fields of today's class that the data has no value for.
+        ``unfilled`` has the fields of today's class that the data has no value for.
         """
         # Without a note, any field that the data lacks may be a renamed one. With a note, the
-        # class must already have had both the unknown and the lacking fields.
+        # class must already have had both the unknown and the unfilled fields.
         if self._noted is None:
-            is_removed = not lacking and self._belongs_to_class(kind, data)
+            is_removed = not unfilled and self._belongs_to_class(kind, data)
         else:
-            had_all_fields = unknown | lacking <= set(self._noted.get(kind.__name__, ()))
+            former_fields = set(self._noted.get(kind.__name__, ()))
+            had_all_fields = (unknown | unfilled) <= former_fields
             is_removed = had_all_fields and not self._has_closer_namesake(kind, data)
         if is_removed:
             self.removed.update(unknown)
         return is_removed
 
     def find_renamed_extra(self, built: Any) -> Any:
-        """Return the class of a model that has taken a renamed field for an extra one, if any.
+        """Return the class of a model in ``built`` that seems to have a renamed field, if any.
 
-        The sign is a model that holds a formerly declared field as an extra one, and also has a
-        new field that the data didn't set.
+        A model with ``extra="allow"`` accepts the old name as an extra field, without an error. So
+        look for an extra field that used to be declared, beside a new field that wasn't set.
         """
         if self._noted is None or not any(map(_allows_extras, self._classes)):
             return None
@@ -98,9 +106,9 @@ class FormerFields:
         if not self._has_alternatives:
             return True
         is_pydantic_dataclass = is_dataclass(kind) and hasattr(kind, "__pydantic_validator__")
-        likeness = self.likeness(kind, data)
+        similarity = self.similarity(kind, data)
         return is_pydantic_dataclass and all(
-            self.likeness(other, data) <= likeness for other in self._classes
+            self.similarity(other, data) <= similarity for other in self._classes
         )
 
     def _has_closer_namesake(self, kind: Any, data: Any) -> bool:
@@ -109,7 +117,7 @@ class FormerFields:
         The note doesn't tell the two classes of ``cards.Receipt | banks.Receipt`` apart.
         """
         return self._has_alternatives and any(
-            self.likeness(other, data) > self.likeness(kind, data)
+            self.similarity(other, data) > self.similarity(kind, data)
             for other in self._classes
             if other.__name__ == kind.__name__
         )

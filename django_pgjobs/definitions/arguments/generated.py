@@ -1,9 +1,13 @@
-"""Find the fields whose values a class would generate, such as a random key, but no job stores.
+"""Detect a generated field, such as ``key: UUID = Field(default_factory=uuid4)``, that misbehaves.
 
-An ordinary enqueue stores such a value, so every attempt sees the same one. That fails in two
-cases. A schedule stores its arguments once, so all of its runs would share the value. And if the
-stored data lacks the field, as after ``upcast``, each attempt would generate a new one.
-``EXACT_TYPES`` refuses both, and without it they are logged.
+An ordinary enqueue stores the generated value, so each job has its own, and all its attempts see
+the same one. That fails in two cases:
+
+- A schedule stores its arguments once, so all its runs would share the value: ``check_scheduled``.
+- If the stored data lacks the field, as after ``upcast``, each attempt would generate a new value:
+  ``check_attempt``.
+
+With ``EXACT_TYPES``, both raise InvalidPayload. Without it, they are logged.
 
 A *factory* is a field's ``default_factory``, and a *model* is a pydantic model. The *receiver* is
 the handler, or its schema if it has one. ``Typed`` wraps the stored data of an object.
@@ -40,12 +44,12 @@ from .signatures import annotation_of
 #: As factories, these always give the same empty value.
 _CONSTANT_FACTORIES: Final = (dict, *COLLECTIONS, *SCALARS)
 
-_IN_SCHEDULE: Final = (
+_SCHEDULE_PROBLEM: Final = (
     "leaves {field} to be generated, which a schedule can't do once for each run. Use context.uid "
     "or context.slot in the handler, or give the field an explicit value. For a dataclass, "
     "EXACT_TYPES takes that value only from a dict that you pass in place of the object."
 )
-_IN_ATTEMPT: Final = (
+_ATTEMPT_PROBLEM: Final = (
     "has no stored value for {field}, so each attempt would generate its own. Use context.uid or "
     "context.slot in the handler, or supply a stable value in upcast or the schedule."
 )
@@ -54,11 +58,11 @@ _IN_ATTEMPT: Final = (
 def check_scheduled(receiver: Receiver, arguments: Arguments) -> None:
     """Refuse, or warn of, the generated values in a schedule's arguments as they were given."""
     if isinstance(receiver, type) and (field := _find_in_schema(receiver, arguments)):
-        report_inexact(receiver, "schema", _IN_SCHEDULE.format(field=field))
+        report_inexact(receiver, "schema", _SCHEDULE_PROBLEM.format(field=field))
     elif not is_model(receiver):
         for name, passed in arguments.items():
             if field := _find_in_argument(receiver, name, passed):
-                report_inexact(receiver, name, _IN_SCHEDULE.format(field=field))
+                report_inexact(receiver, name, _SCHEDULE_PROBLEM.format(field=field))
 
 
 def check_attempt(
@@ -79,17 +83,17 @@ def check_attempt(
         annotation = annotation_of(receiver, name)
         field = None
         if isinstance(value, Typed) and _has_factories(annotation):
-            field = next(_find_defaults(built[name], value, set()), None)
+            field = next(_find_generated_fields(built[name], value, set()), None)
         if not get_settings().exact_types:
             if field:
-                report_inexact(receiver, name, _IN_ATTEMPT.format(field=field))
+                report_inexact(receiver, name, _ATTEMPT_PROBLEM.format(field=field))
         elif field or (is_converted and get_catalog(annotation).has_objects):
             suspects.append(name)
     # Refuse a waiting job only if two builds differ, because a factory may just read a setting.
     copies = build_again() if suspects else {}
     for name in suspects:
-        if where := find_change(built[name], copies.get(name)):
-            report_inexact(receiver, name, _IN_ATTEMPT.format(field=name + where))
+        if changed_path := find_change(built[name], copies.get(name)):
+            report_inexact(receiver, name, _ATTEMPT_PROBLEM.format(field=name + changed_path))
 
 
 def _find_in_schema(schema: Any, arguments: Arguments) -> str | None:
@@ -103,7 +107,7 @@ def _find_in_schema(schema: Any, arguments: Arguments) -> str | None:
             instance = schema.model_validate(data, **by_name_option(schema))
         else:
             instance = schema(**data)
-        return next(_find_defaults(instance, arguments, set()), None)
+        return next(_find_generated_fields(instance, arguments, set()), None)
     return None
 
 
@@ -112,7 +116,7 @@ def _find_in_argument(receiver: Receiver, name: str, passed: Any) -> str | None:
     annotation = annotation_of(receiver, name)
     if not get_catalog(annotation).has_objects:
         return None
-    field = next(_find_defaults(passed, passed, set()), None)
+    field = next(_find_generated_fields(passed, passed, set()), None)
     if field or not get_settings().exact_types:
         return field
     # Storing the argument reports what is invalid.
@@ -124,14 +128,18 @@ def _find_in_argument(receiver: Receiver, name: str, passed: Any) -> str | None:
         # Build the object twice, as two runs would. Whatever differs was generated.
         typed = edited(receiver, name, data)
         first = rebuild(receiver, name, deepcopy(typed))
-        if where := find_change(first, rebuild(receiver, name, deepcopy(typed))):
-            return name + where
-        return next(_find_defaults(first, passed, set()), None)
+        if changed_path := find_change(first, rebuild(receiver, name, deepcopy(typed))):
+            return name + changed_path
+        return next(_find_generated_fields(first, passed, set()), None)
     return None
 
 
-def _find_defaults(value: Any, passed: Any, seen: set[int]) -> Iterator[str]:
-    """Yield the fields in a value that a factory has generated, because ``passed`` lacks them."""
+def _find_generated_fields(value: Any, passed: Any, seen: set[int]) -> Iterator[str]:
+    """Yield the fields in ``value`` that a factory has generated, such as "Payment.key".
+
+    ``value`` is what was built, and ``passed`` is what it was built from. The two are walked in
+    parallel, and a field was generated if ``passed`` lacks it.
+    """
     passed = untagged(passed)
     if has_fields(type(passed)):
         value = passed
@@ -139,17 +147,17 @@ def _find_defaults(value: Any, passed: Any, seen: set[int]) -> Iterator[str]:
         return
     seen.add(id(value))
     if is_root_model(type(value)):
-        yield from _find_defaults(value.root, None if passed is value else passed, seen)
+        yield from _find_generated_fields(value.root, None if passed is value else passed, seen)
     elif has_fields(type(value)):
         yield from _find_in_object(value, passed if isinstance(passed, Mapping) else {}, seen)
     else:
         sources = chain(_elements(passed), repeat(None))
         for element, source in zip(_elements(value), sources, strict=False):
-            yield from _find_defaults(element, source, seen)
+            yield from _find_generated_fields(element, source, seen)
 
 
 def _find_in_object(instance: Any, passed: Arguments, seen: set[int]) -> Iterator[str]:
-    """Like ``_find_defaults``, for one model or dataclass and the dict that it was built from."""
+    """Like ``_find_generated_fields``, for one object and the dict that it was built from."""
     kind = type(instance)
     state = read_attributes(instance)
     for name, info in input_fields(kind).items():
@@ -159,7 +167,7 @@ def _find_in_object(instance: Any, passed: Arguments, seen: set[int]) -> Iterato
         is_explicit = sources or (is_model(kind) and name in instance.model_fields_set)
         if not is_explicit and _has_factory(info) and _may_vary(state.get(name)):
             yield f"{kind.__name__}.{name}"
-        yield from _find_defaults(state.get(name), next(iter(sources), None), seen)
+        yield from _find_generated_fields(state.get(name), next(iter(sources), None), seen)
 
 
 def _may_vary(default: Any) -> bool:

@@ -5,8 +5,10 @@ They come from code, from a person in a form or a command, from a schedule, or f
 such as a dict of its fields. To *tag* data is to wrap it in ``Typed``, which makes the worker
 build the annotated class from it. Untagged data reaches the handler as it is.
 
-``to_storable`` tags an object. ``edited`` tags data that was entered or converted, and keeps what
-still applies of the attributes that were stored with its former version.
+This module has one function for each source: ``encode_call``, ``from_person``, ``from_schedule``
+and ``from_upcast``. They rely on two functions of objects.py. ``to_storable`` turns an object into
+tagged data. ``edited`` tags data that a person or ``upcast`` has made from a stored argument, and
+carries over those of the argument's extra attributes that still apply.
 """
 
 from __future__ import annotations
@@ -67,18 +69,19 @@ def from_person(receiver: Receiver, arguments: Arguments, stored: Arguments) -> 
     """
     converted = {}
     for name, entered in arguments.items():
-        former = stored.get(name)
+        previous = stored.get(name)
         if isinstance(entered, Typed):
             # Take only the data. The notes in a Typed set attributes without running validators,
             # so they may come only from the stored argument.
-            value = edited(receiver, name, entered.data, former)
+            value = edited(receiver, name, entered.data, previous)
         else:
             # A pydantic schema converts its own input.
             value = entered if is_model(receiver) else _tag_plain_data(receiver, name, entered)
         # Build the object to validate it. With EXACT_TYPES, a changed argument is returned as that
         # object, and otherwise as its data.
-        is_changed = value != former
-        built = (rebuild_input if is_changed else rebuild)(receiver, name, _copy_if_typed(value))
+        is_changed = value != previous
+        build = rebuild_input if is_changed else rebuild
+        built = build(receiver, name, _copy_if_typed(value))
         converted[name] = built if is_changed and get_settings().exact_types else value
     return converted
 
@@ -90,7 +93,8 @@ def reject_blind_edits(arguments: Arguments, stored: Arguments) -> None:
     dropped as a duplicate. If it got a new one, a corrected payment could be made twice.
     """
     for name, entered in arguments.items():
-        if has_hidden_state(former := stored.get(name)) and untagged(entered) != untagged(former):
+        previous = stored.get(name)
+        if has_hidden_state(previous) and untagged(entered) != untagged(previous):
             raise InvalidPayload(
                 f"The argument {name} cannot be edited, because it has attributes that aren't "
                 "shown here, such as a generated key. Leave it unchanged, or enqueue a new job.",
@@ -129,9 +133,10 @@ def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> d
     for name, value in upcasted.items():
         annotation = annotation_of(receiver, name)
         # The stored object that this argument was made from, if there is one.
-        former = (
-            stored_objects.get(name) if name in stored else _find_renamed(value, removed_objects)
-        )
+        if name in stored:
+            previous = stored_objects.get(name)
+        else:
+            previous = _find_renamed(value, removed_objects)
         is_added_beside_objects = bool(stored_objects) and name not in stored
         if not get_catalog(annotation).has_objects:
             # The annotation has no class to build.
@@ -139,12 +144,12 @@ def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> d
         elif not is_plain(Typed(value)) and not lacks_objects(value, annotation):
             # The value isn't data, and has the annotated type: upcast has returned the object.
             converted[name] = value
-            if former or is_added_beside_objects:
+            if previous or is_added_beside_objects:
                 with suppress(InvalidPayload):
                     converted[name] = to_storable(receiver, name, value)
-        elif former or (is_added_beside_objects and classes_in(annotation)):
+        elif previous or (is_added_beside_objects and classes_in(annotation)):
             # Data that replaces a stored object, or that upcast has added beside one, is tagged.
-            converted[name] = edited(receiver, name, to_data(value), former)
+            converted[name] = edited(receiver, name, to_data(value), previous)
         else:
             converted[name] = _tag_plain_data(receiver, name, value)
     return converted

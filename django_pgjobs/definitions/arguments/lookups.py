@@ -46,10 +46,10 @@ from .text_lookups import TEXT_LOOKUPS
 Sql: TypeAlias = tuple[str, tuple[Any, ...]]
 
 #: The paths from an argument to its data: for a plain value, an object, and an object with notes.
-_TO_DATA: Final = ((), (TYPED,), (TYPED, NOTED, "0"))
+_PATHS_TO_DATA: Final = ((), (TYPED,), (TYPED, NOTED, "0"))
 
 #: A Decimal also matches equal ones with up to this many decimal places.
-_PLACES: Final = 20
+_MAX_DECIMAL_PLACES: Final = 20
 
 _TIMEDELTA: Final = re.compile(r'\{"\$timedelta": \[[-0-9, ]+\]\}')
 
@@ -84,7 +84,7 @@ class ArgumentExact(KeyTransformExact):
 
     @reads_arguments
     def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
-        column, keys = _split(self.lhs, compiler)
+        column, keys = _column_and_keys(self.lhs, compiler)
         if not keys or _is_expression(self.rhs):
             return self.as_sql(compiler, connection)
         return _equals(column, keys, [self.rhs])
@@ -98,7 +98,7 @@ class ArgumentIn(KeyTransformIn):
     def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
         is_plain = not _is_expression(self.rhs) and not any(map(_is_expression, self.rhs))
         values = [value for value in self.rhs if value is not None] if is_plain else []
-        column, keys = _split(self.lhs, compiler)
+        column, keys = _column_and_keys(self.lhs, compiler)
         if not keys or not values:
             return self.as_sql(compiler, connection)
         return _equals(column, keys, values)
@@ -109,7 +109,7 @@ class PayloadExact(JSONExact):
 
     @reads_arguments
     def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
-        column, keys = _split(self.lhs, compiler)
+        column, keys = _column_and_keys(self.lhs, compiler)
         if keys or not _is_arguments(self.rhs):
             return self.as_sql(compiler, connection)
         sql, params = column
@@ -126,12 +126,12 @@ class PayloadContains(DataContains):
 
     @reads_arguments
     def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
-        column, keys = _split(self.lhs, compiler)
+        column, keys = _column_and_keys(self.lhs, compiler)
         if keys and not _is_expression(self.rhs) and self.rhs is not None:
             return _part_contains(column, keys, self.rhs)
         if not keys and _is_arguments(self.rhs):
             return _join(
-                "AND", [_has_argument(column, *argument) for argument in self.rhs.items()]
+                "AND", [_argument_contains(column, *argument) for argument in self.rhs.items()]
             )
         return super().as_postgresql(compiler, connection)
 
@@ -144,7 +144,7 @@ def _is_arguments(value: Any) -> bool:
     return isinstance(value, Mapping) and {type(name) for name in value} == {str}
 
 
-def _split(expression: Any, compiler: SQLCompiler) -> tuple[Sql, list[str]]:
+def _column_and_keys(expression: Any, compiler: SQLCompiler) -> tuple[Sql, list[str]]:
     """Return the column of a lookup's left side, and the keys that follow it.
 
     There are no keys if Django has moved that side into a subquery, as it does beside a window.
@@ -161,26 +161,28 @@ def _equals(column: Sql, keys: Sequence[str], values: Sequence[Any]) -> Sql:
     """Return the condition that the value at ``keys`` equals one of ``values``, in any form."""
     forms = [form for value in values for form in _stored_forms(value, keys[0])]
     if len(keys) > 1:
-        return _compare(_find(column, _paths(keys)), "=", forms)
+        return _compare(_value_at(column, _possible_paths(keys)), "=", forms)
     typed = [{TYPED: form} for form in forms]
-    matches = _compare(_find(column, [keys]), "=", forms + typed)
+    matches = _compare(_value_at(column, [keys]), "=", forms + typed)
     if all(to_data(value) == value for value in values):
         # Only objects have notes, and none of the values is an object. So skip the search below,
         # which an index on the argument couldn't serve.
         return matches
-    noted = _compare(_find(column, [[*keys, *_TO_DATA[-1]]]), "=", forms)
+    noted = _compare(_value_at(column, [[*keys, *_PATHS_TO_DATA[-1]]]), "=", forms)
     return _join("OR", [matches, _or_false(noted)])
 
 
-def _has_argument(column: Sql, name: str, value: Any) -> Sql:
+def _argument_contains(column: Sql, name: str, value: Any) -> Sql:
     """Return the condition that the argument ``name`` contains ``value``, in any form."""
     forms = [
         {name: stored}
         for form in _stored_forms(value, name)
         for stored in (form, {TYPED: form}, {TYPED: {NOTED: [form]}})
     ]
-    argument = _find(column, [[name]])
-    return _join("AND", [_compare(column, "@>", forms), *_has_durations(argument, name, value)])
+    argument = _value_at(column, [[name]])
+    return _join(
+        "AND", [_compare(column, "@>", forms), *_timedelta_conditions(argument, name, value)]
+    )
 
 
 def _part_contains(column: Sql, keys: Sequence[str], value: Any) -> Sql:
@@ -193,19 +195,20 @@ def _part_contains(column: Sql, keys: Sequence[str], value: Any) -> Sql:
         members = [] if isinstance(value, Mapping) else [[form] for form in forms]
     # The stored collection may be a list, or a tagged tuple or set.
     forms += members + [{tag: items} for tag in ARRAY_TAGS for items in members]
-    conditions = [_compare(_find(column, _paths(keys)), "@>", forms)]
-    # Also look inside an object's data. With more keys, _paths() already covers that.
+    conditions = [_compare(_value_at(column, _possible_paths(keys)), "@>", forms)]
+    # Also look inside an object's data. With more keys, _possible_paths() already covers that.
     if len(keys) == 1:
-        typed = [_find(column, [[*keys, *path]]) for path in _TO_DATA[1:]]
+        typed = [_value_at(column, [[*keys, *path]]) for path in _PATHS_TO_DATA[1:]]
         conditions += [_or_false(_compare(data, "@>", forms)) for data in typed]
-    durations = _has_durations(_find(column, _paths(keys)), keys[0], value)
+    durations = _timedelta_conditions(_value_at(column, _possible_paths(keys)), keys[0], value)
     return _join("AND", [_join("OR", conditions), *durations])
 
 
-def _has_durations(part: Sql, name: str, value: Any) -> list[Sql]:
+def _timedelta_conditions(part: Sql, name: str, value: Any) -> list[Sql]:
     """Return a condition for the exact text of each timedelta in a value.
 
-    A timedelta is stored as an array, and containment ignores order. A day would match a second.
+    A timedelta is stored as ``[days, seconds, microseconds]``, and jsonb containment ignores the
+    order of an array. So without these conditions, one day would match one second.
     """
     if _plain_json(value):
         return []
@@ -244,8 +247,12 @@ def _encode(value: Any, name: str) -> Any:
 
 def _equal_values(value: Any) -> Iterator[Any]:
     """Yield equal values that are stored differently, such as 12.5 and 12.50."""
-    if isinstance(value, Decimal) and value.is_finite() and abs(value.adjusted()) < 2 * _PLACES:
-        rounded = (Decimal(f"{value:.{places}f}") for places in range(_PLACES + 1))
+    if (
+        isinstance(value, Decimal)
+        and value.is_finite()
+        and abs(value.adjusted()) < 2 * _MAX_DECIMAL_PLACES
+    ):
+        rounded = (Decimal(f"{value:.{places}f}") for places in range(_MAX_DECIMAL_PLACES + 1))
         yield from (number for number in rounded if number == value)
     elif isinstance(value, datetime) and value.tzinfo:
         local = timezone.get_default_timezone(), timezone.get_current_timezone()
@@ -253,19 +260,20 @@ def _equal_values(value: Any) -> Iterator[Any]:
             yield from (value.astimezone(zone) for zone in (UTC, ZoneInfo("UTC"), *local))
 
 
-def _paths(keys: Sequence[str]) -> list[list[str]]:
+def _possible_paths(keys: Sequence[str]) -> list[list[str]]:
     """Return where the keys may lead in a stored payload. The first path takes them literally."""
     name, *inner = keys
-    # A numeric key may also index a tuple or a dict with integer keys, which each have a tag.
-    steps = [
-        [(key,), (TUPLE, key), (INT_KEYS, key)] if re.fullmatch("-?[0-9]+", key) else [(key,)]
-        for key in inner
-    ]
-    ways = product(_TO_DATA if inner else [()], *steps)
-    return [[name, *(key for step in way for key in step)] for way in ways]
+    paths = [[name, *to_data_path] for to_data_path in _PATHS_TO_DATA] if inner else [[name]]
+    for key in inner:
+        spellings = [[key]]
+        # A numeric key may also index a tuple or a dict with integer keys, which each have a tag.
+        if re.fullmatch("-?[0-9]+", key):
+            spellings += [[TUPLE, key], [INT_KEYS, key]]
+        paths = [path + spelling for path, spelling in product(paths, spellings)]
+    return paths
 
 
-def _find(column: Sql, paths: Sequence[Sequence[str]]) -> Sql:
+def _value_at(column: Sql, paths: Sequence[Sequence[str]]) -> Sql:
     """Return the value at the first of the paths that exists."""
     sql, params = column
     if len(paths[0]) == 1:

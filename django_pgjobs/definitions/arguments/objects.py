@@ -15,9 +15,13 @@ the data and compares their attributes. If the data isn't enough, it is stored w
   object may have the same data. It is unrelated to an error's fingerprint.
 - ``@fields``: the fields that a result's classes had. See former_fields.py.
 
-Without ``EXACT_TYPES``, an argument whose data gives an equal object gets its other attributes
-from its constructor in the worker. We can't tell a generated key, which should be stored, from a
-temporary path or a session's token, which must not be. So the project chooses with that setting.
+For example, a ``Payment(amount=5)`` has a private attribute ``_key``, which its constructor sets
+to a random value. Its data is ``{"amount": 5}``, and a patch can restore the key.
+
+Whether such an attribute should be stored depends on what it is: a generated key should, but a
+temporary path or a session's token must not. We can't tell, so the project chooses. With
+``EXACT_TYPES``, it is stored. Without that setting, an argument's copy only has to be equal by
+``==``, and then the constructor computes the other attributes again in the worker.
 """
 
 from __future__ import annotations
@@ -35,7 +39,13 @@ from .builders import Builder, LenientBuilder, Misfit, unknown_field
 from .catalogs import Catalog, classes_in, get_catalog, lacks_objects, qualified_name
 from .codec import FINGERPRINT, MAX_DEPTH, Typed, from_json, to_json
 from .former_fields import FormerFields, fields_to_note
-from .patches import Comparison, adds_attributes, apply_patches, carry_patches, without_derived
+from .patches import (
+    Comparison,
+    apply_patches,
+    carry_patches,
+    has_hidden_attributes,
+    without_derived,
+)
 from .payloads import encode_result, reject_huge
 from .signatures import annotation_of
 from .snapshots import Snapshots, fingerprint
@@ -106,9 +116,10 @@ def _stays_plain(function: Callable[..., Any], name: str, value: Any, catalog: C
         return False
     if not any(qualified_name(type(member)) in catalog.classes for member in members_in(value)):
         return True
-    if not get_settings().exact_types:
-        warn_of_inexact(function, name, "arrives with a plain value in place of its enum member.")
-    return not get_settings().exact_types
+    if get_settings().exact_types:
+        return False
+    warn_of_inexact(function, name, "arrives with a plain value in place of its enum member.")
+    return True
 
 
 def _to_typed(
@@ -128,14 +139,18 @@ def _to_typed(
     if not arrives_equal:
         notes[FINGERPRINT] = fingerprint(value)
     data = from_json(encoded).data
-    equal_version = None
+    equal_but_inexact = None
     # The path of an attribute that differs, or None if the copy is exact.
     changed_path = _locate_change(value, built)
     reason = "Keep data in fields of the annotated types, and the rest in cached properties."
     # If an equal copy is enough, an argument leaves its other attributes to its constructor.
-    only_inputs = equal_is_enough and not is_result
+    only_constructor_fields = equal_is_enough and not is_result
     candidate_notes = _candidate_notes(
-        value, built, catalog, keeps_equal=equal_is_enough, only_inputs=only_inputs
+        value,
+        built,
+        catalog,
+        equal_is_enough=equal_is_enough,
+        only_constructor_fields=only_constructor_fields,
     )
     try:
         # Try each set of additional notes, until a copy that is built with them is exact.
@@ -148,10 +163,10 @@ def _to_typed(
                 return typed
             # An equal copy is good enough, so keep these notes instead of trying larger ones.
             if equal_is_enough:
-                equal_version = typed
+                equal_but_inexact = typed
                 break
     except (TypeError, ValueError, AttributeError, InvalidPayload) as error:
-        reason = f"The cause is that {_describe(error, catalog)}"
+        reason = f"The cause is that {_describe_without_data(error, catalog)}"
     # No notes gave an exact copy.
     problem = (
         f"would not arrive equal in type and state: {name}{changed_path or ''} changes. {reason}"
@@ -159,7 +174,7 @@ def _to_typed(
     if not equal_is_enough:
         raise _invalid(name, problem)
     warn_of_inexact(function, name, problem)
-    return equal_version or Typed(data, notes)
+    return equal_but_inexact or Typed(data, notes)
 
 
 def _encode_data(name: str, value: Any, *, is_result: bool) -> Any:
@@ -192,21 +207,28 @@ def _build_copy(name: str, value: Any, stored: Any, annotation: Any) -> tuple[An
     except Exception as error:
         if lacks_objects(value, annotation):
             # The caller has passed the wrong type.
-            problem = _describe(error, get_catalog(annotation))
+            problem = _describe_without_data(error, get_catalog(annotation))
             raise _invalid(name, f"cannot be rebuilt: {problem}") from None
     return ABSENT, {}
 
 
 def _candidate_notes(
-    value: Any, built: Any, catalog: Catalog, *, keeps_equal: bool, only_inputs: bool
+    value: Any,
+    built: Any,
+    catalog: Catalog,
+    *,
+    equal_is_enough: bool,
+    only_constructor_fields: bool,
 ) -> Iterator[dict[str, Any]]:
     """Yield the notes that may turn ``built`` into ``value``: first patches, then a snapshot.
 
-    With ``keeps_equal``, a plain field gets no patch if only its type differs. With
-    ``only_inputs``, only the fields that the object is constructed from get patches.
+    With ``equal_is_enough``, a plain field gets no patch if only its type differs. With
+    ``only_constructor_fields``, only the fields that the object is constructed from get patches.
     """
     snapshots = Snapshots(catalog, budget=get_settings().max_stored_payload_bytes)
-    comparison = Comparison(snapshots, keeps_equal=keeps_equal, only_inputs=only_inputs)
+    comparison = Comparison(
+        snapshots, equal_is_enough=equal_is_enough, only_constructor_fields=only_constructor_fields
+    )
     if comparison.compare(value, built, []):
         yield {_PATCHES: comparison.patches} if comparison.patches else {}
     yield {_SNAPSHOT: snapshots.take(value)}
@@ -222,9 +244,11 @@ def with_fields(function: Callable[..., Any], name: str, value: Any, typed: Type
 
 def without_patches(function: Callable[..., Any], name: str, value: Any, reason: str) -> Any:
     """Return only an object's data, if that gives an equal object and ``EXACT_TYPES`` is off."""
-    has_notes = isinstance(value, Typed) and value.notes
+    if not isinstance(value, Typed) or not value.notes:
+        return value
     # Any other note, such as @lenient or @fingerprint, means that the data alone isn't enough.
-    if not has_notes or value.notes.keys() - {_PATCHES, _SNAPSHOT} or get_settings().exact_types:
+    has_other_notes = bool(value.notes.keys() - {_PATCHES, _SNAPSHOT})
+    if has_other_notes or get_settings().exact_types:
         return value
     warn_of_inexact(function, name, f"keeps only the fields it is built from, because {reason}.")
     return Typed(value.data)
@@ -232,7 +256,9 @@ def without_patches(function: Callable[..., Any], name: str, value: Any, reason:
 
 def has_hidden_state(value: Any) -> bool:
     """Return whether a stored argument has attributes that its data neither shows nor gives."""
-    return isinstance(value, Typed) and any(map(adds_attributes, value.notes.get(_PATCHES, ())))
+    if not isinstance(value, Typed):
+        return False
+    return any(map(has_hidden_attributes, value.notes.get(_PATCHES, ())))
 
 
 def own_state(value: Any) -> list[Any]:
@@ -240,7 +266,7 @@ def own_state(value: Any) -> list[Any]:
     notes = value.notes if isinstance(value, Typed) else {}
     # The attributes that the constructor computes from the data tell nothing apart.
     patches = without_derived(notes.get(_PATCHES, []))
-    return [notes.get(FINGERPRINT), notes.get(_SNAPSHOT), *filter(adds_attributes, patches)]
+    return [notes.get(FINGERPRINT), notes.get(_SNAPSHOT), *filter(has_hidden_attributes, patches)]
 
 
 def for_many_runs(function: Callable[..., Any], name: str, typed: Typed) -> Any:
@@ -281,7 +307,7 @@ def rebuild(
     Raises:
         InvalidPayload: the data doesn't fit. The message has no part of the data.
     """
-    return _rebuild_or_explain(function, name, value, _describe, is_result=is_result)
+    return _rebuild_or_explain(function, name, value, _describe_without_data, is_result=is_result)
 
 
 def rebuild_members(function: Callable[..., Any], name: str, plain: Any) -> Any:
@@ -332,10 +358,14 @@ def _rebuild(typed: Typed, annotation: Any, *, is_result: bool = False) -> Any:
     snapshots = Snapshots(catalog, is_result=is_result)
     if _SNAPSHOT in notes:
         return snapshots.restore(notes[_SNAPSHOT])
-    builder = LenientBuilder(former=former) if _LENIENT in notes else Builder(former=former)
+    builder: Builder
     if _ENTERED in notes:
         # read_value() converts text to the annotated type, such as "12.50" to a Decimal.
         builder = LenientBuilder(read_value)
+    elif _LENIENT in notes:
+        builder = LenientBuilder(former=former)
+    else:
+        builder = Builder(former=former)
     built = builder.build(typed.data, annotation)
     # A model that allows extra fields would hide a renamed field among them.
     if former is not None and (kind := former.find_renamed_extra(built)) is not None:
@@ -344,7 +374,7 @@ def _rebuild(typed: Typed, annotation: Any, *, is_result: bool = False) -> Any:
     return built
 
 
-def _describe(error: Exception, catalog: Catalog) -> str:
+def _describe_without_data(error: Exception, catalog: Catalog) -> str:
     """Describe an error only in the words of the code: classes, fields and kinds of errors."""
     if isinstance(error, Misfit):
         return str(error)

@@ -1,13 +1,17 @@
-"""Make the workers of 0.3 requeue a job with tuples, sets or integer keys, which they can't read.
+"""Keep an old worker from killing a job whose arguments have a type that it can't read.
 
-An unknown type tag is a permanent error to them, but they requeue a job whose encryption key they
-lack. So such values are stored with a *guard*, which looks like a value that is encrypted with a
-key that nobody has. Its key id, which they log, says what to do.
+During a deploy, old and new workers claim from the same queues. A *tag* is the key that marks a
+type in stored JSON, as in ``{"$tuple": [1, 2]}``, and an unknown tag is a permanent error. But
+every release requeues a job whose encryption key it lacks. So we add a *guard*, which looks like a
+value that is encrypted with a key that nobody has. The old worker logs its key id, which says what
+to do::
+
+    {"$pgjobs": {"$encrypted": ["needs django-pgjobs 0.4", ""]}, "point": {"$tuple": [1, 2]}}
+
+Workers that can read the type remove the guard. Tuples, sets and integer keys need release 0.4.
+Pydantic models, dataclasses and enum members have the tag ``$typed``, and need later releases.
 
 A result can't wait for a newer reader, so its guard makes it look like one that wasn't stored.
-
-A *tag* is the key that marks a type in stored JSON, as in ``{"$tuple": [1, 2]}``. Pydantic models,
-dataclasses and enum members have the tag ``$typed``, and get guards that name later releases.
 """
 
 from __future__ import annotations
@@ -23,25 +27,25 @@ _KEY_ID: Final = "needs django-pgjobs 0.4"
 
 #: An extra argument, so that keys and searches can still read the others.
 GUARD_NAME: Final = "$pgjobs"
-_GUARD: Final = {"$encrypted": [_KEY_ID, ""]}
+_COLLECTION_GUARD: Final = {"$encrypted": [_KEY_ID, ""]}
 #: For arguments that are to be rebuilt. Releases up to 0.8 remove only the other guard.
 _TYPED_GUARD: Final = {"$encrypted": ["needs django-pgjobs 0.9", ""]}
 #: For objects that 0.9 would rebuild differently, or not at all.
 _NOTED_GUARD: Final = {"$encrypted": ["needs django-pgjobs 0.10", ""]}
 
-_MAY_HAVE_NEW_TAG: Final = re.compile("|".join(map(re.escape, COLLECTION_TAGS)))
+_MAY_HAVE_COLLECTION_TAG: Final = re.compile("|".join(map(re.escape, COLLECTION_TAGS)))
 
 
 def needs_guard(text: str) -> bool:
     """Return whether an encoded payload or value has a type that old workers can't read."""
     return (
         "$" in text
-        and _MAY_HAVE_NEW_TAG.search(text) is not None
-        and _has_new_tag(json.loads(text))
+        and _MAY_HAVE_COLLECTION_TAG.search(text) is not None
+        and _has_collection_tag(json.loads(text))
     )
 
 
-def _has_new_tag(encoded: Any) -> bool:
+def _has_collection_tag(encoded: Any) -> bool:
     tag, content = split_tag(encoded)
     if tag == UNKEPT:
         # A guarded result, such as in the outcome that a workflow has waited for.
@@ -49,7 +53,7 @@ def _has_new_tag(encoded: Any) -> bool:
     if isinstance(content, dict):
         content = list(content.values())
     return tag in COLLECTION_TAGS or (
-        isinstance(content, list) and any(map(_has_new_tag, content))
+        isinstance(content, list) and any(map(_has_collection_tag, content))
     )
 
 
@@ -58,15 +62,18 @@ def guard_payload(stored: str, plain: str) -> str:
     if TYPED in plain and any(
         split_tag(value)[0] == TYPED for value in json.loads(plain).values()
     ):
-        is_new = any(f'"{tag}":' in plain for tag in (NOTED, PAIRS))
-        return encode({GUARD_NAME: _NOTED_GUARD if is_new else _TYPED_GUARD} | json.loads(stored))
-    return encode({GUARD_NAME: _GUARD} | json.loads(stored)) if needs_guard(plain) else stored
+        has_notes_or_pairs = any(f'"{tag}":' in plain for tag in (NOTED, PAIRS))
+        guard = _NOTED_GUARD if has_notes_or_pairs else _TYPED_GUARD
+        return encode({GUARD_NAME: guard} | json.loads(stored))
+    if needs_guard(plain):
+        return encode({GUARD_NAME: _COLLECTION_GUARD} | json.loads(stored))
+    return stored
 
 
 def unguard_payload(payload: Any) -> Any:
     """Return a parsed payload without its guard."""
     if isinstance(payload, dict) and payload.get(GUARD_NAME) in (
-        _GUARD,
+        _COLLECTION_GUARD,
         _TYPED_GUARD,
         _NOTED_GUARD,
     ):

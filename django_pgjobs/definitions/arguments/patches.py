@@ -9,6 +9,7 @@ A patch belongs to one model or dataclass in an argument, and has these entries:
 
 - ``@at``: the path to the object. Each *segment* of a path is a key or an index.
 - ``@own``: the attributes that differ in the copy, such as a generated key.
+- ``@replaced``: those of them that are also in the data, which didn't give the right value.
 - ``@derived``: the attributes that the constructor reproduced, but may compute differently on
   another day or in another process.
 - ``@unset``: the fields that a model's caller didn't set, although they are in its data.
@@ -48,7 +49,6 @@ _AT: Final = "@at"
 _OWN: Final = "@own"
 _DERIVED: Final = "@derived"
 _UNSET: Final = "@unset"
-#: The keys in the data whose values ``@own`` replaces.
 _REPLACED: Final = "@replaced"
 
 Patch = dict[str, Any]
@@ -57,16 +57,21 @@ Patch = dict[str, Any]
 class Comparison:
     """Collects the patches that turn a built copy into the value that was sent.
 
-    With ``keeps_equal``, a plain value needs no patch if the copy has an equal one of another
-    type, as when a string became a member of ``TextChoices``. With ``only_inputs``, the attributes
-    that aren't in the data get no patches, and are left to the constructor.
+    Args:
+        snapshots: Copies the values that go into patches.
+        equal_is_enough: A plain value needs no patch if the copy has an equal one of another type,
+            as when a string became a member of ``TextChoices``.
+        only_constructor_fields: The attributes that aren't in the data get no patches. The
+            constructor computes them again.
     """
 
-    def __init__(self, snapshots: Snapshots, *, keeps_equal: bool, only_inputs: bool) -> None:
+    def __init__(
+        self, snapshots: Snapshots, *, equal_is_enough: bool, only_constructor_fields: bool
+    ) -> None:
         self.patches: list[Patch] = []
         self._snapshots = snapshots
-        self._keeps_equal = keeps_equal
-        self._only_inputs = only_inputs
+        self._equal_is_enough = equal_is_enough
+        self._only_constructor_fields = only_constructor_fields
         self._settings = get_settings()
         self._visited: set[int] = set()
 
@@ -85,9 +90,9 @@ class Comparison:
 
     def _is_good_copy(self, sent: Any, built: Any) -> bool:
         """Return whether the copy of a value that can't be patched is good enough as it is."""
-        equal_is_enough = self._keeps_equal and is_plain(sent) and is_equal(sent, built)
+        is_equal_enough = self._equal_is_enough and is_plain(sent) and is_equal(sent, built)
         # An enum member must not arrive as its value, even if the two are equal.
-        if equal_is_enough and next(members_in(sent), None) is None:
+        if is_equal_enough and next(members_in(sent), None) is None:
             return True
         return find_change(sent, built) is None
 
@@ -96,12 +101,12 @@ class Comparison:
         # A dict's keys can't be patched, so they must match already.
         if type(sent) is dict and not all(map(self._is_good_copy, sent, built)):
             return False
-        count = len(self.patches)
+        patch_count_before = len(self.patches)
         copies = _parts_by_segment(built)
         for segment, part in _parts_by_segment(sent).items():
             if not self.compare(part, copies.get(segment, ABSENT), [*path, segment]):
                 # The whole collection will be replaced, so drop the patches of its items.
-                del self.patches[count:]
+                del self.patches[patch_count_before:]
                 return False
         return True
 
@@ -121,7 +126,7 @@ class Comparison:
                     patch[_REPLACED].append(segment)
         # Then the other attributes, such as private ones.
         for name, value in read_attributes(sent).items():
-            if name not in inputs and not self._only_inputs:
+            if name not in inputs and not self._only_constructor_fields:
                 # What can't be stored is left to the constructor. The caller checks the result.
                 with suppress(Misfit, RecursionError):
                     self._add_attribute(patch, type(sent), name, value, copies.get(name, ABSENT))
@@ -141,9 +146,11 @@ class Comparison:
             return
         snapshot = self._snapshots.take(value, shared=self._visited)
         # A constructor may read a secret from the settings, which must not be written to a row.
-        omits_secrets = is_derived or (self._keeps_equal and self._settings.secrets == "refuse")
-        if not (omits_secrets and is_suspect_text(encode_value({name: snapshot}, name))):
-            patch[_DERIVED if is_derived else _OWN][name] = snapshot
+        refuses_secrets = self._equal_is_enough and self._settings.secrets == "refuse"
+        omits_secrets = is_derived or refuses_secrets
+        if omits_secrets and is_suspect_text(encode_value({name: snapshot}, name)):
+            return
+        patch[_DERIVED if is_derived else _OWN][name] = snapshot
 
     def _should_store_derived(self, kind: Any, name: str, value: Any) -> bool:
         """Return whether to store an attribute that the constructor has reproduced."""
@@ -171,7 +178,7 @@ def _path_segment(key: Any) -> str:
     return data if isinstance(data, str) else repr(data)
 
 
-class _Paths:
+class _PathFinder:
     """Follows many paths through a value, and reads each container only once."""
 
     def __init__(self, root: Any) -> None:
@@ -191,7 +198,7 @@ def apply_patches(
     built: Any, patches: list[Patch], snapshots: Snapshots, removed: Collection[str] = ()
 ) -> None:
     """Put the recorded state back, except that of ``removed`` fields, or raise Misfit."""
-    paths = _Paths(built)
+    paths = _PathFinder(built)
     for patch in patches:
         instance = paths.find(patch[_AT])
         # The path leads to no object. That is an error if it loses attributes that nothing can
@@ -222,7 +229,7 @@ def _restore_derived(
                 set_attribute(instance, name, value)
 
 
-def adds_attributes(patch: Patch) -> bool:
+def has_hidden_attributes(patch: Patch) -> bool:
     """Return whether a patch has own attributes that the data doesn't show."""
     # Each entry of @own either replaces a key of the data, or is an additional attribute.
     return len(patch.get(_OWN, ())) > len(patch.get(_REPLACED, ()))
@@ -239,8 +246,8 @@ def carry_patches(patches: list[Patch], old: Any, new: Any) -> list[Patch] | Non
 
     An edited object keeps its own attributes, and derives the others again.
     """
-    before = _Paths(old)
-    after = _Paths(new)
+    before = _PathFinder(old)
+    after = _PathFinder(new)
     carried = []
     for patch in patches:
         path = patch[_AT]

@@ -33,7 +33,7 @@ _SIZED: Final = (str, *_CONTAINERS)
 _SMALL: Final = frozenset({int, float, bool, type(None)})
 
 #: A value that is this many bytes above the size limit is rejected without being encoded.
-_FAR_TOO_LARGE: Final = 256 * 1024
+_HUGE_MARGIN: Final = 256 * 1024
 
 
 #: What the decoders raise for malformed input.
@@ -86,8 +86,8 @@ def reject_huge(arguments: Mapping[str, Any], max_bytes: int, setting: str) -> N
     """Raise PayloadTooLarge for arguments that are too large to be worth encoding."""
     size = 0
     for name, value in arguments.items():
-        size += _measure(value, max_bytes)
-        if size > max_bytes + _FAR_TOO_LARGE:
+        size += _minimum_size(value, max_bytes)
+        if size > max_bytes + _HUGE_MARGIN:
             raise PayloadTooLarge(
                 f"The arguments take at least {size} bytes up to {short_repr(name)}, but "
                 f"PGJOBS[{setting!r}] allows only {max_bytes}. Store the data in your own table "
@@ -97,25 +97,25 @@ def reject_huge(arguments: Mapping[str, Any], max_bytes: int, setting: str) -> N
             )
 
 
-def _measure(value: Any, max_bytes: int) -> int:
+def _minimum_size(value: Any, max_bytes: int) -> int:
     """Return a lower bound of the encoded size. Counting stops when it is far above the limit.
 
     Nested lists that each contain the same list twice use little memory, but their encoded size
     grows exponentially.
     """
     size = 0
-    waiting = [(value, 1)]
-    while waiting:
-        value, depth = waiting.pop()
+    unvisited = [(value, 1)]
+    while unvisited:
+        value, depth = unvisited.pop()
         if type(value) not in _SMALL and not isinstance(value, _SIZED) and has_fields(type(value)):
             value = value.root if is_root_model(type(value)) else constructor_inputs(value)
         if isinstance(value, _SIZED):
             size += len(value) if isinstance(value, str) else 2 * len(value)
-            if size > max_bytes + _FAR_TOO_LARGE:
+            if size > max_bytes + _HUGE_MARGIN:
                 break
             if not isinstance(value, str) and depth <= MAX_DEPTH:
                 children = value.values() if isinstance(value, dict) else value
-                waiting.extend((child, depth + 1) for child in children)
+                unvisited.extend((child, depth + 1) for child in children)
     return size
 
 
@@ -131,8 +131,8 @@ def encode_result(result: Any, *, max_bytes: int) -> str:
 
 def encode_bounded(value: Any, name: str, max_bytes: int, source: str) -> str:
     """Encode a result or a cursor. In an error, ``source`` says where the limit comes from."""
-    size = _measure(value, max_bytes)
-    is_huge = size > max_bytes + _FAR_TOO_LARGE
+    size = _minimum_size(value, max_bytes)
+    is_huge = size > max_bytes + _HUGE_MARGIN
     if not is_huge:
         try:
             text = encode_value(value, name)

@@ -34,8 +34,14 @@ def names_to_encrypt(job: JobDefinition, names: Iterable[str], *, by_default: bo
     choice = by_default if job.encrypt is None else job.encrypt
     if choice is False:
         return []
-    readable = {name for name in names_in_keys(job) if job.stored_names([name]) == (name,)}
-    return [name for name in names if name not in readable and (choice is True or name in choice)]
+    # stored_names() maps the argument of a Django task to "args" and "kwargs".
+    unencrypted_names = {
+        name for name in names_in_keys(job) if job.stored_names([name]) == (name,)
+    }
+    candidates = [name for name in names if name not in unencrypted_names]
+    if choice is True:
+        return candidates
+    return [name for name in candidates if name in choice]
 
 
 def explain_readable(job: JobDefinition, name: str, *, by_default: bool) -> str:

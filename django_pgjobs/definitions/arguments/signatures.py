@@ -40,8 +40,10 @@ def annotation_of(function: Callable[..., Any], name: str) -> Any:
 @lru_cache(1024)
 def _resolve(function: Callable[..., Any], name: str) -> Any:
     parameters = read_signature(function).parameters
-    others = (other for other in parameters.values() if other.kind is other.VAR_KEYWORD)
-    parameter = parameters.get(name) or next(others)
+    # An argument without its own parameter has the annotation of **kwargs.
+    kwargs = (other for other in parameters.values() if other.kind is other.VAR_KEYWORD)
+    parameter = parameters.get(name) or next(kwargs)
+    # Evaluate only this annotation, so that an invalid one elsewhere doesn't matter.
     holder = SimpleNamespace(__annotations__={name: parameter.annotation})
     module = vars(sys.modules[function.__module__])
     names = getattr(inspect.unwrap(function), "__globals__", module)

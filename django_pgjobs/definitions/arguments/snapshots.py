@@ -1,6 +1,8 @@
 """Store a value attribute by attribute, when its constructor can't rebuild it from its fields.
 
 The result is a *snapshot*: plain data, in which an object is a dict with the key ``@class``.
+``Money(cents=5)`` becomes ``{"@class": "shop.money:Money", "@content": {"cents": 5}}``.
+
 Unlike a pickle, it imports nothing: it can name only the classes that the handler's type
 annotations lead to, which a ``Catalog`` lists. Restoring a pydantic model or a dataclass runs
 neither its constructor nor its validators.
@@ -40,11 +42,11 @@ from .codec import to_json
 _CLASS: Final = "@class"
 _CONTENT: Final = "@content"
 #: The attributes that are not fields, such as private ones.
-_OTHERS: Final = "@others"
+_NON_FIELDS: Final = "@others"
 #: A pydantic model's undeclared fields (``model_extra``).
 _EXTRA: Final = "@extra"
 #: The names of the fields that were set explicitly (``model_fields_set``).
-_GIVEN: Final = "@given"
+_FIELDS_SET: Final = "@given"
 
 _BUILT_IN: Final[dict[str, Any]] = {
     "dict": dict,
@@ -105,9 +107,9 @@ class Snapshots:
             _CONTENT: {name: state.pop(name) for name in names if name in state}
         }
         if is_model(type(instance)):
-            parts[_GIVEN] = sorted(instance.model_fields_set)
+            parts[_FIELDS_SET] = sorted(instance.model_fields_set)
             parts[_EXTRA] = {name: state.pop(name, None) for name in instance.model_extra or ()}
-        parts[_OTHERS] = state
+        parts[_NON_FIELDS] = state
         return {key: self.take(part, shared) for key, part in parts.items() if part}
 
     def _take_scalar(self, value: Any) -> Any:
@@ -169,11 +171,12 @@ def _without_removed(kind: Any, snapshot: dict[str, Any]) -> dict[str, Any]:
     """
     content = snapshot.get(_CONTENT, {})
     names = field_names(kind)
-    if not content.keys() > set(names):
+    has_only_lost_fields = content.keys() > set(names)
+    if not has_only_lost_fields:
         return snapshot
     removed = content.keys() - names
-    fields_set = [name for name in snapshot.get(_GIVEN, ()) if name not in removed]
-    return snapshot | {_CONTENT: {name: content[name] for name in names}, _GIVEN: fields_set}
+    fields_set = [name for name in snapshot.get(_FIELDS_SET, ()) if name not in removed]
+    return snapshot | {_CONTENT: {name: content[name] for name in names}, _FIELDS_SET: fields_set}
 
 
 def _restore_object(kind: Any, parts: dict[str, Any]) -> Any:
@@ -185,7 +188,7 @@ def _restore_object(kind: Any, parts: dict[str, Any]) -> Any:
     instance = object.__new__(kind)
     # Set the internal attributes that pydantic's constructor would have set.
     if is_model(kind):
-        object.__setattr__(instance, "__pydantic_fields_set__", set(parts.get(_GIVEN, ())))
+        object.__setattr__(instance, "__pydantic_fields_set__", set(parts.get(_FIELDS_SET, ())))
     if is_model(kind) and not is_root_model(kind):
         extra = parts.get(_EXTRA, {} if kind.model_config.get("extra") == "allow" else None)
         object.__setattr__(instance, "__pydantic_extra__", extra)
@@ -196,7 +199,7 @@ def _restore_object(kind: Any, parts: dict[str, Any]) -> Any:
         value = content[name] if name in content else _field_default(kind, name)
         if value is not MISSING:
             set_attribute(instance, name, value)
-    for name, value in parts.get(_OTHERS, {}).items():
+    for name, value in parts.get(_NON_FIELDS, {}).items():
         set_attribute(instance, name, value)
     return instance
 

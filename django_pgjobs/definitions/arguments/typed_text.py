@@ -5,7 +5,7 @@ the type of the current value or the default is used. Without these, valid JSON 
 
 There are two kinds of input. ``read_argument`` and ``read_alternatives`` parse the text of one
 argument. ``read_arguments`` and ``read_value`` convert values that ``read_json`` has already
-parsed. Both kinds end in ``_read``, which tries each type that the annotation allows.
+parsed. Both kinds end in ``_convert_to_any``, which tries each type that the annotation allows.
 """
 
 from __future__ import annotations
@@ -40,6 +40,12 @@ _LISTS: Final = (list, Sequence, Collection, Iterable)
 _NULLS: Final = ("null", "None")
 #: An id as a page may show it, such as "#88412" or "88,412".
 _DISPLAYED_ID: Final = re.compile("#[0-9]{1,19}|#?-?[0-9]{1,3}(?:[, ][0-9]{3}){1,6}")
+
+#: The start of what was meant as JSON: ``{`` before a quote or ``key:``, or ``[`` before a quote
+#: or a bracket. The quotes may be typographic.
+_LIST_OR_DICT_START: Final = re.compile(
+    r"""\s*(?:\{\s*(?:["'\u201c\u2018]|\w+\s*:)|\[\s*["'\u201c\u2018{\[])"""
+)
 
 
 def read_json(text: str) -> Any:
@@ -82,24 +88,18 @@ def read_argument(function: Callable[..., Any], name: str, text: str, current: A
         return Typed(read_argument(function, name, text, current.data))
     allowed_types = _argument_types(function, name, current)
     if not allowed_types or text.startswith(f'{{"{TYPED}"'):
-        return _guess(text)
+        return _parse_untyped(text)
     # Try the type of the current value first.
     if type(current) in allowed_types and len(allowed_types) > 1:
         allowed_types.sort(key=lambda allowed_type: allowed_type is not type(current))
     if str in allowed_types and type(current) is not str:
         # In a union with str, 7 is a number, but 007 would lose its zeros.
+        other_types = [kind for kind in allowed_types if kind not in {str, types.NoneType}]
         with suppress(ParseError):
-            value = _read(
-                text,
-                [
-                    allowed_type
-                    for allowed_type in allowed_types
-                    if allowed_type not in {str, types.NoneType}
-                ],
-            )
+            value = _convert_to_any(text, other_types)
             if format_input_text(value) == text:
                 return value
-    return _read(text, allowed_types)
+    return _convert_to_any(text, allowed_types)
 
 
 def read_alternatives(function: Callable[..., Any], name: str, text: str) -> list[Any]:
@@ -110,7 +110,7 @@ def read_alternatives(function: Callable[..., Any], name: str, text: str) -> lis
     """
     allowed_types = _argument_types(function, name) or [*_READERS, list, dict, types.NoneType]
     if str not in allowed_types:
-        return [_read(text, allowed_types)]
+        return [_convert_to_any(text, allowed_types)]
     with suppress(ParseError):
         if text.startswith('"') and isinstance(quoted := read_json(text), str):
             return [quoted]
@@ -125,7 +125,7 @@ def read_alternatives(function: Callable[..., Any], name: str, text: str) -> lis
         values.append(int(re.sub("[#, ]", "", text)))
     for allowed_type in allowed_types:
         with suppress(ParseError, InvalidPayload):
-            value = _read(text, [allowed_type])
+            value = _convert_to_any(text, [allowed_type])
             if allowed_type is UUID or format_input_text(value) == text:
                 values.append(value)
     return values
@@ -136,7 +136,8 @@ def _argument_types(function: Callable[..., Any], name: str, current: Any = None
     if allowed_types := _supported_types(annotation_of(function, name)):
         return allowed_types
     parameter = read_signature(function).parameters.get(name)
-    return _supported_types(type(parameter.default if parameter and current is None else current))
+    example = parameter.default if parameter and current is None else current
+    return _supported_types(type(example))
 
 
 def read_arguments(function: Callable[..., Any], values: Mapping[str, Any]) -> dict[str, Any]:
@@ -170,18 +171,17 @@ def read_value(value: Any, annotation: Any) -> Any:
     """Convert a value from JSON to a plain annotated type, or raise ParseError."""
     allowed_types = _supported_types(annotation)
     # A parameter with a default of None often lacks "| None".
-    return (
-        _read(value, allowed_types)
-        if allowed_types and not isinstance(value, Typed | None)
-        else value
-    )
+    if not allowed_types or isinstance(value, Typed | None):
+        return value
+    return _convert_to_any(value, allowed_types)
 
 
-def _read(value: Any, allowed_types: list[Any]) -> Any:
+def _convert_to_any(value: Any, allowed_types: list[Any]) -> Any:
     """Convert a value to the first allowed type that accepts it, or raise the first error."""
     if isinstance(value, EnteredFloat) and float in allowed_types:
         return float(value)
-    if type(value) in allowed_types and (type(value) is not datetime or value.tzinfo):
+    is_naive_datetime = type(value) is datetime and not value.tzinfo
+    if type(value) in allowed_types and not is_naive_datetime:
         return value
     if types.NoneType in allowed_types and isinstance(value, str) and value.strip() in _NULLS:
         return None
@@ -204,11 +204,11 @@ def _convert_to_type(value: Any, annotation: Any) -> Any:
     if kind in _READERS:
         return _READERS[kind](value)
     if kind is Literal or isinstance(kind, EnumType):
-        return _choose(value, members or tuple(annotation))
+        return _find_choice(value, members or tuple(annotation))
     # The type of a list's items, or of a dict's values.
     item_type = members[-1] if members else None
     if kind in _LISTS:
-        items = _split(value, item_type) if isinstance(value, str) else value
+        items = _parse_list_text(value, item_type) if isinstance(value, str) else value
         if not isinstance(items, list | tuple | set | frozenset):
             raise _mismatch(value, "list")
         return type(items)(read_value(element, item_type) for element in items)
@@ -218,7 +218,7 @@ def _convert_to_type(value: Any, annotation: Any) -> Any:
     return {key: read_value(element, item_type) for key, element in items.items()}
 
 
-def _split(text: str, item_type: Any) -> Any:
+def _parse_list_text(text: str, item_type: Any) -> Any:
     """Parse the text of a list, as JSON or as items with commas between them.
 
     Split at commas only for str, int and UUID items. Require JSON for other types, and for an
@@ -231,7 +231,7 @@ def _split(text: str, item_type: Any) -> Any:
     return parsing.parse_list(text, spaces=item_type is not str)
 
 
-def _choose(value: Any, choices: tuple[Any, ...]) -> Any:
+def _find_choice(value: Any, choices: tuple[Any, ...]) -> Any:
     """Return the plain value of the literal or enum member that has this value or name."""
     values = [choice.value if isinstance(choice, Enum) else choice for choice in choices]
     text = str(float(value) if isinstance(value, EnteredFloat) else value).strip()
@@ -259,15 +259,13 @@ def _decode(text: str) -> Any:
     return value
 
 
-def _guess(text: str) -> Any:
+def _parse_untyped(text: str) -> Any:
     """Read text of an unknown type as JSON, or else keep it as a string."""
     try:
         return _decode(text)
     except ParseError:
         # A mistake in a list or dict must not turn it into a string. "[urgent] Call" is text.
-        if re.match(
-            r"""\s*(?:\{\s*(?:["'\u201c\u2018]|\w+\s*:)|\[\s*["'\u201c\u2018{\[])""", text
-        ):
+        if _LIST_OR_DICT_START.match(text):
             raise
         return text
 
