@@ -43,7 +43,7 @@ class ScheduleTimes:
     def latest(
         self, *, after: datetime, until: datetime, limit: int
     ) -> tuple[list[datetime], bool]:
-        """Return the last ``limit`` scheduled times in (after, until], and whether that is all."""
+        """Return the last ``limit`` scheduled times in (after, until], as ``Timetable`` does."""
         until = min(until, self.end_at or until)
         return self.timetable.latest(after=self._not_before_start(after), until=until, limit=limit)
 

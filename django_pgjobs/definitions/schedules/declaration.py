@@ -31,7 +31,10 @@ LONGEST_JITTER: Final = timedelta(hours=24)
 
 
 class _Undeclared(str):
-    """The default of ``overlap``. It equals ``"allow"``, which is what a row stores for it."""
+    """The default of ``overlap``: it equals ``"allow"``, but its type shows that it wasn't given.
+
+    With ``STRICT_SCHEDULES``, the two differ. A row stores ``"allow"`` for both.
+    """
 
     __slots__ = ()
 
@@ -90,9 +93,11 @@ class ScheduleOptions:
         object.__setattr__(self, "tenant", tenant)
         if problems := convert_durations(self, "every", "jitter", "expires"):
             raise InvalidSchedule(problems[0])
-        # Read the dates between the zone, which a cron expression may name, and the expression of
-        # an interval, which contains the start.
-        zone = self.timezone if self.cron is None else read_timing(self.cron, self.timezone)[1]
+        # The order matters. First find the time zone, which a cron expression may name. Reading
+        # the dates needs it, and the expression of an interval then needs the start date.
+        zone = self.timezone
+        if self.cron is not None:
+            _expression, zone = read_timing(self.cron, self.timezone)
         for name in ("start_at", "end_at"):
             object.__setattr__(self, name, read_date(name, getattr(self, name), zone))
         expression, timezone = read_timing(stored_expression(self), self.timezone)

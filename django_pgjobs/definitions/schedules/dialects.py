@@ -14,7 +14,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from .fields import FIELDS, WEEKDAY, CronError, normalize_fields
 
@@ -24,7 +24,7 @@ _YEARS: Final = re.compile(r"\*|\?|\*/\d+|(19|2[01])\d\d([-,/]\d+)*")
 _WEEKDAY_NUMBER: Final = re.compile(r"(?<![/#\d])\d+")
 
 _SPAN: Final = re.compile(r"(?P<first>\*|\w+)(?:-(?P<last>\w+))?(?:/(?P<step>0*[1-9]\d*))?")
-_WEEK: Final = len(WEEKDAY.cycle)
+_DAYS_IN_WEEK: Final = len(WEEKDAY.cycle)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,49 +44,73 @@ class Translation:
     needs_both_days: bool
 
 
+class _Reading(NamedTuple):
+    """The way in which one system would divide a line into fields."""
+
+    system: str
+    second: str
+    # The five fields that all systems have: minute, hour, day, month and weekday.
+    common_fields: Sequence[str]
+    year: str
+
+
 def translate(fields: Sequence[str]) -> list[Translation]:
     """Return the different things that a line means in the systems that accept it."""
     translations: dict[str, Translation] = {}
-    for system, second, common_fields, year in _readings(fields):
-        # The five common fields are minute, hour, day, month and weekday, so [4] is the weekday.
-        ours = ["*" if field == "?" else field for field in common_fields]
+    for reading in _readings(fields):
+        minute, hour, day, month, weekday = (
+            "*" if field == "?" else field for field in reading.common_fields
+        )
         try:
-            if system == "Spring":
-                ours[4] = ",".join(map(_from_sunday_as_7, ours[4].split(",")))
-            elif system != "crontab":
-                ours[4] = _from_sunday_as_1(ours[4])
-            expression = normalize_fields(ours if second in {"0", "00"} else [*ours, second])
+            weekday = _translate_weekdays(weekday, reading.system)
+            our_fields = [minute, hour, day, month, weekday]
+            if reading.second not in {"0", "00"}:
+                our_fields.append(reading.second)
+            expression = normalize_fields(our_fields)
         except CronError:
             continue
+        system = reading.system
         # Systems that give the same expression share one translation, such as "Spring/Quartz".
+        if expression in translations:
+            system = f"{translations[expression].system}/{system}"
         translations[expression] = Translation(
-            f"{translations[expression].system}/{system}"
-            if expression in translations
-            else system,
-            expression,
-            years="" if year in {"*", "?"} else year,
-            needs_both_days="*" not in {ours[2], ours[4]},
+            system=system,
+            expression=expression,
+            years="" if reading.year in {"*", "?"} else reading.year,
+            needs_both_days="*" not in {day, weekday},
         )
     return list(translations.values())
 
 
-def _readings(fields: Sequence[str]) -> list[tuple[str, str, Sequence[str], str]]:
-    """Return the system, the second, the five common fields and the year of each reading.
-
-    A *reading* is the way in which one system would divide the line into fields.
-    """
-    size = len(FIELDS)
-    if len(fields) == size + 1 and _YEARS.fullmatch(fields[-1]):
+def _readings(fields: Sequence[str]) -> list[_Reading]:
+    """Return the reading of each system that the line may be from."""
+    if len(fields) == len(FIELDS) + 1 and _YEARS.fullmatch(fields[-1]):
+        second, _minute, _hour, day, _month, weekday, year = fields
         # Without a ?, the line is not from Quartz, so its weekday 1 may be Sunday or Monday.
-        is_clear = "?" in {fields[3], fields[5]} or not _WEEKDAY_NUMBER.search(fields[5])
-        return [("Quartz", fields[0], fields[1:-1], fields[-1])] if is_clear else []
-    if len(fields) != size:
+        if "?" not in {day, weekday} and _WEEKDAY_NUMBER.search(weekday):
+            return []
+        return [_Reading("Quartz", second, fields[1:-1], year)]
+    if len(fields) != len(FIELDS):
         return []
-    is_aws = "?" in {fields[2], fields[4]}
-    if _YEARS.fullmatch(year := fields[-1]) and (is_aws or year[0].isdigit()):
-        return [("AWS" if is_aws else "crontab", "0", fields[:-1], year)]
+    # Six fields either end with a year, or start with a second.
+    _minute, _hour, day, _month, weekday, year = fields
+    is_aws = "?" in {day, weekday}
+    if _YEARS.fullmatch(year) and (is_aws or year[0].isdigit()):
+        system = "AWS" if is_aws else "crontab"
+        return [_Reading(system, second="0", common_fields=fields[:-1], year=year)]
     systems = ["Spring", "Quartz"] if "?" in fields else ["Spring"]
-    return [(system, fields[0], fields[1:], "*") for system in systems]
+    return [
+        _Reading(system, second=fields[0], common_fields=fields[1:], year="*")
+        for system in systems
+    ]
+
+
+def _translate_weekdays(weekdays: str, system: str) -> str:
+    if system == "crontab":
+        return weekdays
+    if system == "Spring":
+        return ",".join(map(_from_sunday_as_7, weekdays.split(",")))
+    return _from_sunday_as_1(weekdays)
 
 
 def _from_sunday_as_7(part: str) -> str:
@@ -102,15 +126,16 @@ def _from_sunday_as_7(part: str) -> str:
 
     # The name "sun" is 7, but the digit 0 stays 0.
     def number(text: str) -> int:
-        return WEEKDAY.number_of(text) or (0 if text.isdigit() else _WEEK)
+        day = WEEKDAY.number_of(text)
+        return _DAYS_IN_WEEK if day == 0 and not text.isdigit() else day
 
     first = 1 if span["first"] == "*" else number(span["first"])
-    last = _WEEK
+    last = _DAYS_IN_WEEK
     if span["last"]:
-        first %= _WEEK
+        first %= _DAYS_IN_WEEK
         last = number(span["last"])
-    days = [str(day % _WEEK) for day in range(first, last + 1, int(span["step"] or 1))]
-    if len(set(days)) == _WEEK:
+    days = [str(day % _DAYS_IN_WEEK) for day in range(first, last + 1, int(span["step"] or 1))]
+    if len(set(days)) == _DAYS_IN_WEEK:
         return "*"
     return ",".join(dict.fromkeys(days)) if days and span["step"] else part
 

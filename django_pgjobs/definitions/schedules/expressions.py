@@ -25,7 +25,7 @@ SHORTCUTS: Final = {
 
 _MAX_LENGTH: Final = 500
 _USUAL_FIELDS: Final = 5
-_FOREIGN: Final = (
+_OTHER_SCHEDULER: Final = (
     "it looks like a line from another scheduler. Here, minutes come first, optional seconds come "
     "last, and there is no year field."
 )
@@ -51,6 +51,7 @@ def read_expression(expression: str) -> tuple[str, str | None]:
         )
     if len(expression) > _MAX_LENGTH:
         raise invalid(expression[:20] + "…", f"it has more than {_MAX_LENGTH} characters.")
+    # Collapse the whitespace, and drop a trailing comment and the quotes around the line.
     text = " ".join(expression.split()).partition(" # ")[0].strip(_QUOTES)
     zone = None
     if match := _ZONE.fullmatch(text):
@@ -88,7 +89,9 @@ def _normalize(text: str, prefix: str) -> str:
     if (interval := read_interval(text)) is not None:
         return str(interval)
     # Remove the spaces around commas, dashes and slashes, and turn an en dash into a hyphen.
-    text = re.sub(r" ?, ?", ",", re.sub(r" ?\u2013 ?| - ", "-", text.replace(" / ", "/")))
+    text = text.replace(" / ", "/")
+    text = re.sub(r" ?\u2013 ?| - ", "-", text)
+    text = re.sub(r" ?, ?", ",", text)
     if not text.isascii():
         odd = next(character for character in text if not character.isascii())
         raise CronError(f"it has the character {odd!a}, which is not ASCII.")
@@ -100,7 +103,10 @@ def _normalize(text: str, prefix: str) -> str:
             for translation in translate(match[1].split())
             if translation.system == "AWS"
         ]
-        problem = _describe(lines, prefix) or "remove cron(…) and the year. Sunday is 0 here."
+        problem = (
+            _suggest_translations(lines, prefix)
+            or "remove cron(…) and the year. Sunday is 0 here."
+        )
         raise CronError(f"{problem} AWS uses UTC, unless the schedule names a time zone.")
     if len(text.split()) < _USUAL_FIELDS or text.startswith("@"):
         raise CronError(_explain_short_line(text.split()))
@@ -116,7 +122,7 @@ def _normalize_line(fields: Sequence[str], prefix: str) -> str:
         except CronError as error:
             problem = str(error)
     if translations := translate(fields):
-        raise CronError(_describe(translations, prefix))
+        raise CronError(_suggest_translations(translations, prefix))
     if len(fields) > _USUAL_FIELDS and "?" in {fields[3], fields[5]}:
         # A ? in these positions means that the line starts with seconds. It could not be
         # translated, so report what is wrong with the five fields after them.
@@ -124,7 +130,7 @@ def _normalize_line(fields: Sequence[str], prefix: str) -> str:
             normalize_fields(fields[1:6])
         except CronError as error:
             problem = f"Also, {error}"
-        raise CronError(f"{_FOREIGN} {problem}")
+        raise CronError(f"{_OTHER_SCHEDULER} {problem}")
     raise CronError(_explain_ending(fields, prefix) or problem)
 
 
@@ -144,7 +150,7 @@ def _explain_short_line(fields: Sequence[str]) -> str:
     )
 
 
-def _describe(translations: Sequence[Translation], prefix: str) -> str:
+def _suggest_translations(translations: Sequence[Translation], prefix: str) -> str:
     """Return the error text that suggests our equivalents of another scheduler's line."""
     if not translations:
         return ""
@@ -158,8 +164,9 @@ def _describe(translations: Sequence[Translation], prefix: str) -> str:
     if translations[0].needs_both_days:
         differences.append("when either day field matches, not only when both do")
     if differences:
-        return f"{_FOREIGN} It has no equivalent: {lines} would run {', and '.join(differences)}."
-    return f"{_FOREIGN} Write {lines}."
+        when = ", and ".join(differences)
+        return f"{_OTHER_SCHEDULER} It has no equivalent: {lines} would run {when}."
+    return f"{_OTHER_SCHEDULER} Write {lines}."
 
 
 def _explain_ending(fields: Sequence[str], prefix: str) -> str:

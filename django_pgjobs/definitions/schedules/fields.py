@@ -17,7 +17,7 @@ from typing import Final
 _PART: Final = re.compile(r"(?:\*|(?P<first>\w+)(?:-(?P<last>\w+))?)(?:/(?P<step>\d+))?")
 _NEAREST_WEEKDAY: Final = re.compile(r"(\d+)w|w(\d+)")
 _LAST_OF_MONTH: Final = re.compile(r"l(\w+)|(\w+)l")
-_SHORT_NAME: Final = 3
+_SHORTEST_NAME: Final = 3
 _WEEKS: Final = range(1, 6)
 
 
@@ -43,10 +43,12 @@ class Field:
 
     def number_of(self, text: str) -> int:
         """Return the value of a number or a lowercase name. Sunday may be 7."""
-        if text.isdigit() and (int(text) in self.cycle or (self is WEEKDAY and int(text) == 7)):  # noqa: PLR2004
-            return int(text)
+        if text.isdigit():
+            is_sunday_as_7 = self is WEEKDAY and int(text) == len(self.cycle)
+            if int(text) in self.cycle or is_sunday_as_7:
+                return int(text)
         for number, name in zip(self.cycle, self.names, strict=False):
-            if len(text) >= _SHORT_NAME and name.startswith(text):
+            if len(text) >= _SHORTEST_NAME and name.startswith(text):
                 return number
         raise self.error(text)
 
@@ -97,6 +99,7 @@ def _normalize_field(field: Field, text: str) -> str:
         # In a shorter month, 31W is the weekday that is nearest to the last day.
         return "31W"
     if field is DAY and (match := _NEAREST_WEEKDAY.fullmatch(text.lower())):
+        # This raises if the day is invalid.
         field.number_of(match[1] or match[2])
         return text
     parts = text.split(",")
@@ -138,8 +141,8 @@ def _normalize_values(field: Field, part: str) -> str:
     first = field.number_of(match["first"])
     size = len(field.cycle)
     # A step without an end, such as 5/10, runs to the end of the field. So does a range up to L.
-    is_open = match["last"] is None and match["step"]
-    if is_open or (field is DAY and match["last"] == "l"):
+    is_step_without_end = match["last"] is None and match["step"]
+    if is_step_without_end or (field is DAY and match["last"] == "l"):
         last = field.cycle[-1]
     else:
         last = field.number_of(match["last"] or match["first"])

@@ -13,7 +13,7 @@ from .expressions import read_expression, split_cron_fields, zone_prefix
 from .fields import DAY, FIELDS, HOUR, MINUTE, SECOND, WEEKDAY, Field
 from .intervals import read_interval
 
-_WEEK: Final = len(WEEKDAY.cycle)
+_DAYS_IN_WEEK: Final = len(WEEKDAY.cycle)
 _UNITS: Final = {SECOND: "s", MINUTE: "m", HOUR: "h", DAY: "d"}
 
 
@@ -26,11 +26,10 @@ def find_mistakes(expression: str) -> list[str]:
     if read_interval(normalized):
         return []
     fields = split_cron_fields(normalized)
-    return list(_dialect_warnings(normalized.split(), zone_prefix(zone))) or [
-        *_step_warnings(fields),
-        *_minute_warnings(fields),
-        *_day_warnings(fields),
-    ]
+    # If the line is from another scheduler, the other checks would look at the wrong fields.
+    if warnings := list(_dialect_warnings(normalized.split(), zone_prefix(zone))):
+        return warnings
+    return [*_step_warnings(fields), *_minute_warnings(fields), *_day_warnings(fields)]
 
 
 def even_step(field: Field, text: str) -> int | None:
@@ -45,11 +44,16 @@ def _dialect_warnings(fields: Sequence[str], prefix: str) -> Iterator[str]:
         return
     first, _hour, day, _month, weekday, last = fields
     # Spring's lines begin with second 0, and may end with weekdays, which pass for seconds here.
-    has_weekdays = (first, weekday) == ("0", "*") and (day, last) != ("*", "0")
+    starts_like_spring = first == "0" and weekday == "*"
+    is_ordinary_second_zero = day == "*" and last == "0"
     # A step of more than three is likely to be meant as seconds.
-    has_weekdays = has_weekdays and not re.search(r"/(?![123]\b)", last)
-    translations = translate(fields) if last == "*" or has_weekdays else []
-    if last != "*" and not translations:
+    has_large_step = re.search(r"/(?![123]\b)", last)
+    may_end_with_weekdays = starts_like_spring and not (is_ordinary_second_zero or has_large_step)
+    runs_every_second = last == "*"
+    if not (runs_every_second or may_end_with_weekdays):
+        return
+    translations = translate(fields)
+    if not (runs_every_second or translations):
         return
     text = _("The sixth field is seconds, so this runs at second %(second)s of minute %(minute)s.")
     sentences = [text % {"second": last.replace("*", "0-59"), "minute": first}]
@@ -67,10 +71,14 @@ def _dialect_warnings(fields: Sequence[str], prefix: str) -> Iterator[str]:
 def _step_warnings(fields: Sequence[str]) -> Iterator[str]:
     """Warn of a step across a whole field, such as ``*/7`` minutes, whose gaps are unequal."""
     for field, text in zip(FIELDS, fields, strict=False):
-        match = re.fullmatch(r"(?:\*|\d+|(\d+)-(\d+))/(\d+)", text)
-        if match is None or (match[1] and int(match[2]) - int(match[1]) + 1 < len(field.cycle)):
+        match = re.fullmatch(r"(?:\*|\d+|(?P<first>\d+)-(?P<last>\d+))/(?P<step>\d+)", text)
+        if match is None:
             continue
-        if _is_uneven(field, step := int(match[3])):
+        # A range that covers only a part of the field isn't meant to have equal gaps.
+        if match["first"] and int(match["last"]) - int(match["first"]) + 1 < len(field.cycle):
+            continue
+        step = int(match["step"])
+        if _is_uneven(field, step):
             warning = _(
                 "The runs of '%(text)s' are not always %(step)d apart, because a step starts "
                 "again at the end of its field."
@@ -84,8 +92,8 @@ def _step_warnings(fields: Sequence[str]) -> Iterator[str]:
 def _is_uneven(field: Field, step: int) -> bool:
     # Nobody expects */2 in a day field to be exact, but */7 and */14 are meant as weeks.
     if field is DAY:
-        return step >= _WEEK
-    return step > _WEEK if field is WEEKDAY else len(field.cycle) % step != 0
+        return step >= _DAYS_IN_WEEK
+    return step > _DAYS_IN_WEEK if field is WEEKDAY else len(field.cycle) % step != 0
 
 
 def _minute_warnings(fields: Sequence[str]) -> Iterator[str]:
@@ -99,15 +107,15 @@ def _minute_warnings(fields: Sequence[str]) -> Iterator[str]:
 
 def _day_warnings(fields: Sequence[str]) -> Iterator[str]:
     """Warn if a line seems to expect that both day fields must match. Either one is enough."""
-    day = fields[2]
-    weekday = fields[4]
+    _minute, _hour, day, _month, weekday = fields[:5]
+    # Only one day field is restricted, or one of them has a special form such as 15W, 1#1 or L5.
     if "*" in {day, weekday} or "w" in day or re.search("#|l", weekday):
         return
     span = re.fullmatch(r"(\d+)-(\d+)", day)
     if day.startswith("*") or weekday.startswith("*"):
         other = _("Debian's cron requires both to match, because one of them starts with *.")
         yield f"{_either_day()} {other}"
-    elif span and int(span[2]) - int(span[1]) + 1 == _WEEK:
+    elif span and int(span[2]) - int(span[1]) + 1 == _DAYS_IN_WEEK:
         advice = _("For the first Monday of the month, use * and 1#1.")
         yield f"{_either_day()} {advice}"
 

@@ -33,7 +33,7 @@ def definition_to_declare(task: Task) -> JobDefinition:
     logger.warning("%s No worker will run its schedule.", explain_other_backend(task))
     return DjangoTaskDefinition(
         name=task.module_path,
-        function=_stored_form,
+        function=_stub_handler,
         queue=task.queue_name,
         priority=int(task.priority),
         task_function=task.func,
@@ -41,7 +41,7 @@ def definition_to_declare(task: Task) -> JobDefinition:
     )
 
 
-def _stored_form(args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None) -> None:
+def _stub_handler(args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None) -> None:
     """A stub with the signature of a task's handler, for a definition that is never registered."""
 
 

@@ -77,9 +77,10 @@ class Timetable(ABC):
     def latest(
         self, *, after: datetime, until: datetime, limit: int
     ) -> tuple[list[datetime], bool]:
-        """Return the last ``limit`` scheduled times in (after, until], and whether that is all.
+        """Return the last ``limit`` scheduled times in (after, until].
 
-        The cost is proportional to ``limit``, regardless of the length of the range.
+        The second value is False if there are more times than that. The cost is proportional to
+        ``limit``, regardless of the length of the range.
 
         Raises:
             InvalidSchedule: the expression is not due within 50 years.
@@ -88,12 +89,12 @@ class Timetable(ABC):
         if len(times) <= limit:
             return times, True
         # Search a window at the end, as long as the first results spanned. Double it as needed.
-        step = times[-1] - times[0]
+        window = times[-1] - times[0]
         times = []
         while len(times) < limit:
-            start = max(after, until - step)
+            start = max(after, until - window)
             times = list(deque(self._times_between(start, until), maxlen=limit))
-            step *= 2
+            window *= 2
         return times, False
 
     def _times_between(self, after: datetime, until: datetime) -> Iterator[datetime]:
@@ -124,11 +125,9 @@ class CronTimetable(Timetable):
     _cron: Any
 
     def next(self, after: datetime) -> Slot:
-        return (
-            self._next_for_every_hour(after)
-            if self.is_hourly
-            else self._next_for_specific_hours(after)
-        )
+        if self.is_hourly:
+            return self._next_for_every_hour(after)
+        return self._next_for_specific_hours(after)
 
     def _next_for_specific_hours(self, after: datetime) -> Slot:
         """Return the next time. A repeated one is due once, and a skipped one after the gap."""
@@ -147,7 +146,8 @@ class CronTimetable(Timetable):
         """Return the next time. A repeated one is due twice, and a skipped one never."""
         wall, fold, change = self._read_clock(after)
         following = self._next_wall(wall)
-        if change and not fold and following >= change.end:
+        is_in_first_occurrence = not fold
+        if change and is_in_first_occurrence and following >= change.end:
             # Nothing more is due before the clocks go back: continue with the repeated times.
             again = self._next_wall(change.first - _SECOND)
             if again < change.end:
@@ -204,8 +204,8 @@ def read_timing(expression: str, timezone: str | tzinfo | None) -> tuple[str, st
     Raises:
         InvalidSchedule: as for ``read_timetable``, or the two name different zones.
     """
-    normalized, prefix = read_expression(expression)
-    zones = [get_zone(name).key for name in (prefix, timezone) if name is not None]
+    normalized, zone_in_expression = read_expression(expression)
+    zones = [get_zone(name).key for name in (zone_in_expression, timezone) if name is not None]
     if len(set(zones)) > 1:
         problem = f"it names the time zone {zones[0]}, but the schedule's is {zones[1]}."
         raise invalid(expression, f"{problem} Remove one of them.")
@@ -235,6 +235,7 @@ def _build_timetable(expression: str, zone: ZoneInfo) -> Timetable:
     hours = cron.expanded[1]
     is_hourly = "*" in hours or len(set(hours)) == _HOURS_OF_A_DAY
     timetable = CronTimetable(expression, zone, is_hourly, cron)
+    # This raises if the expression is never due.
     timetable.next(wall_time_to_utc(_SOME_TIME, zone))
     return timetable
 
