@@ -46,13 +46,16 @@ def _build_declaration(definition: JobDefinition, name: str) -> Declaration:
     unique_by = None if has_no_key else definition.unique_by
     defaults = definition.encoded_arguments("{}")
     names = [*(unique_by or ()), *definition.group_by]
+    unique_for = None
+    if definition.unique_for:
+        unique_for = f"{definition.unique_for.total_seconds():f} s"
     return Declaration(
         job_name=name,
         queue_name=definition.queue or settings.default_queue,
         priority=definition.priority,
         max_attempts=attempts,
         payload_version=definition.payload_version,
-        unique_for=f"{period.total_seconds():f} s" if (period := definition.unique_for) else None,
+        unique_for=unique_for,
         unique_by=unique_by,
         group_by=definition.group_by or None,
         key_defaults=json.dumps({argument: defaults[argument] for argument in names}),
@@ -88,9 +91,9 @@ def apply_declaration(
 def settle_attempts(job: ClaimedJob, definition: JobDefinition | None) -> None:
     """Limit a claimed job to one attempt if it is declared so, and nobody asked for more.
 
-    This applies only if its ``max_attempts`` is marked as *provisional*, as when it was enqueued
-    without its code. Only ``job`` changes here. Its row changes when the start is recorded, before
-    the handler is called.
+    A job that was enqueued without its code may have the default ``max_attempts``, although it
+    must start at most once. Its meta then marks that number as *provisional*. Only ``job`` changes
+    here. Its row changes when the start is recorded, before the handler is called.
     """
     is_provisional = read_entry(job.meta, PROVISIONAL_ATTEMPTS) is not None
     if is_provisional and definition is not None and _max_attempts(definition) == 1:

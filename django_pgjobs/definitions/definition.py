@@ -1,4 +1,10 @@
-"""JobDefinition: a handler and its validated options."""
+"""JobDefinition: a handler and its validated options.
+
+A *task* is a function that is declared with Celery or ``django.tasks``. Its definition is a
+subclass, whose handler calls that function. A Django task's job stores its arguments under
+``args`` and ``kwargs``. Members such as ``by_name`` and ``call_signature`` exist for a subclass to
+override, and change nothing for an ordinary job.
+"""
 
 from __future__ import annotations
 
@@ -131,8 +137,10 @@ class JobDefinition:
     receiver: Callable[..., Any] = dataclasses.field(init=False, repr=False)
     key_policy: KeyPolicy | None = dataclasses.field(init=False, repr=False)
     _takes_default_timeout: bool = dataclasses.field(init=False, repr=False)
+    # The names of the parameters if all can be passed by keyword, and if all can by position.
     _keywords: tuple[str, ...] | None = dataclasses.field(init=False, repr=False)
     _positionals: tuple[str, ...] | None = dataclasses.field(init=False, repr=False)
+    # The encoded default of each argument that a key or a limit's cost depends on.
     _defaults: dict[str, Any] = dataclasses.field(init=False, repr=False)
     #: Whether ``unique_by`` was left out, so that the key is built from all arguments.
     has_implied_key: bool = dataclasses.field(init=False, repr=False)
@@ -152,13 +160,13 @@ class JobDefinition:
         signature, context_parameter = _enqueue_signature(self)
         check_signature(self.name, signature)
         # Normalize the options. timeout=False means no timeout, not even the default one.
-        is_unlimited = self.timeout is None and self.progress_timeout is None
-        object.__setattr__(self, "_takes_default_timeout", is_unlimited)
+        declares_no_timeout = self.timeout is None and self.progress_timeout is None
+        object.__setattr__(self, "_takes_default_timeout", declares_no_timeout)
         if cast(object, self.timeout) is False:
             object.__setattr__(self, "timeout", None)
-        _reject(self, convert_durations(self, *_DURATIONS))
+        _raise_first_problem(self, convert_durations(self, *_DURATIONS))
         if isinstance(self.backoff, int | float | str):
-            _reject(self, convert_durations(self, "backoff"))
+            _raise_first_problem(self, convert_durations(self, "backoff"))
         object.__setattr__(self, "retry_on", normalize_exceptions(self.retry_on))
         object.__setattr__(self, "discard_on", normalize_exceptions(self.discard_on))
         object.__setattr__(self, "breaker", normalize_breaker(self.breaker))
@@ -175,12 +183,12 @@ class JobDefinition:
         if self.unique_by is not None or is_implied:
             object.__setattr__(self, "unique_by", unique_names(self.unique_by, signature))
         # Validate the normalized options.
-        _reject(self, option_problems(self))
+        _raise_first_problem(self, option_problems(self))
         object.__setattr__(self, "signature", signature)
-        _reject(self, redact_problems(self, signature))
-        _reject(self, tenant_by_problems(self))
-        _reject(self, encrypt_problems(self, signature))
-        _reject(self, hook_argument_problems(self))
+        _raise_first_problem(self, redact_problems(self, signature))
+        _raise_first_problem(self, tenant_by_problems(self))
+        _raise_first_problem(self, encrypt_problems(self, signature))
+        _raise_first_problem(self, hook_argument_problems(self))
         # Precompute what each enqueue and each attempt needs.
         object.__setattr__(self, "_defaults", self._key_defaults())
         object.__setattr__(self, "_keywords", keyword_parameters(signature))
@@ -211,11 +219,11 @@ class JobDefinition:
     @property
     def declares_concurrency(self) -> bool:
         """Whether it has a concurrency limit, other than the default of a scheduled command."""
-        is_implied = self.is_command and vars(self.function).get(IMPLIED_LIMITS, {}).get(self.name)
-        return any(
-            limit.concurrency is not None and not (is_implied and limit.name == self.name)
-            for limit in self.limits
-        )
+        concurrency_limits = [limit for limit in self.limits if limit.concurrency is not None]
+        if self.is_command and vars(self.function).get(IMPLIED_LIMITS, {}).get(self.name):
+            # The command's default is the limit that is named after the job.
+            return any(limit.name != self.name for limit in concurrency_limits)
+        return bool(concurrency_limits)
 
     @property
     def needs_fresh_process(self) -> bool:
@@ -292,6 +300,7 @@ class JobDefinition:
     def unique_key_of(self, payload: str) -> str | None:
         """Return the idempotency key derived from a job's arguments, if any."""
         if not self.unique_by:
+            # None means that the job isn't unique. With an empty unique_by, all share one key.
             return None if self.unique_by is None else "*"
         return named_key(self.encoded_arguments(payload), self.unique_by)
 
@@ -354,14 +363,14 @@ class JobDefinition:
             return arguments
         valid = _apply_schema(self.name, self.schema, arguments)
         # The schema may have fields that the handler does not take.
-        return valid if valid.keys() == arguments.keys() else self._rebound(valid)
+        return valid if valid.keys() == arguments.keys() else self._bind_schema_fields(valid)
 
     def bind_again(self, arguments: dict[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:
         """Like ``bind``, for a copy of ``stored`` arguments that may have been edited.
 
-        The schema has already converted the stored arguments. So an unedited argument keeps its
-        stored value if each pass of the schema would change it again, as a conversion from dollars
-        to cents does.
+        The stored arguments have been through the schema once already. If it converts dollars to
+        cents, say, it would convert them again. So an unedited argument keeps its stored value if
+        each pass of the schema changes it.
         """
         unchanged = {name for name, value in arguments.items() if stored.get(name, ...) == value}
         arguments = self.rebuilt(arguments)
@@ -422,7 +431,7 @@ class JobDefinition:
                 problem += f" {suggest(unknown[0], parameters)}"
         return InvalidPayload(f"Invalid arguments for {self.name}{signature}: {problem}")
 
-    def _rebound(self, arguments: dict[str, Any]) -> dict[str, Any]:
+    def _bind_schema_fields(self, arguments: dict[str, Any]) -> dict[str, Any]:
         """Check the fields that the schema has returned against the handler's signature."""
         try:
             return flatten(self.signature.bind(**arguments))
@@ -466,6 +475,6 @@ def _apply_schema(name: str, schema: type[Any], arguments: dict[str, Any]) -> di
     return dumped
 
 
-def _reject(definition: JobDefinition, problems: list[str]) -> None:
+def _raise_first_problem(definition: JobDefinition, problems: list[str]) -> None:
     if problems:
         raise InvalidHandler(f"Invalid job {definition.name!r}: {problems[0]}")

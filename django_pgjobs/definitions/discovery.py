@@ -1,10 +1,12 @@
 """Autodiscovery: import the modules that declare jobs, so that all processes know the same ones.
 
-``jobs`` modules and ``PGJOBS["JOB_MODULES"]`` are imported at the end of startup, and an error in
-them stops the process. The URLconf and ``tasks`` modules belong to the project or to other
-libraries, and may not expect an early import. They may need ``apps.ready``, and a failed import
-can't always be repeated, so they are imported only after startup, when the registry is first asked
-for a job that it lacks, or for all of them.
+That happens at two times:
+
+- Each app's ``jobs`` module and ``PGJOBS["JOB_MODULES"]`` are imported at the end of startup. An
+  error in them stops the process.
+- The URLconf and the ``tasks`` modules are imported later, when the registry is first asked for a
+  job that it lacks, or for all jobs. They belong to the project or to other libraries, and may
+  need ``apps.ready``. We can't just try earlier, because a failed import can't always be repeated.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ _CRON: Final = re.compile(rb"\bcron\s*=|\bdjango_pgjobs\.commands\b")
 _UNIQUE_FOR: Final = re.compile(rb"\bunique_for\s*=")
 
 #: The argument of a call of ``import_job_modules`` that is waiting for the last app.
-_postponed: Final[list[Iterable[str]]] = []
+_postponed_job_modules: Final[list[Iterable[str]]] = []
 
 
 def import_job_modules_last(config: AppConfig, job_modules: Iterable[str]) -> None:
@@ -50,37 +52,39 @@ def import_job_modules_last(config: AppConfig, job_modules: Iterable[str]) -> No
     if configs[-1] is config or apps.ready:
         import_job_modules(job_modules)
         return
-    _postponed[:] = [job_modules]
+    _postponed_job_modules[:] = [job_modules]
     for app in configs[configs.index(config) + 1 :]:
         _wrap_ready(app, job_modules, is_last=app is configs[-1])
 
 
 def _wrap_ready(app: AppConfig, job_modules: Iterable[str], *, is_last: bool) -> None:
+    """Wrap an app's ``ready()`` for one call. After the last app's, import the job modules."""
     ready = app.ready
 
     def ready_and_import() -> None:
         app.ready = ready  # type: ignore[method-assign]
-        with _explaining_cycles(job_modules):
-            _enter_cycles(app, job_modules)
+        with _explaining_circular_imports(job_modules):
+            _import_early_if_circular(app, job_modules)
             ready()
         if is_last:
-            _postponed.clear()
+            _postponed_job_modules.clear()
             # Import them even after an early import, whose error an app may have caught.
             import_job_modules(job_modules)
 
     app.ready = ready_and_import  # type: ignore[method-assign]
 
 
-def _enter_cycles(app: AppConfig, job_modules: Iterable[str]) -> None:
+def _import_early_if_circular(app: AppConfig, job_modules: Iterable[str]) -> None:
     """Import an app's job modules first, if its ``ready()`` would hit a circular import."""
     names = [f"{app.name}.jobs"] if module_has_submodule(app.module, "jobs") else []
-    for name in names + [module for module in job_modules if module.startswith(f"{app.name}.")]:
+    names += [module for module in job_modules if module.startswith(f"{app.name}.")]
+    for name in names:
         if name not in sys.modules and must_precede_ready(app, name):
             import_module(name)
 
 
 @contextmanager
-def _explaining_cycles(job_modules: Iterable[str]) -> Iterator[None]:
+def _explaining_circular_imports(job_modules: Iterable[str]) -> Iterator[None]:
     try:
         yield
     except (AttributeError, ImportError) as error:
@@ -116,9 +120,9 @@ def import_other_modules(registry: Registry) -> list[FailedImport] | None:
     Returns None, and imports neither, while Django is starting.
     """
     if not apps.ready:
-        if _postponed:
+        if _postponed_job_modules:
             # A later app's ready() is asking for a job.
-            import_job_modules(_postponed.pop())
+            import_job_modules(_postponed_job_modules.pop())
         return None
     urlconf = getattr(settings, "ROOT_URLCONF", None)
     # The URLconf comes first, as in a web process: circular imports may work only in that order.
@@ -129,7 +133,8 @@ def import_other_modules(registry: Registry) -> list[FailedImport] | None:
         try:
             registry.import_module(name)
         except (Exception, SystemExit) as error:
-            failure = FailedImport(name, name == urlconf or _mentions(name, _DECLARATION))
+            may_declare = name == urlconf or _source_matches(name, _DECLARATION)
+            failure = FailedImport(name, may_declare)
             failures.append(failure)
             logger.warning(
                 "Could not import %s, so any jobs and schedules in it are unknown: %r",
@@ -143,12 +148,12 @@ def import_other_modules(registry: Registry) -> list[FailedImport] | None:
 
 def has_cron_in_tasks_modules() -> bool:
     """Return whether a ``tasks`` module seems to declare a cron schedule, without importing it."""
-    return any(_mentions(name, _CRON) for name in _list_tasks_modules())
+    return any(_source_matches(name, _CRON) for name in _list_tasks_modules())
 
 
 def has_unique_for_in_tasks_modules() -> bool:
     """Return whether a ``tasks`` module seems to declare ``unique_for``, without importing it."""
-    return any(_mentions(name, _UNIQUE_FOR) for name in _list_tasks_modules())
+    return any(_source_matches(name, _UNIQUE_FOR) for name in _list_tasks_modules())
 
 
 def has_tasks_modules() -> bool:
@@ -164,7 +169,7 @@ def _list_tasks_modules() -> list[str]:
     ]
 
 
-def _mentions(name: str, pattern: re.Pattern[bytes]) -> bool:
+def _source_matches(name: str, pattern: re.Pattern[bytes]) -> bool:
     """Return whether a module's or package's source matches a pattern, or can't be read."""
     spec = find_spec(name)
     if spec is None or spec.origin is None:
@@ -193,14 +198,15 @@ def must_precede_ready(app: AppConfig, module: str) -> bool:
         match ast.parse(dedent(inspect.getsource(ready))).body:
             case [ast.FunctionDef(body=body)]:
                 package = ready.__globals__["__package__"]
-                return any(module in chain for chain in _DryRun(app).run("", package, body))
+                failing_chains = _ImportSimulator(app).run("", package, body)
+                return any(module in chain for chain in failing_chains)
     except (AttributeError, ImportError, OSError, SyntaxError, TypeError, ValueError):
         # The source is missing, or has an error that the real import will report.
         pass
     return False
 
 
-class _DryRun:
+class _ImportSimulator:
     """Follows import statements in the order that Python would execute them."""
 
     def __init__(self, app: AppConfig) -> None:
@@ -240,6 +246,7 @@ class _DryRun:
                 return
 
     def _is_bound_later(self, module: str, name: str) -> bool:
+        """Return whether a partly imported module has yet to define this name."""
         before, after = self._unfinished.get(module, ([], []))
         return name in _bound_names(after) and {name, "*"}.isdisjoint(_bound_names(before))
 

@@ -11,7 +11,6 @@ import inspect
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
-from itertools import takewhile
 from typing import Any
 
 from ..exceptions import InvalidPayload
@@ -70,7 +69,11 @@ class DjangoTaskDefinition(JobDefinition):
         return WRAPPER if any(names) else ()
 
     def by_name(self, stored: Mapping[str, Any]) -> dict[str, Any]:
-        """Unwrap decoded or encoded arguments. A part that is encrypted or in a file stays."""
+        """Turn ``{"args": [7], "kwargs": {"to": "a"}}`` into ``{"order_id": 7, "to": "a"}``.
+
+        The values may be decoded or still encoded. If ``args`` or ``kwargs`` is encrypted or in a
+        file, it stays as it is.
+        """
         rest = dict(stored)
         args = positional_values(stored)
         kwargs = stored.get(KWARGS) or {}
@@ -88,8 +91,11 @@ class DjangoTaskDefinition(JobDefinition):
             return False
         parameters = self.call_signature.parameters
         kinds = {parameter.kind for parameter in parameters.values()}
-        is_open = kinds & {inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD}
-        if is_open or parameters.keys() & WRAPPER:
+        takes_any_arguments = kinds & {
+            inspect.Parameter.VAR_POSITIONAL,
+            inspect.Parameter.VAR_KEYWORD,
+        }
+        if takes_any_arguments or parameters.keys() & WRAPPER:
             return False
         return self.by_name(stored).keys() <= parameters.keys()
 
@@ -111,12 +117,11 @@ class DjangoTaskDefinition(JobDefinition):
         named = {name: self._as_json(name, value) for name, value in kwargs.items()}
         parameters = self.call_signature.parameters.values()
         # Store the arguments as keywords, except those of positional-only parameters.
-        only_positional = (
-            parameter.name
-            for parameter in parameters
-            if parameter.kind is parameter.POSITIONAL_ONLY
-        )
-        values = [named.pop(name) for name in takewhile(kwargs.__contains__, only_positional)]
+        values = []
+        for parameter in parameters:
+            if parameter.kind is not parameter.POSITIONAL_ONLY or parameter.name not in named:
+                break
+            values.append(named.pop(parameter.name))
         try:
             self.call_signature.bind(*values, **named)
         except TypeError as error:

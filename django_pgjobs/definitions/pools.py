@@ -53,9 +53,17 @@ def count_spare_threads(
 ) -> int:
     """Return how many threads a worker gets beyond its concurrency.
 
-    Only the default concurrency gets any, because one that the user has set is a maximum. If the
-    smallest of Django's connection ``pools`` may be too small for all spare threads, the worker
-    gets one. It gets none if even that would leave a thread of ``jobs`` without a connection.
+    Only the default concurrency gets spare threads, because one that the user has set is a
+    maximum. Each thread may need a connection, so the smallest of Django's connection pools
+    decides:
+
+    - If it has room for all spare threads and the event loop's threads, the worker gets them all.
+    - If it has room for one thread more than ``jobs`` need, the worker gets one.
+    - Otherwise it gets none.
+
+    Args:
+        pools: The sizes of Django's connection pools.
+        is_default: Whether the worker has the default concurrency.
     """
     if not (settings.fair_names and is_default):
         return 0

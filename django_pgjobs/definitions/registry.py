@@ -45,6 +45,13 @@ class FailedImport(NamedTuple):
     may_declare: bool
 
 
+class _Origin(NamedTuple):
+    """The module and the thread that have made a declaration."""
+
+    module: str
+    thread: int
+
+
 class Registry:
     """All job definitions in a process, by their current and former names.
 
@@ -65,7 +72,7 @@ class Registry:
         self._definitions: dict[str, JobDefinition] = {}
         self._schedules: dict[tuple[str, int], Schedule] = {}
         # The module and thread that made each declaration, by job name or schedule key.
-        self._origins: dict[str | tuple[str, int], tuple[str, int]] = {}
+        self._origins: dict[str | tuple[str, int], _Origin] = {}
         # All modules that declared a schedule, by its key: its name and tenant.
         self._schedule_modules: dict[tuple[str, int], set[str]] = {}
         # The imports that failed during discovery, or None until it has run.
@@ -158,7 +165,7 @@ class Registry:
         origin = _current_origin()
         self._origins[schedule.key] = origin
         earlier = self._schedule_modules.get(schedule.key, ()) if existing else ()
-        self._schedule_modules[schedule.key] = {*earlier, origin[0]}
+        self._schedule_modules[schedule.key] = {*earlier, origin.module}
         self._schedules[schedule.key] = schedule
 
     @property
@@ -169,14 +176,14 @@ class Registry:
 
     def peek_schedules(self) -> list[Schedule]:
         """Like ``schedules``, but never import anything."""
-        # Leave out the schedules that only a second import of a module has declared. One whose
-        # modules are unknown is kept, because "" is never a duplicate.
         duplicate_modules = self.peek_copies().keys()
-        return [
-            schedule
-            for key, schedule in self._schedules.copy().items()
-            if not duplicate_modules >= self._schedule_modules.get(key, {""})
-        ]
+        schedules = []
+        for key, schedule in self._schedules.copy().items():
+            modules = self._schedule_modules.get(key)
+            # Leave out a schedule that only the second import of a file has declared.
+            if modules is None or not modules.issubset(duplicate_modules):
+                schedules.append(schedule)
+        return schedules
 
     def peek_copies(self) -> dict[str, str]:
         """Map the modules that were imported by a second path to their usual names."""
@@ -193,17 +200,15 @@ class Registry:
         if breaker is None:
             return
         for other in self._declared():
-            other_breaker = other.breaker if other.name != definition.name else None
-            if (
-                other_breaker is not None
-                and other_breaker.name == breaker.name
-                and other_breaker != breaker
-            ):
+            other_breaker = other.breaker
+            if other_breaker is None or other.name == definition.name:
+                continue
+            if other_breaker.name == breaker.name and other_breaker != breaker:
                 raise InvalidHandler(
                     f"{definition.name!r} and {other.name!r} declare the breaker {breaker.name!r} "
                     "with different values. Create one Breaker and pass it to both."
                 )
-            if other_breaker is not None and names_clash(other_breaker, breaker):
+            if names_clash(other_breaker, breaker):
                 raise InvalidHandler(
                     f"{definition.name!r} and {other.name!r} declare the breakers "
                     f"{breaker.name!r} and {other_breaker.name!r}. Names of the form NAME/KEY are "
@@ -291,19 +296,7 @@ class Registry:
     def hooks(self, *, queue: str, max_attempts: int) -> list[DeclaredHook]:
         """Return each job's ``on_failure`` hook, with the given defaults for unset options."""
         return [
-            DeclaredHook(job_name=name)
-            if job.on_failure is None
-            else DeclaredHook(
-                job_name=name,
-                hook_name=job.on_failure.name,
-                # The arguments that the hook inherits, or None for all. GUARD_NAME is the entry
-                # that makes older workers requeue a payload that they can't read.
-                arguments=(names := job.on_failure.parameters) and (*names, GUARD_NAME),
-                queue=job.on_failure.queue or queue,
-                priority=job.on_failure.priority,
-                max_attempts=job.on_failure.max_attempts or max_attempts,
-                version=job.on_failure.payload_version,
-            )
+            _declared_hook(name, job.on_failure, queue=queue, max_attempts=max_attempts)
             for job in self
             for name in job.names
         ]
@@ -353,20 +346,41 @@ class Registry:
         return isinstance(name, str) and self.find(name) is not None
 
 
-def _current_origin() -> tuple[str, int]:
+def _declared_hook(
+    job_name: str, hook: JobDefinition | None, *, queue: str, max_attempts: int
+) -> DeclaredHook:
+    if hook is None:
+        return DeclaredHook(job_name=job_name)
+    # The arguments that the hook inherits, or None for all.
+    arguments = hook.parameters
+    if arguments:
+        # This entry makes older workers requeue a payload that they can't read.
+        arguments = (*arguments, GUARD_NAME)
+    return DeclaredHook(
+        job_name=job_name,
+        hook_name=hook.name,
+        arguments=arguments,
+        queue=hook.queue or queue,
+        priority=hook.priority,
+        max_attempts=hook.max_attempts or max_attempts,
+        version=hook.payload_version,
+    )
+
+
+def _current_origin() -> _Origin:
     """Return the innermost module whose top-level code is running, and the current thread."""
     frame = inspect.currentframe()
     while frame is not None:
         name: str = frame.f_globals.get("__name__", "")
         if frame.f_code.co_name == "<module>" and name in sys.modules:
-            return name, get_ident()
+            return _Origin(name, get_ident())
         frame = frame.f_back
-    return "__main__", get_ident()
+    return _Origin("__main__", get_ident())
 
 
 def _reject_double_import(error: type[Exception], *modules: str) -> None:
     """Raise ``error`` if a name is taken because one of ``modules`` is being imported again."""
-    if duplicate_modules := _find_duplicate_modules([*modules, _current_origin()[0]]):
+    if duplicate_modules := _find_duplicate_modules([*modules, _current_origin().module]):
         duplicate, usual = next(iter(duplicate_modules.items()))
         raise error(
             f"One file is imported as {usual} and as {duplicate}. Import it only as {usual}."
@@ -382,18 +396,20 @@ def _find_duplicate_modules(modules: Iterable[str]) -> dict[str, str]:
     for name in set(modules):
         if file := getattr(sys.modules.get(name), "__file__", None):
             by_file[realpath(file)].append(name)
-    ranked = [sorted(names, key=_rank_path) for names in by_file.values() if len(names) > 1]
-    return {
-        name: first
-        for first, *others in ranked
-        for name in others
-        # One path must end with the other. If not, two apps share a file on purpose, through a
-        # link.
-        if name.endswith(f".{first}") or first.endswith(f".{name}")
-    }
+    duplicates = {}
+    for names in by_file.values():
+        if len(names) == 1:
+            continue
+        preferred, *others = sorted(names, key=_import_path_preference)
+        for name in others:
+            # One path must end with the other. If not, two apps share a file on purpose, through a
+            # link.
+            if name.endswith(f".{preferred}") or preferred.endswith(f".{name}"):
+                duplicates[name] = preferred
+    return duplicates
 
 
-def _rank_path(name: str) -> tuple[bool, int]:
+def _import_path_preference(name: str) -> tuple[bool, int]:
     """Prefer the path that the settings name, because every process imports that one."""
     listed = getattr(settings, "PGJOBS", {}).get("JOB_MODULES") or ()
     is_installed = any(name.startswith(f"{app.name}.") for app in apps.app_configs.values())

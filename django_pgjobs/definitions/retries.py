@@ -159,7 +159,7 @@ def may_succeed(
     """
     if isinstance(error, Retry):
         return True
-    verdict = _nearest(type(error), retry_on, discard_on)
+    verdict = _is_retried_by_class(type(error), retry_on, discard_on)
     if verdict is not None:
         return verdict
     if isinstance(error, BaseExceptionGroup):
@@ -172,7 +172,7 @@ def may_succeed(
     pydantic_errors = (
         kind for kind in type(error).__mro__ if _dotted_path(kind) in _DISCARDED_OF_PYDANTIC
     )
-    return _nearest(type(error), RETRIED, (*DISCARDED, *pydantic_errors)) is not False
+    return _is_retried_by_class(type(error), RETRIED, (*DISCARDED, *pydantic_errors)) is not False
 
 
 def chosen_delay(
@@ -222,7 +222,9 @@ def retry_problems(retry_on: Exceptions, discard_on: Exceptions, backoff: object
     return problems
 
 
-def _nearest(kind: type[BaseException], retried: Exceptions, discarded: Exceptions) -> bool | None:
+def _is_retried_by_class(
+    kind: type[BaseException], retried: Exceptions, discarded: Exceptions
+) -> bool | None:
     """Return whether the class or its nearest listed base is retried; None if none is listed."""
     for base in kind.__mro__:
         if base in retried:

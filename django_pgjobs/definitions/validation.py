@@ -42,7 +42,9 @@ def option_problems(definition: JobDefinition) -> list[str]:
     if not is_text(definition.name, MAX_NAME_BYTES):
         problems.append(f"name must be a string of 1 to {MAX_NAME_BYTES} bytes without NUL.")
     problems += _former_name_problems(definition)
-    problems += override_problems(definition.queue, None, definition.max_attempts)
+    problems += override_problems(
+        queue=definition.queue, priority=None, max_attempts=definition.max_attempts
+    )
     problems += priority_problems(definition.priority)
     problems += _timeout_problems(definition)
     problems += retry_problems(definition.retry_on, definition.discard_on, definition.backoff)
@@ -129,11 +131,13 @@ def hook_argument_problems(definition: JobDefinition) -> list[str]:
     return [
         f"on_failure requires the argument {name!r}, but this job can be enqueued without it. "
         f"Give it a default in {hook.name!r}."
-        for name in sorted(_required(hook.signature) - _required(definition.signature))
+        for name in sorted(
+            _required_parameters(hook.signature) - _required_parameters(definition.signature)
+        )
     ]
 
 
-def _required(signature: inspect.Signature) -> set[str]:
+def _required_parameters(signature: inspect.Signature) -> set[str]:
     return {
         parameter.name
         for parameter in signature.parameters.values()
@@ -142,12 +146,12 @@ def _required(signature: inspect.Signature) -> set[str]:
 
 
 def _timeout_problems(definition: JobDefinition) -> list[str]:
-    problems = [
-        f"{option} must be a positive duration, not {short_repr(timeout)}."
-        for option in ("timeout", "progress_timeout")
-        if (timeout := getattr(definition, option)) is not None
-        and not (isinstance(timeout, timedelta) and timeout > timedelta(0))
-    ]
+    problems = []
+    for option in ("timeout", "progress_timeout"):
+        timeout = getattr(definition, option)
+        is_positive = isinstance(timeout, timedelta) and timeout > timedelta(0)
+        if timeout is not None and not is_positive:
+            problems.append(f"{option} must be a positive duration, not {short_repr(timeout)}.")
     signature = read_signature(definition.function)
     if definition.progress_timeout is not None and find_context_parameter(signature) is None:
         problems.append(

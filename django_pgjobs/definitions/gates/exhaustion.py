@@ -10,12 +10,12 @@ from ...outcomes import Snooze
 from ...parsing import Duration, parse_retry_after, plain, short_repr
 from .limits import Limit
 
-_DEFAULT: Final = timedelta(seconds=30)
+_DEFAULT_DELAY: Final = timedelta(seconds=30)
 
 #: No attempt is counted, so "Retry-After: 0" would otherwise cause a tight loop.
-_SHORTEST: Final = timedelta(seconds=1)
+_SHORTEST_DELAY: Final = timedelta(seconds=1)
 
-_TYPES: Final = (timedelta, datetime, int, float, Decimal, str, bytes, type(None))
+_RETRY_AFTER_TYPES: Final = (timedelta, datetime, int, float, Decimal, str, bytes, type(None))
 
 
 class LimitExhausted(Snooze):
@@ -33,13 +33,13 @@ class LimitExhausted(Snooze):
         if not isinstance(limit, Limit | str):
             raise TypeError(f"limit must be a Limit or its name, not {short_repr(limit)}.")
         retry_after = plain(retry_after)
-        if isinstance(retry_after, bool) or not isinstance(retry_after, _TYPES):
+        if isinstance(retry_after, bool) or not isinstance(retry_after, _RETRY_AFTER_TYPES):
             raise TypeError(
                 "retry_after must be a duration, a datetime or the value of a Retry-After header, "
                 f"not a {type(retry_after).__name__}."
             )
         delay = parse_retry_after(retry_after)
-        super().__init__(_DEFAULT if delay is None else max(delay, _SHORTEST))
+        super().__init__(_DEFAULT_DELAY if delay is None else max(delay, _SHORTEST_DELAY))
         self.limit_name: str = limit.name if isinstance(limit, Limit) else plain(limit)
         seconds = self.delay.total_seconds()
         self.args = (f"Limit {self.limit_name!r} is exhausted for {seconds:.4g} s.",)
@@ -49,7 +49,10 @@ class LimitExhausted(Snooze):
 
 
 def exhaustion_in(error: BaseException) -> LimitExhausted | None:
-    """Return the exhaustion that ``error`` is, or the longest in a group that has nothing else."""
+    """Return ``error`` if it is a LimitExhausted, and otherwise None.
+
+    An exception group counts if all its members do. The one with the longest delay is returned.
+    """
     if isinstance(error, BaseExceptionGroup):
         members = [exhaustion_in(member) for member in error.exceptions]
         if not all(members):

@@ -74,6 +74,7 @@ def _canonical_value(encoded: Any) -> Any:
             return str(value)
         case float() if value.is_integer():
             return int(value)
+        # A Decimal that survives conversion to a float and back counts as that float.
         case Decimal() if value.is_finite() and Decimal(repr(float(value))) == value:
             return canonical(float(value))
         case datetime() if value.tzinfo and datetime.min.year < value.year < datetime.max.year:

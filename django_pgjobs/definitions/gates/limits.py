@@ -62,8 +62,9 @@ class Limit:
     per_tenant: bool = False
     cost: int | str = 1
     at_a_time: int | None = field(default=None, repr=False)
-    # The concurrency of the Limit that this one was copied from. dataclasses.replace() passes both
-    # concurrency and its alias at_a_time, and the one that differs from this was changed.
+    # The concurrency of the Limit that this one was copied from, or None for a new one.
+    # replace(limit, concurrency=5) also passes the old value as the alias at_a_time. Comparing
+    # both with this field tells which of the two the caller has changed.
     _original: int | None = field(default=None, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -78,7 +79,9 @@ class Limit:
     def _restore(self, state: list[Any]) -> None:
         """Unpickle a limit. This is installed as ``__setstate__`` below the class."""
         # A pickle may lack the last two fields, which both repeat concurrency.
-        for attribute, value in zip(fields(self), [*state, state[1], state[1]], strict=False):
+        concurrency = state[1]
+        padded = [*state, concurrency, concurrency]
+        for attribute, value in zip(fields(self), padded, strict=False):
             object.__setattr__(self, attribute.name, value)
 
     @property
@@ -150,6 +153,7 @@ def _capacity_problems(limit: Limit) -> Iterator[str]:
         number = getattr(limit, option)
         if number is not None and not _is_count(number):
             yield f"{option} must be an integer from 0 to {_MAX_INTEGER}, not {number!r}."
+    # The values that the caller has passed for concurrency and its alias. See Limit._original.
     changed = {limit.concurrency, limit.at_a_time} - {limit._original}
     if len(changed) > 1:
         yield (
@@ -159,7 +163,8 @@ def _capacity_problems(limit: Limit) -> Iterator[str]:
     rates = [option for option in _PERIODS if getattr(limit, option) is not None]
     if len(rates) > 1:
         yield f"set only one rate, not {' and '.join(rates)}. Use a separate Limit for each."
-    if not rates and next(iter(changed), limit._original) is None:
+    concurrency = next(iter(changed), limit._original)
+    if not rates and concurrency is None:
         yield f"set concurrency, a rate ({', '.join(_PERIODS)}), or both."
 
 

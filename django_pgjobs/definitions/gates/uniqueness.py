@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 
 
 def unique_names(unique_by: Any, signature: inspect.Signature) -> Any:
-    """Return the names of the arguments that identify a duplicate. Defaults to all of them."""
+    """Return the names of the arguments that identify a duplicate. Defaults to all of them.
+
+    A handler with ``**kwargs`` has no such default. It gets None, which is reported as a problem.
+    """
     if unique_by is not None:
         return normalize_names(unique_by)
     parameters = signature.parameters.values()
@@ -37,9 +40,8 @@ def build_key_policy(options: JobDefinition) -> KeyPolicy | None:
 def unique_problems(options: JobDefinition) -> list[str]:
     """Validate the uniqueness and debounce options."""
     names = options.unique_by
-    if names is not None and not (
-        isinstance(names, tuple) and all(isinstance(name, str) for name in names)
-    ):
+    is_tuple_of_names = isinstance(names, tuple) and all(isinstance(name, str) for name in names)
+    if names is not None and not is_tuple_of_names:
         return [f"unique_by must be an argument name or a list of them, not {short_repr(names)}."]
     durations = {
         name: getattr(options, name) for name in ("unique_for", "debounce", "debounce_at_most")

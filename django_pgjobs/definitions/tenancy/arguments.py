@@ -51,7 +51,7 @@ def tenant_of_arguments(job: JobDefinition, arguments: Mapping[str, Any]) -> int
     if name is None or (value := _argument_or_default(job, name, arguments)) is None:
         return 0
     if isinstance(value, str):
-        tenant = _read_text(plain(value), annotation_of(job.receiver, name))
+        tenant = _tenant_from_string(plain(value), annotation_of(job.receiver, name))
     else:
         tenant = keyed_tenant(value)
     if not isinstance(tenant, int) or tenant_problems(tenant):
@@ -68,7 +68,8 @@ def hashes_digits(job: JobDefinition) -> bool:
     """Return whether ``tenant_by`` treats "7" as a string to hash, instead of as tenant 7."""
     if job.tenant_by is None:
         return False
-    return isinstance(_read_text("7", annotation_of(job.receiver, job.tenant_by)), HashedTenant)
+    annotation = annotation_of(job.receiver, job.tenant_by)
+    return isinstance(_tenant_from_string("7", annotation), HashedTenant)
 
 
 def tenant_after_edit(
@@ -98,22 +99,23 @@ def _argument_or_default(job: JobDefinition, name: str, arguments: Mapping[str, 
     return parameter.default
 
 
-def _read_text(text: str, annotation: Any) -> int | None:
+def _tenant_from_string(text: str, annotation: Any) -> int | None:
     """Convert a string argument to a tenant id, or return None if it can't be one.
 
     The annotation decides whether digits are an id or are hashed like other text.
     """
     kinds = get_args(annotation) or (annotation,)
-    is_text = str in kinds
+    allows_str = str in kinds
+    allows_int = int in kinds
+    needs_uuid = UUID in kinds and not (allows_str or allows_int)
     try:
-        if re.fullmatch(UUID_TEXT, text):
+        if re.fullmatch(UUID_TEXT, text) or needs_uuid:
             return HashedTenant.of(UUID(text))
-        if UUID in kinds and not is_text and int not in kinds:
-            return HashedTenant.of(UUID(text))
-        if re.fullmatch(_INTEGER, text) and (int in kinds or not is_text):
+        if re.fullmatch(_INTEGER, text) and (allows_int or not allows_str):
             return int(text)
     except ValueError:
         return None
-    if not text or (int in kinds and not is_text):
+    needs_int = allows_int and not allows_str
+    if not text or needs_int:
         return None
     return HashedTenant.of(text)

@@ -75,11 +75,13 @@ def key_of_tenant(tenant_id: int, stored: str | None) -> TenantKey | None:
         return tenant.key
     if not may_be_hash(tenant_id):
         return tenant_id or None
+    # The id is so large that it may be a hash, even if the job was enqueued with that very number:
+    # the caller may have got it from tenant_number(). So ask the model first, if there is one.
     key: TenantKey | None = None
-    # The model comes first, because the number that was passed may be from tenant_number().
     if (model := _tenant_model()) is not None:
         key = read_blocking(lambda: find_keys(model, [tenant_id], now=monotonic())).get(tenant_id)
     elif not isinstance(tenant, HashedTenant):
+        # The job has stored that its key is this integer.
         key = tenant_id
     if key is None:
         raise TenantKeyUnknown(

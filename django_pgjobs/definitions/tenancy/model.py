@@ -60,7 +60,9 @@ def find_keys(model: Any, ids: Collection[int], *, now: float) -> dict[int, Any]
         return {tenant: tenant for tenant in ids}
     keys = _keys.get(model, {})
     missing = _missing_ids(model, now // 60)
-    if unknown := {tenant for tenant in ids if tenant not in keys} - missing:
+    # Read all keys again for an id that is new to us, unless it was just found to have no row.
+    unknown = {tenant for tenant in ids if tenant not in keys and tenant not in missing}
+    if unknown:
         keys = read_keys(model)
         missing.update(unknown - keys.keys())
     return {tenant: keys[tenant] for tenant in ids if tenant in keys}
