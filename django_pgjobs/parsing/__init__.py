@@ -1,7 +1,8 @@
 """One reader for each kind of value, shared by Python code, settings, commands and the admin.
 
-An ordinary form gives the same result as the clean one. An ambiguous form raises ``ParseError``
-with the cause. Each reader also accepts a value that already has the right type.
+The readers accept what people ordinarily type or paste: ``"90"``, ``"1m 30s"`` and ``"0:01:30"``
+are the same duration. They never guess, so ambiguous text such as ``"1:30"`` raises
+``ParseError``, which says why. Each reader also accepts a value that already has the right type.
 """
 
 from __future__ import annotations

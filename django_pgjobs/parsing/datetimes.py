@@ -1,4 +1,9 @@
-"""Dates, times and time zones."""
+"""Read dates, times and time zones.
+
+The private functions take the remaining ``text`` to read, and the caller's original ``value``,
+which only error messages use. A *wall* time is a naive local time, as a clock on the wall shows
+it.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +27,7 @@ _MONTHS: Final = (
 )
 _WEEKDAYS: Final = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
 _NOON: Final = 12
-_DAYS: Final = {"yesterday": -1, "today": 0, "tomorrow": 1}
+_DAYS_FROM_TODAY: Final = {"yesterday": -1, "today": 0, "tomorrow": 1}
 
 _DATES: Final = tuple(
     re.compile(rf"(?:(?P<weekday>{'|'.join(_WEEKDAYS)})[a-z]*\.?,? )?{pattern}(?!\d)", re.I)
@@ -45,9 +50,12 @@ _BEFORE_TIME: Final = re.compile(r"^(?:,? at |,? |[T_])", re.I)
 _OFFSET: Final = re.compile(
     r"(?:utc|gmt)? ?([+-])([01]?\d|2[0-3])(?::?([0-5]\d)(?::([0-5]\d))?)?", re.I
 )
-#: The groups are a prefix for the future, a prefix for the past, the duration, a suffix for the
-#: past, and a suffix for the future.
-_RELATIVE: Final = re.compile(r"(?:(in |\+|now ?\+ ?)|(-|now ?- ?))?(.+?)(?:( ago)|( from now))?")
+#: A duration with an optional direction, such as "in 2h", "now - 2h" or "2h ago".
+_RELATIVE: Final = re.compile(
+    r"(?:(?P<future_prefix>in |\+|now ?\+ ?)|(?P<past_prefix>-|now ?- ?))?"
+    r"(?P<duration>.+?)"
+    r"(?:(?P<past_suffix> ago)|(?P<future_suffix> from now))?"
+)
 
 _NO_DATE: Final = gettext_noop("%(value)s is not a date such as 2027-02-28.")
 _NO_DATETIME: Final = gettext_noop(
@@ -168,8 +176,8 @@ def _split_date(text: str, today: date | None, value: object) -> tuple[date | No
 
     Without ``today``, a word such as "tomorrow" is no date.
     """
-    if today and (word := re.match("|".join(_DAYS), text.lower())):
-        return today + timedelta(days=_DAYS[word[0]]), text[word.end() :]
+    if today and (word := re.match("|".join(_DAYS_FROM_TODAY), text.lower())):
+        return today + timedelta(days=_DAYS_FROM_TODAY[word[0]]), text[word.end() :]
     if re.match(r"\d\d?[/-]\d\d?[/-]\d|\d\d?\.\d\d?\.\d\d(?!\d)", text):
         template = gettext_noop(
             "%(value)s is ambiguous: the order of day, month and year varies by country. "
@@ -182,26 +190,25 @@ def _split_date(text: str, today: date | None, value: object) -> tuple[date | No
         match = next(filter(None, (pattern.match(text) for pattern in _DATES)), None)
         if match is None:
             return None, text
-        name = match["month"].lower()
-        # Look up a month's name or abbreviation. Digits match none, and are kept.
-        month = next(
-            (
-                number
-                for number, month_name in enumerate(_MONTHS, 1)
-                if month_name.startswith(name)
-            ),
-            name,
-        )
-        day = date(int(match["year"]), int(month), int(match["day"]))
+        day = date(int(match["year"]), _month_number(match["month"]), int(match["day"]))
         # A weekday, if there is one, must be that of the date.
         if (match["weekday"] or "").lower() in {"", _WEEKDAYS[day.weekday()]}:
             return day, text[match.end() :]
     raise ParseError(gettext_noop("%(value)s names a date that does not exist."), value)
 
 
+def _month_number(text: str) -> int:
+    """Read a month's name, its abbreviation or its number. Raise ValueError for other text."""
+    for number, name in enumerate(_MONTHS, 1):
+        if name.startswith(text.lower()):
+            return number
+    return int(text)
+
+
 def _split_time(text: str, value: object) -> tuple[time, str]:
     """Return the time of day at the start of the text, and the rest."""
-    text = re.sub("^midnight", "0:00", re.sub("^noon", "12:00", text, flags=re.I), flags=re.I)
+    text = re.sub("^noon", "12:00", text, flags=re.I)
+    text = re.sub("^midnight", "0:00", text, flags=re.I)
     if match := _TIME.match(text):
         hour, minute, second = (int(match[part] or 0) for part in ("hour", "minute", "second"))
         if half := match["half"]:
@@ -246,10 +253,12 @@ def _localize(wall: datetime, zone: tzinfo, suffix: str, value: object) -> datet
         return _localize(wall, parse_time_zone(suffix.strip("[]()")), "", value)
     # The UTC offsets before and after a clock change. At any other time they are equal.
     before, after = (candidate.utcoffset() or timedelta(0) for candidate in (first, second))
-    if before < after:
+    is_skipped = before < after
+    is_repeated = before > after
+    if is_skipped:
         template = gettext_noop("%(value)s does not exist in %(zone)s: the clocks skip that time.")
         raise ParseError(template, value, zone=zone)
-    if before > after and len(matching_suffix) != 1:
+    if is_repeated and len(matching_suffix) != 1:
         template = gettext_noop(
             "%(value)s occurs twice in %(zone)s, because the clocks go back. Add the UTC offset: "
             "%(first)s or %(second)s."
@@ -269,12 +278,11 @@ def _read_relative_time(text: str, direction: str | None, value: object) -> time
         raise ParseError(template, value)
     match = _RELATIVE.fullmatch(text)
     # A number alone could be seconds, a year or a Unix time.
-    if match is None or not re.match(r"(?:an? |pt?\d|[\d.,_]+ ?[a-z]|\d+:\d)", match[3]):
+    if match is None or not re.match(r"(?:an? |pt?\d|[\d.,_]+ ?[a-z]|\d+:\d)", match["duration"]):
         raise ParseError(_NO_DATETIME, value)
-    # Groups 1 and 5 are words like "in" and "from now". Groups 2 and 4 are "-" and "ago".
-    is_future = bool(match[1] or match[5])
-    is_past = bool(match[2] or match[4])
-    distance = parse_duration(match[3])
+    is_future = bool(match["future_prefix"] or match["future_suffix"])
+    is_past = bool(match["past_prefix"] or match["past_suffix"])
+    distance = parse_duration(match["duration"])
     if not (is_future or is_past):
         is_future = direction == "future"
         is_past = direction == "past"

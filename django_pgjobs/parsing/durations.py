@@ -37,12 +37,15 @@ _UNITS: Final = {
 #: would be 50 years or more.
 UNIX_TIMES: Final = (1_600_000_000, 3_000_000_000)
 
-#: One amount with its unit, such as "30 min" or "an hour". The groups are those two.
-_PART: Final = re.compile(rf"({NUMBER}|an?(?= )) ?([^\W\d_]+)(?:\.(?!\d))?,? ?(?:and |und )?")
+#: One amount with its unit, such as "30 min" or "an hour".
+_PART: Final = re.compile(
+    rf"(?P<amount>{NUMBER}|an?(?= )) ?(?P<unit>[^\W\d_]+)(?:\.(?!\d))?,? ?(?:and |und )?"
+)
 #: "2 days, 1:30:00". The groups are days, a sign, hours, minutes and seconds.
 _CLOCK: Final = re.compile(
     r"(?:(-?\d+) ?(?:days?,? |d | ))?([+-]?)(\d+):(\d\d?):(\d\d?(?:[.,]\d+)?)"
 )
+#: ISO 8601 in lowercase, such as "pt1h30m". N stands for a number.
 _ISO: Final = re.compile(
     "p(?=.)(?:(N)w)?(?:(N)d)?(?:t(?=.)(?:(N)h)?(?:(N)m)?(?:(N)s)?)?".replace(
         "N", r"\d+(?:[.,]\d+)?"
@@ -121,12 +124,15 @@ def _read_seconds(text: str, value: object) -> Decimal:
         return sign * _add_up(list(iso.groups("0")), "wdhms")
     seconds = Decimal(0)
     position = 0
-    while (part := _PART.match(text, position)) and part[2] in _UNITS:
+    while (part := _PART.match(text, position)) and part["unit"] in _UNITS:
+        amount = part["amount"]
+        unit_seconds = _UNITS[part["unit"]]
         # Reject "1,000" as ambiguous. For units below a second, reject "1.000" too, because nobody
         # means a fraction by 1.000 ms.
-        marks = ".," if _UNITS[part[2]] < 1 else ","
-        number = 1 if part[1].isalpha() else parse_decimal(part[1], marks=marks)
-        seconds += number * _UNITS[part[2]]
+        marks = ".," if unit_seconds < 1 else ","
+        # "a" or "an" means one.
+        number = 1 if amount.isalpha() else parse_decimal(amount, marks=marks)
+        seconds += number * unit_seconds
         position = part.end()
         if position == len(text):
             return sign * seconds
@@ -134,6 +140,7 @@ def _read_seconds(text: str, value: object) -> Decimal:
 
 
 def _add_up(numbers: list[str], units: str) -> Decimal:
+    """Return the seconds in some numbers. ``units`` has one letter for each, as in "hms"."""
     pairs = zip(numbers, units, strict=True)
     return sum(
         (Decimal(number.replace(",", ".")) * _UNITS[unit] for number, unit in pairs), Decimal(0)

@@ -12,6 +12,7 @@ from django.utils.functional import LazyObject, Promise
 
 def from_numpy(value: Any) -> Any:
     """Return one of NumPy's numbers or booleans as a built-in type, and other values unchanged."""
+    # Don't import NumPy. If it isn't loaded, this is issubclass(…, ()), which is always False.
     is_numpy = issubclass(type(value), getattr(sys.modules.get("numpy"), "generic", ()))
     # NumPy's durations are integers too, but converting one would lose its unit.
     return value.item() if is_numpy and value.dtype.kind in "biuf" else value

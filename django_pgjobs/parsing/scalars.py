@@ -12,9 +12,9 @@ from .errors import ParseError, clean_text, gettext_noop
 NUMBER: Final = r"[.,]?[0-9]+(?:[.,_][0-9]+)*"
 
 _PLAIN: Final = re.compile(r"[+-]?(?:\d+(?:_\d+)*(?:[.,]\d+|\.)?|[.,]\d+)(?:[eE][+-]?\d{1,3})?")
-_GROUPED: Final = re.compile(r"[+-]?[1-9]\d{0,2}(?:,\d{3})+(?:\.\d+)?")
+_WITH_THOUSANDS: Final = re.compile(r"[+-]?[1-9]\d{0,2}(?:,\d{3})+(?:\.\d+)?")
 #: A number such as 1,000 or 1.000. ``%s`` is replaced by the pattern of the separator.
-_ONE_GROUP: Final = r"[+-]?[1-9]\d{0,2}%s\d{3}"
+_AMBIGUOUS_NUMBER: Final = r"[+-]?[1-9]\d{0,2}%s\d{3}"
 
 _SIZE: Final = re.compile(rf"({NUMBER}) ?(?:([kmgt])i?b?|b|bytes?|)")
 
@@ -32,7 +32,7 @@ def parse_decimal(value: object, *, marks: str = ",") -> Decimal:
         if number.is_finite():
             return number
     text = clean_text(value)
-    if re.fullmatch(_ONE_GROUP % f"[{marks}]", text):
+    if re.fullmatch(_AMBIGUOUS_NUMBER % f"[{marks}]", text):
         raise ParseError(
             gettext_noop(
                 "%(value)s is ambiguous: the separator can mark thousands or decimals. "
@@ -42,7 +42,7 @@ def parse_decimal(value: object, *, marks: str = ",") -> Decimal:
             whole=text[:-4] + text[-3:],
             fraction=f"{text[:-4]}.{text[-3:]}".rstrip("0").rstrip("."),
         )
-    if _GROUPED.fullmatch(text):
+    if _WITH_THOUSANDS.fullmatch(text):
         return Decimal(text.replace(",", ""))
     if _PLAIN.fullmatch(text):
         return Decimal(text.replace(",", "."))
@@ -53,7 +53,7 @@ def parse_integer(value: object) -> int:
     """Read a whole number, such as ``10``, ``"007"`` or ``"10_000"``."""
     if type(value) is int:
         return value
-    if re.fullmatch(_ONE_GROUP % "[.,]", text := clean_text(value)):
+    if re.fullmatch(_AMBIGUOUS_NUMBER % "[.,]", text := clean_text(value)):
         template = gettext_noop("%(value)s is ambiguous. Write %(whole)s, without a separator.")
         raise ParseError(template, value, whole=text[:-4] + text[-3:])
     try:

@@ -36,9 +36,8 @@ def nearest(name: str, known: Collection[str]) -> str | None:
     if name in SYNONYMS and SYNONYMS[name] in known:
         return SYNONYMS[name]
     by_lower = {candidate.lower(): candidate for candidate in known}
-    return next(
-        (by_lower[candidate] for candidate in get_close_matches(name.lower(), by_lower, n=1)), None
-    )
+    close = get_close_matches(name.lower(), by_lower, n=1)
+    return by_lower[close[0]] if close else None
 
 
 def find_misspelled(name: str, known: Collection[str]) -> str | None:
