@@ -26,13 +26,13 @@ class EnqueueRequest:
             because the caller may enqueue a prepared job again.
         result: the new job, or the existing one that the caller gets instead. None until a stage
             has decided.
-        may_be_outgoing: the existing job may be about to end without doing its work, as when its
-            cancellation has been requested.
+        needs_cancellation_check: the existing job may be about to end without doing its work, so
+            keys/restarts.py has to check whether it is being cancelled, or waits for one that is.
     """
 
     job: NewJob
     result: EnqueuedJob | None = None
-    may_be_outgoing: bool = False
+    needs_cancellation_check: bool = False
 
     @property
     def handle(self) -> EnqueuedJob:
@@ -41,10 +41,12 @@ class EnqueueRequest:
             raise RuntimeError(f"No stage has resolved the enqueue of {self.job.job_name}.")
         return self.result
 
-    def resolve(self, job_id: JobId, outcome: Outcome, *, may_be_outgoing: bool = False) -> None:
+    def resolve(
+        self, job_id: JobId, outcome: Outcome, *, needs_cancellation_check: bool = False
+    ) -> None:
         """Set the job that the caller gets for this request."""
         self.result = build_handle(job_id, self.job, outcome)
-        self.may_be_outgoing = may_be_outgoing
+        self.needs_cancellation_check = needs_cancellation_check
 
 
 def unresolved(requests: Iterable[EnqueueRequest]) -> list[EnqueueRequest]:
@@ -52,11 +54,11 @@ def unresolved(requests: Iterable[EnqueueRequest]) -> list[EnqueueRequest]:
     return [request for request in requests if request.result is None]
 
 
-def reopen(requests: Iterable[EnqueueRequest]) -> None:
+def clear_results(requests: Iterable[EnqueueRequest]) -> None:
     """Forget results that no longer hold, as after the rollback of a savepoint."""
     for request in requests:
         request.result = None
-        request.may_be_outgoing = False
+        request.needs_cancellation_check = False
 
 
 def job_rows(requests: Iterable[EnqueueRequest]) -> list[NewJob]:

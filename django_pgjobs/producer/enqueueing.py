@@ -38,12 +38,12 @@ from .fast_path import copy_and_wake, fast_enqueue, fits_fast_path, needs_only_c
 from .guards.secrets import safeguard, safeguard_meta
 from .guards.unapplied import given_options
 from .handles.enqueued import EnqueuedJob
-from .keys.next_runs import note_origin
+from .keys.next_runs import classify_self_enqueue
 from .keys.unique import make_unique
 from .meta import encode_meta, meta_with_order, repeats_running_job
 from .options import EnqueueOptions, aware
 from .pipeline import report_results, run_pipeline
-from .routing import follow_caller, on_common_shard, split_by_shard
+from .routing import on_common_shard, split_by_callers_shards, split_by_shard
 from .tenants import choose_tenant
 
 _NOTHING: Final[Mapping[str, Any]] = {}
@@ -112,7 +112,7 @@ def new_job(
         # A running job may enqueue its own key. To tell a wanted next run from an endless loop,
         # record the time that the job is enqueued for, and which code is enqueueing it.
         job.meta = meta_with_time(job.meta, job.scheduled_at)
-        note_origin(job, definition, options)
+        classify_self_enqueue(job, definition, options)
     # Encrypt the arguments and check them for secrets. Do that only now, because the unique key
     # and the group are derived from the plaintext.
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
@@ -171,7 +171,7 @@ def enqueue_one(job: NewJob) -> EnqueuedJob:
         if request.result is None:
             # The existing job has finished since the insert, or can't simply be returned, so let
             # the pipeline decide. The fast path has already counted the job against its quotas.
-            run_pipeline([request], is_counted=True)
+            run_pipeline([request], are_quotas_checked=True)
         return request.handle
 
 
@@ -195,7 +195,7 @@ def enqueue_all(jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
 
 def enqueue_with_caller(jobs: Sequence[NewJob]) -> None:
     """Insert jobs that any shard can run, on the shards where the caller has a transaction."""
-    _write_to_shards(follow_caller([EnqueueRequest(job) for job in jobs]))
+    _write_to_shards(split_by_callers_shards([EnqueueRequest(job) for job in jobs]))
 
 
 def _write_to_shards(by_shard: dict[str, list[EnqueueRequest]]) -> None:

@@ -30,11 +30,12 @@ from .guards.mistakes import hint_if_no_worker
 from .guards.privileges import has_insert_functions
 from .guards.quotas import check_quotas
 from .handles.enqueued import EnqueuedJob
-from .inserting import copy_rows, suits_copy
+from .inserting import copy_rows, should_use_copy
 from .keys.former_names import copies_under_former_names
 from .waking import note_woken, should_wake_for, wake_for
 from .web_requests import note_enqueue
 
+#: Returns a context manager, such as a savepoint, that the caller wants around a step.
 _Scope = Callable[[], AbstractContextManager[None]]
 
 
@@ -55,9 +56,10 @@ def fast_enqueue(
 
     Args:
         job: a job that fits the fast path.
-        block: surrounds the insert and the caller's code. The quota check comes before it, because
-            an error in a block without a savepoint would break the caller's transaction.
-        scope: surrounds the quota check, and then the insert.
+        block: entered once, around the insert and the body of the ``with`` statement. The quota
+            check comes before it, because an error in an atomic block without a savepoint would
+            break the caller's transaction.
+        scope: entered around the quota check, and again around the insert.
     """
     if get_settings().quotas:
         with scope():
@@ -100,9 +102,11 @@ def _insert_and_wake(job: NewJob) -> InsertedJob | None:
         return _insert_without_functions(connection, job)
     asked_at = monotonic()
     should_wake = should_wake_for(connection, job)
+    # A plain job has no priority, start time, expiry, key or group, and gets a shorter statement.
     if job.is_plain and not should_wake:
         return enqueue_plain_job(connection, job)
     inserted, notified = enqueue_job_and_wake(connection, job, count=int(should_wake))
+    # This is the number of workers, or None if the statement didn't look for idle ones.
     if notified is not None:
         note_woken(connection, job.queue, notified=notified, asked_at=asked_at)
     return inserted
@@ -122,7 +126,7 @@ def needs_only_copy(jobs: Sequence[NewJob]) -> bool:
     conf = get_settings()
     if conf.shards or conf.quotas or conf.tracing is not None:
         return False
-    return suits_copy(jobs) and not any(job.is_linked or job.group_key for job in jobs)
+    return should_use_copy(jobs) and not any(job.is_linked or job.group_key for job in jobs)
 
 
 def copy_and_wake(jobs: Sequence[NewJob]) -> list[EnqueuedJob]:

@@ -24,14 +24,14 @@ from ..store.enqueue import NewJob, copy_jobs, enqueue_job, enqueue_jobs, find_u
 from ..store.failures import noting_failure
 from ..store.keys import find_expired, find_sharers, release_keys, share_keys
 from ..store.replacement import wait_for_duplicates
-from .enqueue_requests import EnqueueRequest, at_position, job_rows, reopen, unresolved
+from .enqueue_requests import EnqueueRequest, at_position, clear_results, job_rows, unresolved
 from .gates.links import link_jobs
 from .handles.enqueued import EnqueuedJob
-from .keys.former_names import former_gates, resolve_renamed
+from .keys.former_names import find_holders_of_renamed, former_key_hashes
 from .keys.key_order import ContendedKeyError
-from .keys.next_runs import is_next_run
-from .keys.restarts import prepare_successor, reopen_if_unneeded
-from .keys.succession import release_cancelled_keys
+from .keys.next_runs import is_key_held_by_running_job
+from .keys.restarts import free_unneeded_successor_key, prepare_successor
+from .keys.succession import free_keys_of_cancelled_children
 from .waking import wake_for
 
 logger = logging.getLogger("django_pgjobs")
@@ -64,22 +64,26 @@ def insert_or_find(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRe
     # A job has a key policy if it uses unique_for, debounce or replace.
     without_policy = [request for request in requests if not request.job.key_policy]
     remaining = requests
-    # Insert the jobs or find their holders. Repeat that for the requests whose holder turns out
-    # never to run.
+    # Insert the jobs or find their holders. A holder may turn out never to run. Its key is then
+    # freed, and its request goes through the loop again.
     while remaining:
         keyed = [request for request in remaining if request.job.idempotency_key]
         keyed_without_policy = [request for request in keyed if not request.job.key_policy]
-        with_sharers = _find_outside_index(connection, keyed_without_policy)
+        with_shared_keys = _find_holders_outside_index(connection, keyed_without_policy)
         _insert_rows(connection, unresolved(remaining))
-        _warn_if_both_may_run(keyed_without_policy, with_sharers)
-        # It won't run if it is about to be cancelled with its workflow, or if it was to run in
-        # place of a job that has completed after all.
-        remaining = _reopen_if_cancelled(connection, keyed, may_wait=len(remaining) == 1)
-        remaining = remaining or reopen_if_unneeded(connection, without_policy, may_wait=is_single)
+        _warn_if_both_may_run(keyed_without_policy, with_shared_keys)
+        # The holder never runs if it is about to be cancelled with its workflow.
+        is_one_left = len(remaining) == 1
+        remaining = _retry_if_cancelled_with_workflow(connection, keyed, may_wait=is_one_left)
+        if not remaining:
+            # Nor does it if it was to run in place of a job that has completed after all.
+            remaining = free_unneeded_successor_key(connection, without_policy, may_wait=is_single)
     # If the holder is running but being cancelled, the new job is still inserted, as its
     # successor, which runs unless the holder completes (keys/restarts.py).
-    if not insert_successor(connection, without_policy, may_wait=is_single):
-        _follow_up(connection, _add_next_run(connection, requests))
+    if insert_successor(connection, without_policy, may_wait=is_single):
+        return
+    written = _add_next_run(connection, requests)
+    _finish_writes(connection, written)
 
 
 def insert_successor(
@@ -98,52 +102,59 @@ def insert_successor(
     # A separate request, because a retry after a rollback needs the job without its predecessor.
     successor = EnqueueRequest(job)
     _insert_rows(connection, [successor])
-    _follow_up(connection, [successor])
+    _finish_writes(connection, [successor])
     request.resolve(successor.handle.id, successor.handle.outcome)
     return True
 
 
-def _follow_up(connection: BaseDatabaseWrapper, written: Sequence[EnqueueRequest]) -> None:
+def _finish_writes(connection: BaseDatabaseWrapper, written: Sequence[EnqueueRequest]) -> None:
     """Protect the holders that were found, link the inserted jobs, and wake workers."""
-    rely_on_existing(connection, [request for request in written if request.job.idempotency_key])
+    protect_returned_jobs(
+        connection, [request for request in written if request.job.idempotency_key]
+    )
     _link(connection, written)
     wake_for(connection, [request.job for request in written if not request.job.dependencies])
 
 
-def rely_on_existing(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
-    """Record that this enqueue needs the existing jobs that it returns.
+def protect_returned_jobs(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
+) -> None:
+    """Keep the existing jobs that an enqueue returns from being cancelled with a workflow.
 
-    If a workflow has enqueued one of them, cancelling that workflow then spares it.
+    Cancelling a workflow can cancel the jobs that it has enqueued. This enqueue now relies on such
+    a job too, so record that it must be spared.
     """
-    needs = [
+    existing_jobs = [
         (request.handle.id, request.job.meta)
         for request in requests
         if not request.handle.created and request.handle.id
     ]
-    if needs:
-        record_needs(connection, needs)
+    if existing_jobs:
+        record_needs(connection, existing_jobs)
 
 
-def _find_outside_index(
+def _find_holders_outside_index(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
 ) -> set[EnqueueRequest]:
     """Resolve the requests with a duplicate that the unique index would miss.
 
     That duplicate has a former name of the job, or a *shared* key, which is stored outside the
-    index so that several jobs can have it. Returns the requests whose key any job shares, even a
-    job that the enqueue can't return as its duplicate.
+    index so that several jobs can have it.
+
+    Returns:
+        The requests whose key another job shares. That includes those that stay unresolved, as
+        when the other job waits for different jobs.
     """
     if not requests:
         return set()
-    with_sharers = set()
+    with_shared_keys = set()
     for position, job_id in find_sharers(connection, job_rows(requests)).items():
         request = at_position(requests, position)
-        with_sharers.add(request)
+        with_shared_keys.add(request)
         if job_id:
-            # may_be_outgoing asks for a later check of whether that job is being cancelled.
-            request.resolve(job_id, "found", may_be_outgoing=True)
-    resolve_renamed(connection, requests)
-    return with_sharers
+            request.resolve(job_id, "found", needs_cancellation_check=True)
+    find_holders_of_renamed(connection, requests)
+    return with_shared_keys
 
 
 def _insert_rows(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
@@ -153,7 +164,7 @@ def _insert_rows(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequ
     jobs = job_rows(requests)
     # The jobs already have ids if key_order.py has split their call.
     has_ids = jobs[0].id is not None
-    if not has_ids and suits_copy(jobs):
+    if not has_ids and should_use_copy(jobs):
         for request, handle in zip(requests, copy_rows(connection, jobs), strict=True):
             request.result = handle
         return
@@ -168,14 +179,14 @@ def _insert_rows(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequ
     for row in enqueue_jobs(connection, jobs, ids):
         request = at_position(requests, row.position)
         request.result = EnqueuedJob(row.id, request.job.job_name, created=True)
-    _find_in_index(connection, requests)
+    _find_holders_in_index(connection, requests)
     # These jobs were neither inserted nor matched to a holder, so their holder may have expired.
     if remaining := unresolved(requests):
-        _release_expired(connection, job_rows(remaining), may_wait=len(jobs) == 1)
+        _free_expired_keys(connection, job_rows(remaining), may_wait=len(jobs) == 1)
         _insert_rows(connection, remaining)
 
 
-def suits_copy(jobs: Sequence[NewJob]) -> bool:
+def should_use_copy(jobs: Sequence[NewJob]) -> bool:
     """Return whether COPY is worth it, and possible: it has no ON CONFLICT for keys."""
     return len(jobs) >= COPY_FROM and not any(job.idempotency_key for job in jobs)
 
@@ -185,10 +196,13 @@ def copy_rows(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[E
     # Django only wraps the errors of a cursor's own methods, which doesn't include COPY.
     with noting_failure(connection), connection.wrap_database_errors:
         ids = copy_jobs(connection, jobs)
+    # The last argument is ``created``.
     return list(map(EnqueuedJob, ids, [job.job_name for job in jobs], repeat(True)))
 
 
-def _find_in_index(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
+def _find_holders_in_index(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
+) -> None:
     """Resolve the requests that an INSERT has skipped with the holders of their keys."""
     skipped = unresolved(requests)
     if not skipped:
@@ -209,18 +223,20 @@ def _find_in_index(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRe
     if taken := unresolved(skipped):
         for holder in find_unfinished(connection, job_rows(taken)):
             request = at_position(taken, holder.position)
-            request.resolve(holder.id, "found", may_be_outgoing=holder.may_be_outgoing)
+            request.resolve(holder.id, "found", needs_cancellation_check=holder.may_be_outgoing)
 
 
 def _warn_if_both_may_run(
-    requests: Sequence[EnqueueRequest], with_sharers: set[EnqueueRequest]
+    requests: Sequence[EnqueueRequest], with_shared_keys: set[EnqueueRequest]
 ) -> None:
     """Warn about each new job that has the same key as another, but different parents."""
     created = [request for request in requests if request.handle.created]
+    # key_gate() is a hash of the tenant, name and key.
     jobs_per_key = Counter(key_gate(job) for job in job_rows(created) if job.shared_key)
     for request in created:
         job = request.job
-        if request in with_sharers or (job.shared_key and jobs_per_key[key_gate(job)] > 1):
+        is_repeated_in_call = job.shared_key and jobs_per_key[key_gate(job)] > 1
+        if request in with_shared_keys or is_repeated_in_call:
             logger.warning(
                 "Job %d (%s) has the same unique_by key as an unfinished job, but they wait for "
                 "different jobs, so both may run.",
@@ -229,15 +245,15 @@ def _warn_if_both_may_run(
             )
 
 
-def _reopen_if_cancelled(
+def _retry_if_cancelled_with_workflow(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], *, may_wait: bool
 ) -> list[EnqueueRequest]:
     """Free the keys of holders that are about to be cancelled. Return the requests to repeat."""
     handles = [request.handle for request in requests]
     holder_ids = {handle.id for handle in handles if not handle.created}
     holder_ids -= {handle.id for handle in handles if handle.created}
-    freed_ids = set(release_cancelled_keys(connection, holder_ids, may_wait=may_wait))
-    reopen(request for request in requests if request.handle.id in freed_ids)
+    freed_ids = set(free_keys_of_cancelled_children(connection, holder_ids, may_wait=may_wait))
+    clear_results(request for request in requests if request.handle.id in freed_ids)
     return unresolved(requests)
 
 
@@ -250,11 +266,14 @@ def _add_next_run(
     ``requests``, with that one swapped for the request that was inserted.
     """
     for request in requests:
-        if request.job.may_be_next_run and is_next_run(connection, request.job, request.handle.id):
+        if not request.job.may_be_next_run:
+            continue
+        if is_key_held_by_running_job(connection, request.job, request.handle.id):
             running_id = request.handle.id
             # A separate request, because a retry after a rollback needs the job with its key.
             next_run = EnqueueRequest(with_shared_key(request.job))
             _insert_rows(connection, [next_run])
+            # Further requests with the same key are now duplicates of the new job.
             for other in requests:
                 if other.handle.id == running_id:
                     other.resolve(next_run.handle.id, "found")
@@ -274,10 +293,10 @@ def _link(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -
         link_jobs(connection, linked)
     shared = {job_id: job for job_id, job in linked if job.shared_key}
     if shared:
-        share_keys(connection, shared, [former_gates(job) for job in shared.values()])
+        share_keys(connection, shared, [former_key_hashes(job) for job in shared.values()])
 
 
-def _release_expired(
+def _free_expired_keys(
     connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], *, may_wait: bool
 ) -> None:
     """Release the keys that expired jobs hold, so that the new jobs can take them.

@@ -1,4 +1,9 @@
-"""Declared jobs, and the functions that enqueue them."""
+"""Declared jobs, and the functions that enqueue them.
+
+``@job`` returns a ``Job``. Its ``using()`` returns a ``JobRequest``, which is the job with some
+options. Both can ``enqueue()`` a job, or ``prepare()`` one for ``enqueue_many`` or
+``enqueue_batch``. This module checks the arguments, and enqueueing.py builds and inserts the row.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +24,7 @@ from typing import (
 )
 
 from asgiref.sync import markcoroutinefunction, sync_to_async
-from django.db import connections, transaction
-from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db import connections
 
 from ..conf import get_settings
 from ..definitions.arguments.payloads import describe_invalid_arguments, encode_payload
@@ -30,27 +34,18 @@ from ..definitions.registry import registry
 from ..exceptions import InvalidOption, InvalidPayload, JobNotFound
 from ..parsing import plain_label, short_repr
 from ..shards import ask_for
-from ..store.children import record_needs
-from ..store.enqueue import NewJob, find_unfinished
-from ..store.execute import JobId
-from ..store.gates.batches import insert_batch, keep_outsiders
-from ..store.gates.dependencies import Dependency
+from ..store.enqueue import NewJob
 from ..store.keys import find_by_key
-from .enqueue_requests import EnqueueRequest
+from .batches import write_batch
 from .enqueueing import enqueue_all, enqueue_one, new_job
-from .gates.links import check_members
 from .guards import spellings
 from .guards.mistakes import sync_only
-from .guards.unapplied import warn_unapplied
 from .handles.enqueued import Batch, EnqueuedJob, get_job
 from .keys.origins import noting_async_caller
-from .keys.throttle import RESERVED
-from .keys.unique import as_callback, is_throttled
 from .meta import meta_with_lineage
 from .options import NO_OPTIONS, EnqueueOptions, EnqueueValues, option_for
-from .pipeline import run_pipeline
 from .routing import on_common_shard
-from .tenants import choose_tenant, with_tenant_of
+from .tenants import choose_tenant, with_members_tenant
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -141,9 +136,10 @@ class JobRequest(Generic[P]):
             return self.definition.bind(args, kwargs)
         except InvalidPayload as error:
             parameters = self.definition.signature.parameters
-            if not any(
+            takes_any_keyword = any(
                 parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()
-            ):
+            )
+            if not takes_any_keyword:
                 hints = _describe_options([name for name in kwargs if name not in parameters])
                 error.args = (" ".join([str(error), *hints]),)
             raise
@@ -151,7 +147,8 @@ class JobRequest(Generic[P]):
 
 def _describe_options(names: Sequence[str]) -> Iterator[str]:
     """Yield advice for the unknown arguments that were probably meant as options."""
-    if example := ", ".join(f"{option}=..." for option in filter(None, map(option_for, names))):
+    options = [option_for(name) for name in names]
+    if example := ", ".join(f"{option}=..." for option in options if option):
         yield f"To set options, call using({example}) on the job first."
     for name in names:
         if name in spellings.OPTIONS:
@@ -305,7 +302,7 @@ def arguments_by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[st
 def _callback_row(prepared: PreparedJob, members: list[NewJob]) -> NewJob:
     """Return a callback's row. Unless it names its own tenant, it may get that of the members."""
     row = _row_to_enqueue(prepared)
-    return row if prepared._names_tenant else with_tenant_of(members, row)  # noqa: SLF001
+    return row if prepared._names_tenant else with_members_tenant(members, row)  # noqa: SLF001
 
 
 def _row_to_enqueue(prepared: PreparedJob) -> NewJob:
@@ -314,84 +311,6 @@ def _row_to_enqueue(prepared: PreparedJob) -> NewJob:
         meta = meta_with_lineage(prepared.row.meta)
         return prepared.row if meta == prepared.row.meta else replace(prepared.row, meta=meta)
     raise TypeError(f"Expected the result of my_job.prepare(…), not {short_repr(prepared)}.")
-
-
-# Write a new batch with its members and callbacks.
-
-
-def write_batch(
-    name: str, rows: Sequence[NewJob], callbacks: Sequence[tuple[NewJob, str]]
-) -> Batch:
-    """Insert all of a batch or nothing. Each callback comes with the outcome that it wants."""
-    connection = connections[get_settings().database]
-    for job_name in {row.job_name for row in rows if row.batch_id}:
-        warn_unapplied(job_name, "batch", "enqueue_batch() puts its jobs in the new batch.")
-    with transaction.atomic(using=connection.alias):
-        batch = Batch(insert_batch(connection, name=name))
-        requests = [
-            EnqueueRequest(replace(row, batch_id=batch.id, new_batch_id=batch.id)) for row in rows
-        ]
-        callback_rows = {Dependency(batch.id, True, wants): row for row, wants in callbacks}
-        # The callbacks are inserted last. But to avoid deadlocks, all unique keys must be taken in
-        # one order. So a callback with unique_for reserves its key now, along with the members'
-        # keys.
-        reservations = {
-            parent: EnqueueRequest(replace(row, is_reservation=True))
-            for parent, row in callback_rows.items()
-            if is_throttled(row, [*row.dependencies, parent])
-        }
-        run_pipeline(requests, reservations=list(reservations.values()))
-        handles = [request.handle for request in requests]
-        members = [handle for handle in handles if handle.outcome != "missing"]
-        holders = {parent: reservation.handle for parent, reservation in reservations.items()}
-        # A member that is a duplicate has returned an existing job, which is in another batch or
-        # in none. Make the new batch wait for these outsiders too.
-        existing_ids = {member.id for member in members if not member.created}
-        if outsiders := existing_ids - {member.id for member in members if member.created}:
-            keep_outsiders(connection, batch.id, outsiders)
-        for parent, row in callback_rows.items():
-            callback = as_callback(row, parent, (member.id for member in members))
-            # The batch can't finish before this transaction commits, so the callback needs no
-            # check of whether it has.
-            if members and not outsiders:
-                callback.new_batch_id = batch.id
-            _add_callback(connection, callback, holders.get(parent))
-    return batch
-
-
-def _add_callback(
-    connection: BaseDatabaseWrapper, job: NewJob, holder: EnqueuedJob | None
-) -> None:
-    """Insert a callback unless it is a duplicate.
-
-    ``holder`` is None unless the callback has tried to reserve its key. Its id is then
-    ``RESERVED`` if that worked, and otherwise that of the existing job with the key.
-    """
-    if holder and holder.id != RESERVED:
-        check_members(connection, [(holder.id, job)])
-    # Look for a duplicate before trying to insert. The insert would wait for any transaction that
-    # is replacing that duplicate. This call already holds other keys, so that could deadlock.
-    # This applies to a callback with a unique key (shared_key) whose batch is empty or includes
-    # existing jobs (no new_batch_id).
-    elif (
-        job.shared_key
-        and not job.new_batch_id
-        and (duplicate_id := _find_duplicate_id(connection, job))
-    ):
-        check_members(connection, [(duplicate_id, job)])
-        # Keep the duplicate from being cancelled with a workflow that has enqueued it.
-        record_needs(connection, [(duplicate_id, job.meta)])
-    else:
-        enqueue_one(job)
-
-
-def _find_duplicate_id(connection: BaseDatabaseWrapper, job: NewJob) -> JobId | None:
-    """Return the id of a callback's duplicate, unless that may be about to be cancelled.
-
-    In that case the callback may have to be inserted after all, to run in the duplicate's place.
-    """
-    holders = find_unfinished(connection, [job])
-    return holders[0].id if holders and not holders[0].may_be_outgoing else None
 
 
 # Find a job by its unique key.
@@ -407,7 +326,15 @@ def find_unique(
     def find() -> EnqueuedJob | None:
         for name in definition.names:
             # Only the name, tenant and key matter.
-            job = NewJob(name, "", tenant, 0, "{}", 1, 1)
+            job = NewJob(
+                job_name=name,
+                queue="",
+                tenant_id=tenant,
+                priority=0,
+                payload="{}",
+                payload_version=1,
+                max_attempts=1,
+            )
             job.idempotency_key = key
             job.key_policy = definition.key_policy
             if job_id := find_by_key(connections[get_settings().database], job):

@@ -1,7 +1,8 @@
-"""Job metadata: tags, the project's own data, and the language, as one JSON text.
+"""Build a job's *meta*: its tags, the project's own data and the language, as one JSON text.
 
-A job that is enqueued by a running job is that job's *child*, and the running job is its *parent*.
-A child can inherit tags, and its *lineage*: the workflows and jobs that have led to it.
+In this module, a job that is enqueued by a running job is that job's *child*, and the running job
+is its *parent*. A child can inherit tags. If it descends from a *workflow*, which is a job with
+steps, it also records its *lineage*: the workflows and jobs that have led to it.
 """
 
 from __future__ import annotations
@@ -54,15 +55,17 @@ def encode_meta(
     if (reporter := find_reporter()) and (headers := reporter.trace_headers()):
         entries = {**entries, SENTRY_TRACE: headers}
     if (parent := running_job()) is not None:
-        # A unique child may later be returned to other enqueues as their duplicate, and so do
-        # other people's work too. It therefore gets the parent's tags as parent_tags: erasing a
-        # person's jobs by tag only reports such a job. That doesn't apply to a job that enqueues
-        # itself again, or to the key of another framework's task, such as Celery's (is_foreign).
+        # A child with a key may later be returned to other enqueues as their duplicate, and so do
+        # other people's work too. Two kinds of key don't count: that of a job that enqueues itself
+        # again, and that of another framework's task, such as Celery's (is_foreign).
         is_shared = (is_unique and not is_next_run) or (options.idempotency_key and not is_foreign)
         inherited = (
-            _pass_on_tags(parent, options.tags, bool(is_shared)) if conf.inherit_tags else {}
+            _tag_entries(parent, options.tags, is_shared=bool(is_shared))
+            if conf.inherit_tags
+            else {}
         )
         entries = {**entries, **_lineage(parent), **inherited}
+    # KEEP_LANGUAGE may also be "jobs", which leaves out the tasks of other frameworks.
     keeps_language = conf.keep_language is True or (conf.keep_language and not is_foreign)
     if not (entries or options.tags or options.meta or conf.meta_processors or keeps_language):
         # The common case.
@@ -91,7 +94,7 @@ def repeats_running_job(definition: JobDefinition, arguments: Mapping[str, Any])
 
 
 def meta_with_order(meta: str | None, order: str | None) -> str | None:
-    """Return a job's JSON meta with ``order`` as the order of its payload's keys."""
+    """Return a job's JSON meta with ``order``, the order of dict items that jsonb would lose."""
     changed = with_order(parse_meta(meta), order)
     return None if changed is None else encode(changed)
 
@@ -106,19 +109,20 @@ def meta_with_lineage(meta: str | None) -> str | None:
     return encode({**parse_meta(meta), **_lineage(parent)})
 
 
-def _pass_on_tags(
-    parent: JobContext, child_tags: tuple[str, ...], is_shared: bool
+def _tag_entries(
+    parent: JobContext, child_tags: tuple[str, ...], *, is_shared: bool
 ) -> dict[str, Any]:
     """Return the tags that a child inherits, as entries of its meta.
 
-    A child that other jobs may share gets them as ``parent_tags``, and so do its descendants.
+    A child that may do other people's work too (``is_shared``) gets them as ``parent_tags``, and
+    so do its descendants. Erasing a person's jobs by tag only reports such a job.
     """
     tags = _inherited_tags(parent, TAGS, child_tags)
-    shared = _inherited_tags(parent, PARENT_TAGS, child_tags)
+    parent_tags = _inherited_tags(parent, PARENT_TAGS, child_tags)
     if is_shared:
-        shared = [*dict.fromkeys(tags + shared)][:MAX_TAGS]
+        parent_tags = [*dict.fromkeys(tags + parent_tags)][:MAX_TAGS]
         tags = []
-    inherited = {TAGS: tags, PARENT_TAGS: shared}
+    inherited = {TAGS: tags, PARENT_TAGS: parent_tags}
     return {key: values for key, values in inherited.items() if values}
 
 
@@ -143,13 +147,14 @@ def _lineage(parent: JobContext) -> dict[str, list[str]]:
     cancellations that no longer apply, because of a redrive.
     """
     inherited = claimed_meta(parent)
-    parent_ids = [str(parent.id)]
+    parent_id = str(parent.id)
     parent_workflows = inherited.get(WORKFLOWS, [])
-    # A parent with a journal of steps is a workflow itself.
-    workflows = parent_workflows if parent._journal is None else parent_workflows + parent_ids
+    # Only a workflow has a journal, which holds its steps.
+    is_parent_workflow = parent._journal is not None
+    workflows = [*parent_workflows, parent_id] if is_parent_workflow else parent_workflows
     if not workflows:
         return {}
-    ancestors = inherited.get(ANCESTORS, []) + parent_ids if parent_workflows else []
+    ancestors = [*inherited.get(ANCESTORS, []), parent_id] if parent_workflows else []
     # Keep the oldest and the newest ancestors.
     del ancestors[_ANCESTORS_AT_MOST:-_ANCESTORS_AT_MOST]
     lineage = {

@@ -44,9 +44,9 @@ MAX_TAGS: Final = 1_000
 MAX_PARENTS: Final = 1_000
 
 #: The outcome that each option requires of the parents.
-_WANTS: Final = {"after": "success", "after_ended": "end", "after_failed": "failure"}
+_REQUIRED_OUTCOMES: Final = {"after": "success", "after_ended": "end", "after_failed": "failure"}
 
-_IDS: Final = range(1, 2**63)
+_VALID_IDS: Final = range(1, 2**63)
 
 # No real job comes near these bounds. Beyond them, PostgreSQL can't store a time or Python can't
 # read it back.
@@ -183,7 +183,7 @@ class EnqueueOptions:
             changes["tags"] = _tuple_of_tags(changes["tags"])
         if isinstance(changes.get("batch"), Batch):
             changes["batch"] = changes["batch"].id
-        for name in _WANTS.keys() & changes.keys():
+        for name in _REQUIRED_OUTCOMES.keys() & changes.keys():
             changes[name] = _dependencies(name, changes[name])
         if self is NO_OPTIONS:
             # replace() would spend most of its time copying the defaults.
@@ -253,9 +253,11 @@ def _read_time(name: str, value: object) -> object:
     """Read text or seconds. Other types are left for ``_time_problems`` to report."""
     is_instant = name == "at" or (name == "expires" and _INSTANT.search(str(value)[:50]))
     try:
-        if is_instant and isinstance(value, str):
+        if not is_instant:
+            return parse_duration(value)
+        if isinstance(value, str):
             return parse_datetime(value, zone=timezone.get_default_timezone())
-        return value if is_instant else parse_duration(value)
+        return value
     except ParseError as error:
         raise InvalidOption(f"{name}: {error}") from None
 
@@ -264,6 +266,7 @@ def _dependencies(name: str, value: Any) -> tuple[Dependency, ...]:
     if value is None:
         return ()
     parents = value if isinstance(value, Iterable) and not isinstance(value, str) else [value]
+    # An ordered set. Stop at one too many, which _parent_problems reports.
     dependencies: dict[Dependency, None] = {}
     for parent in parents:
         dependencies[_dependency(name, parent)] = None
@@ -279,17 +282,19 @@ def _dependency(name: str, parent: Any) -> Dependency:
         except ParseError as error:
             raise InvalidOption(f"{name}: {error}") from None
     parent_id = parent.id if isinstance(parent, EnqueuedJob | Batch) else plain(parent)
-    if type(parent_id) is not int or parent_id not in _IDS:
+    if type(parent_id) is not int or parent_id not in _VALID_IDS:
         raise InvalidOption(
             f"{name} takes the result of enqueue() or enqueue_batch(), a job id, or a list of "
             f"them, not {short_repr(parent)}."
         )
-    return Dependency(parent_id, isinstance(parent, Batch), _WANTS[name])
+    return Dependency(
+        parent_id, is_batch=isinstance(parent, Batch), wants=_REQUIRED_OUTCOMES[name]
+    )
 
 
 def _problems(options: EnqueueOptions) -> list[str]:
     problems = override_problems(options.queue, options.priority, options.max_attempts)
-    problems += _time_problems(options) + _key_problems(options)
+    problems += _time_problems(options) + _other_problems(options)
     return problems + _parent_problems(options) + _replace_problems(options)
 
 
@@ -313,7 +318,9 @@ def _parent_problems(options: EnqueueOptions) -> list[str]:
     problems = []
     if options.replace and dependencies:
         problems.append("replace can't be combined with after, after_ended or after_failed.")
-    if options.batch is not None and (type(options.batch) is not int or options.batch not in _IDS):
+    if options.batch is not None and (
+        type(options.batch) is not int or options.batch not in _VALID_IDS
+    ):
         problems.append(
             "batch must be the result of enqueue_batch(), or context.batch, not "
             f"{options.batch!r}."
@@ -350,13 +357,13 @@ def _time_problems(options: EnqueueOptions) -> list[str]:
 def _instant_problems(name: str, value: object, expected: str) -> list[str]:
     if not isinstance(value, datetime):
         return [f"{name} must be {expected}, not {short_repr(value)}."]
-    naive = value.replace(tzinfo=UTC)
-    if not _EARLIEST < naive < _LATEST:
+    comparable = value.replace(tzinfo=UTC)
+    if not _EARLIEST < comparable < _LATEST:
         return [f"{name} must be between the years 1900 and 9800, not {short_repr(value)}."]
     return []
 
 
-def _key_problems(options: EnqueueOptions) -> list[str]:
+def _other_problems(options: EnqueueOptions) -> list[str]:
     problems = [] if options.tenant is None else tenant_problems(options.tenant)
     if options.idempotency_key is not None:
         problems += _text_problems("idempotency_key", options.idempotency_key)

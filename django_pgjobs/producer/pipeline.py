@@ -1,9 +1,11 @@
 """The stages of an enqueue on one shard. ``run_pipeline`` lists them in order.
 
+enqueueing.py calls it for whatever doesn't fit the fast path, such as several jobs at once, a job
+with dependencies, or a job whose unique key needs special handling.
+
 Each job of the enqueue is a *request*, which a stage *resolves* with the new job or an existing
 one. A *key* is a job's unique key, and its *holder* is the existing job that has it. A *key
-policy* is ``unique_for`` (throttle), ``debounce`` or ``replace``. ``is_correction`` says whether
-a job was enqueued with ``replace`` and isn't debounced.
+policy* is ``unique_for`` (throttle), ``debounce`` or ``replace``.
 """
 
 from __future__ import annotations
@@ -19,14 +21,14 @@ from ..store.gates.admission import assign_positions
 from ..store.gates.cancelled_batches import Member, find_cancelled_members
 from .enqueue_requests import EnqueueRequest, job_rows, unresolved
 from .gates.late_members import cancel_added_members
-from .gates.links import check_members
-from .guards.mistakes import hint_if_no_worker, warn_if_absorbed
+from .gates.links import check_duplicates_are_members
+from .guards.mistakes import hint_if_no_worker, warn_if_got_own_job
 from .guards.quotas import check_quotas
-from .guards.unapplied import warn_if_dropped
+from .guards.unapplied import warn_if_duplicate_ignored_options
 from .inserting import insert_or_find
 from .keys.key_order import in_key_order
 from .keys.next_runs import resolve_own_keys
-from .keys.unique import is_correction, write_by_policy
+from .keys.unique import is_explicit_replace, write_by_policy
 from .web_requests import note_enqueue
 
 
@@ -34,29 +36,33 @@ def run_pipeline(
     requests: Sequence[EnqueueRequest],
     *,
     reservations: Sequence[EnqueueRequest] = (),
-    is_counted: bool = False,
+    are_quotas_checked: bool = False,
 ) -> None:
     """Resolve every request on the current shard, or write no job after an error.
 
     Args:
         requests: the jobs, in the caller's order.
-        reservations: a new batch's throttled callbacks, which only take their keys here.
-        is_counted: the fast path has already counted the job against its quotas.
+        reservations: a new batch's callbacks that have ``unique_for``. They only take their keys
+            here, in order with the members' keys, and are inserted later.
+        are_quotas_checked: the fast path has already counted the job against its quotas.
     """
     hint_if_no_worker()
     connection = connections[get_settings().database]
-    with _checking_batches(connection, requests):
+    with _checking_joined_batches(connection, requests):
         # 1. A handler that enqueues its own key gets either a next run or its own job back.
         resolve_own_keys(connection, requests)
         to_write = unresolved(requests)
         if not to_write:
+            # No job is left to write, but the callbacks must still take their keys.
             write_by_policy(connection, reservations)
             return
 
         # 2. Check the quotas. A full queue must not reject a replace that adds no job, so a call
         #    with a replace is checked in stage 4.
-        has_quotas = get_settings().quotas and not is_counted
-        defers_quotas = has_quotas and any(is_correction(request.job) for request in to_write)
+        has_quotas = get_settings().quotas and not are_quotas_checked
+        defers_quotas = has_quotas and any(
+            is_explicit_replace(request.job) for request in to_write
+        )
         if has_quotas and not defers_quotas:
             check_quotas(job_rows(to_write))
 
@@ -90,13 +96,13 @@ def run_pipeline(
 
 def report_results(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
     """Warn about results that the caller may not expect, and note them for the web request."""
-    warn_if_absorbed((request.job, request.handle.id) for request in requests)
-    warn_if_dropped(connection, requests)
+    warn_if_got_own_job((request.job, request.handle.id) for request in requests)
+    warn_if_duplicate_ignored_options(connection, requests)
     note_enqueue(request.handle.id for request in requests)
 
 
 @contextmanager
-def _checking_batches(
+def _checking_joined_batches(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
 ) -> Iterator[None]:
     """Check the jobs that the block adds to existing batches.
@@ -119,7 +125,7 @@ def _checking_batches(
 
 
 def _check_joined(connection: BaseDatabaseWrapper, joining: Mapping[EnqueueRequest, int]) -> None:
-    """Run the checks of ``_checking_batches``. ``joining`` maps each request to its batch."""
+    """Check the jobs that have joined batches. ``joining`` maps each request to its batch."""
     members = {
         request: Member(request.handle.id, batch_id, request.job.tenant_id)
         for request, batch_id in joining.items()
@@ -129,19 +135,19 @@ def _check_joined(connection: BaseDatabaseWrapper, joining: Mapping[EnqueueReque
     in_cancelled_batch = [request for request, member in members.items() if member in cancelled]
     # Allow a duplicate of an outside job if the batch is cancelled, since it needn't wait for that
     # job. But don't allow one that would change that job's arguments.
-    harmless = {request for request in in_cancelled_batch if not _may_update(request)}
+    exempt = {request for request in in_cancelled_batch if not _may_change_existing_job(request)}
     duplicates = [
         (request.handle.id, request.job)
         for request in joining
-        if not request.handle.created and request not in harmless
+        if not request.handle.created and request not in exempt
     ]
-    check_members(connection, duplicates)
+    check_duplicates_are_members(connection, duplicates)
     added = [members[request] for request in in_cancelled_batch if request.handle.created]
     cancel_added_members(connection, added)
 
 
-def _may_update(request: EnqueueRequest) -> bool:
-    return request.job.is_debounced or is_correction(request.job)
+def _may_change_existing_job(request: EnqueueRequest) -> bool:
+    return request.job.is_debounced or is_explicit_replace(request.job)
 
 
 @contextmanager
@@ -167,7 +173,7 @@ def _has_key_policies(requests: Sequence[EnqueueRequest]) -> bool:
 
 def _uses_quota(request: EnqueueRequest) -> bool:
     """Return False for a replace that has added no job."""
-    return request.handle.created or not is_correction(request.job)
+    return request.handle.created or not is_explicit_replace(request.job)
 
 
 def _may_have_group(request: EnqueueRequest) -> bool:
@@ -183,5 +189,5 @@ def _assign_group_positions(
         return
     moved = [request for request in requests if request.handle.created or request.job.is_debounced]
     # A job that was debounced several times gets the position of its last request.
-    last_first = dict.fromkeys(request.handle.id for request in reversed(moved))
-    assign_positions(connection, list(reversed(last_first)))
+    ids_backward = dict.fromkeys(request.handle.id for request in reversed(moved))
+    assign_positions(connection, list(reversed(ids_backward)))

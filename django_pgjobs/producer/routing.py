@@ -2,7 +2,7 @@
 
 A job's tenant and queue decide its shard. If the caller has a transaction open on another shard,
 the job would survive that transaction's rollback. Most enqueues are then refused. A job that any
-shard can run goes to the caller's shard instead: see ``follow_caller``.
+shard can run goes to the caller's shard instead: see ``split_by_callers_shards``.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def split_by_shard(requests: Sequence[EnqueueRequest]) -> dict[str, list[Enqueue
     return by_shard
 
 
-def follow_caller(requests: Sequence[EnqueueRequest]) -> dict[str, list[EnqueueRequest]]:
+def split_by_callers_shards(requests: Sequence[EnqueueRequest]) -> dict[str, list[EnqueueRequest]]:
     """Like ``split_by_shard``, for jobs that any shard can run.
 
     If the caller has a transaction, but not on a job's shard, ``split_by_shard`` raises an error.
@@ -105,5 +105,9 @@ def _choose_callers_shard(in_transaction: Container[str]) -> str:
     first_shard, *other_shards = get_shards()
     # Prefer the tenant's shard, but always try the first shard last: ATOMIC_REQUESTS keeps a
     # transaction open there for every tenant.
-    candidates = [*sorted(other_shards, key=lambda alias: alias != tenant_shard), first_shard]
-    return next((alias for alias in candidates if alias in in_transaction), tenant_shard)
+    if tenant_shard in other_shards and tenant_shard in in_transaction:
+        return tenant_shard
+    for alias in (*other_shards, first_shard):
+        if alias in in_transaction:
+            return alias
+    return tenant_shard

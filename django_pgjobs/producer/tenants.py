@@ -1,4 +1,9 @@
-"""Choose the tenant of a new job."""
+"""Choose the tenant of a new job.
+
+A tenant is stored as a number. One that is given as a UUID or a string, its *key*, is stored as a
+hash of at least ``SMALLEST_HASH``, and the key goes into the job's meta. A ``HashedTenant`` is
+such a number that still knows its key.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +65,7 @@ def default_tenant(*, always_inherits: bool = False) -> int:
     return 0 if parent is None else parent.tenant_id
 
 
-def with_tenant_of(members: Sequence[NewJob], callback: NewJob) -> NewJob:
+def with_members_tenant(members: Sequence[NewJob], callback: NewJob) -> NewJob:
     """Give a batch's callback the tenant that all members have, if tenants are inherited.
 
     Raises:
@@ -69,10 +74,14 @@ def with_tenant_of(members: Sequence[NewJob], callback: NewJob) -> NewJob:
     if not get_settings().inherit_tenant:
         return callback
     tenants = {member.tenant_id for member in members}
-    if len(tenants) != 1 or (tenant := tenants.pop()) in {0, callback.tenant_id}:
+    if len(tenants) != 1:
+        return callback
+    tenant = tenants.pop()
+    if tenant in {0, callback.tenant_id}:
         return callback
     keys = (key_in(member.meta) for member in members)
-    meta = meta_with_key(callback.meta, next(filter(None, keys), None))
+    tenant_key = next((key for key in keys if key), None)
+    meta = meta_with_key(callback.meta, tenant_key)
     try:
         return replace(
             callback, tenant_id=tenant, meta=meta, payload=_reencrypt_payload(tenant, callback)

@@ -23,12 +23,12 @@ class RequestRecord:
     """What a request has enqueued, including the existing jobs that duplicates returned.
 
     Attributes:
-        carrier: its WSGI environ or ASGI scope, kept so that no other object gets its ``id()``.
+        environ_or_scope: from WSGI or ASGI. It is kept so that no other object gets its ``id()``.
         batch_ids: the batches to which it has added jobs.
         shows_own_job: a template tag has rendered one of these jobs or batches.
     """
 
-    carrier: object = field(default=None, repr=False)
+    environ_or_scope: object = field(default=None, repr=False)
     job_ids: set[int] = field(default_factory=set)
     batch_ids: set[int | None] = field(default_factory=set)
     shows_own_job: bool = False
@@ -43,17 +43,17 @@ class RequestRecord:
 # asyncio tasks have their own contexts, but all of them query in the request's thread.
 _thread: Final = threading.local()
 
-# An async view renders in another thread, and finds its record by the id() of its carrier. The
-# carrier itself stays unchanged, because projects serialize request.META.
+# An async view renders in another thread, and finds its record by the id() of its environ or
+# scope. That object stays unchanged, because projects serialize request.META.
 _records: Final = WeakValueDictionary[int, RequestRecord]()
 
 
 @receiver([request_started, request_finished])
 def _reset(environ: Any = None, scope: Any = None, **kwargs: Any) -> None:
     _thread.record = None
-    if (carrier := environ or scope) is not None:
-        _thread.record = RequestRecord(carrier)
-        _records[id(carrier)] = _thread.record
+    if (environ_or_scope := environ or scope) is not None:
+        _thread.record = RequestRecord(environ_or_scope)
+        _records[id(environ_or_scope)] = _thread.record
 
 
 def note_enqueue(job_ids: Iterable[int], batch_ids: Iterable[int | None] = ()) -> None:
@@ -66,5 +66,7 @@ def note_enqueue(job_ids: Iterable[int], batch_ids: Iterable[int | None] = ()) -
 
 def find_request_record(request: object) -> RequestRecord:
     """Return the record of ``request``, or else of this thread's request, or else an empty one."""
-    carrier = getattr(request, "scope", None) or getattr(request, "META", None)
-    return _records.get(id(carrier)) or getattr(_thread, "record", None) or RequestRecord()
+    environ_or_scope = getattr(request, "scope", None) or getattr(request, "META", None)
+    return (
+        _records.get(id(environ_or_scope)) or getattr(_thread, "record", None) or RequestRecord()
+    )

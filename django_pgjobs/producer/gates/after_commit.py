@@ -54,4 +54,6 @@ def _unblock(alias: str) -> None:
     # Skip unfinished parents only after marking them. The mark makes a parent's worker check the
     # gate when the parent finishes.
     gates -= gates_of_unfinished(connection, gates)
-    wake_queues(connection, unblock_waiting(connection, dict.fromkeys(gates, 0)).queues)
+    # 0 stands for the tenant that a limit has served last, which isn't known here.
+    unblocked = unblock_waiting(connection, dict.fromkeys(gates, 0))
+    wake_queues(connection, unblocked.queues)

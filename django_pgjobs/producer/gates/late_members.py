@@ -40,8 +40,10 @@ def cancel_claimed_members(connection: Executor, members: Sequence[Member]) -> N
 def _cancel(connection: Executor, members: Sequence[Member]) -> list[JobId]:
     ids = [member.id for member in members]
     reasons = [f"Cancelled with batch {member.batch_id}." for member in members]
+    # A member that a replace has superseded is cancelled for that reason instead.
     superseded, _ = cancel_superseded(connection, ids)
     cancelled = superseded + cancel_jobs(connection, ids, reason=reasons)
+    # A running job has only been asked to stop.
     return [job.id for job in cancelled if job.status != JobStatus.RUNNING]
 
 

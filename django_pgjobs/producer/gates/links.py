@@ -45,7 +45,8 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
     new_batch_ids = {job.new_batch_id for _, job in jobs if job.new_batch_id}
     parent_ids = {dependency.parent_id for _, job in jobs for dependency in job.dependencies}
     if parent_ids:
-        batches = read_outsiders(connection, parent_ids) if parent_ids - new_batch_ids else []
+        has_older_parents = bool(parent_ids - new_batch_ids)
+        batches = read_outsiders(connection, parent_ids) if has_older_parents else []
         outsiders = {batch.batch_id: batch.job_ids for batch in batches}
         gates = _add_parents(connection, _collect_dependencies(connection, jobs, outsiders))
         # Check the gates after the commit, in case a parent has finished already. Skip a batch
@@ -62,7 +63,7 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
             raise EnqueueError(_PROBLEMS[problems[0]].format(batch=batch_id) + hint)
 
 
-def check_members(
+def check_duplicates_are_members(
     connection: BaseDatabaseWrapper, holders: Sequence[tuple[JobId, NewJob]]
 ) -> None:
     """Check that existing jobs, which held the keys of new ones, are in the requested batches.
@@ -107,7 +108,10 @@ def _collect_dependencies(
         for job_id, job in jobs
         for dependency in _parents_with_outsiders(job, by_job[job_id], outsiders)
     ]
-    return follow_successors(connection, dependencies) if any(outsiders.values()) else dependencies
+    if any(outsiders.values()):
+        # An outsider may have been superseded too.
+        return follow_successors(connection, dependencies)
+    return dependencies
 
 
 def _parents_with_outsiders(
@@ -121,11 +125,10 @@ def _parents_with_outsiders(
     parents = {dependency.parent_id: dependency for dependency in requested}
     for batch in requested:
         for job_id in outsiders.get(batch.parent_id, ()):
-            # Wait for the outsider, which is no batch, to have the outcome that is wanted of its
-            # batch: "success", "failure" or just "end".
-            implied = Dependency(job_id, False, batch.wants)
+            # The outsider must have the outcome that is required of its batch.
+            implied = Dependency(job_id, is_batch=False, wants=batch.wants)
             existing = parents.get(job_id, implied)
-            if (existing.wants, batch.wants) == ("failure", "success"):
+            if existing.wants == "failure" and batch.wants == "success":
                 raise InvalidOption(
                     f"{job.job_name} waits for job {job_id} to fail, but also for it to succeed, "
                     f"because it holds the key of a job in batch {batch.parent_id}."

@@ -58,31 +58,36 @@ def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked
             signals.jobs_cancelled.send_robust(None, job_ids=ids, reason="superseded")
         gates = {**dict.fromkeys(freed_gates, 0), **gates}
     limits = {gate: tenant for gate, tenant in gates.items() if gate.startswith(LIMIT)}
+    groups = [gate for gate in gates if gate.startswith(GROUP)]
+    parent_gates = [gate for gate in gates if gate.startswith((JOB, BATCH))]
+
     # A schedule whose runs must not overlap has a limit. Free the permits of its finished runs,
     # and skip it if it blocks no jobs.
     if schedules := {gate for gate in limits if gate.startswith(SCHEDULE)}:
-        for gate in schedules.difference(sweep_schedules(connection, schedules)):
+        blocking_schedules = sweep_schedules(connection, schedules)
+        for gate in schedules.difference(blocking_schedules):
             del limits[gate]
-    groups = [gate for gate in gates if gate.startswith(GROUP)]
-    parent_gates = [gate for gate in gates if gate.startswith((JOB, BATCH))]
-    # How many jobs without a tenant start for each job of a crowd of tenants.
+
+    # With PROTECT_SHARES, jobs without a tenant get a fixed share of a limit at which many tenants
+    # are waiting.
     site_share = SITE_SHARE if get_settings().protect_shares else 0.0
     checked_limits = unblock_limits(connection, limits, site_share=site_share) if limits else []
     queues = Counter(queue for limit in checked_limits for queue in limit.queues)
-    paused = {
+
+    # A limit moves on to the next tenant only when a job starts, and a paused job never starts.
+    # So unblock a paused tenant's jobs to get them out of the line, and check the limit again.
+    paused_tenants = {
         limit.gate: limit.paused_tenant
         for limit in checked_limits
         if limit.paused_tenant is not None
     }
-    if paused:
-        # A limit moves on to the next tenant only when a job starts, and a paused job never
-        # starts. So unblock the paused tenant's jobs to get them out of the line, and try again.
-        queues.update(unblock_stalled(connection, paused, limit=_PAUSED_AT_MOST))
-        rechecked_limits = unblock_limits(connection, paused)
+    if paused_tenants:
+        queues.update(unblock_stalled(connection, paused_tenants, limit=_PAUSED_AT_MOST))
+        rechecked_limits = unblock_limits(connection, paused_tenants)
         queues.update(queue for limit in rechecked_limits for queue in limit.queues)
-        checked_limits = [
-            limit for limit in checked_limits if limit.gate not in paused
-        ] + rechecked_limits
+        other_limits = [limit for limit in checked_limits if limit.gate not in paused_tenants]
+        checked_limits = other_limits + rechecked_limits
+
     if groups:
         queues.update(unblock_groups(connection, groups))
     if parent_gates:
@@ -93,7 +98,11 @@ def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked
 def cancel_superseded(
     connection: Executor, among: list[JobId] | None = None
 ) -> tuple[list[CancelledJob], list[str]]:
-    """Cancel superseded jobs in the open transaction. Return them, and the gates they held up."""
+    """Cancel superseded jobs in the open transaction, or only those ``among`` some ids.
+
+    Their dependents wait for their successors from now on. Returns the cancelled jobs, and the
+    gates that may have opened.
+    """
     jobs = hand_over_dependents(connection, among)
     if not jobs:
         return [], []
@@ -106,9 +115,10 @@ def cancel_superseded(
 
 
 def lock_children(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, Cause]:
-    """Lock jobs without waiting, and return the cause of each that its workflow cancels.
+    """Lock jobs without waiting. Return those that are to be cancelled with a workflow, and why.
 
-    A *child* is a job that a workflow has enqueued, and ``cancel(children=True)`` cancels it.
+    A *workflow* is a job with steps. ``cancel(children=True)`` also cancels its *children*, which
+    are the jobs that it has enqueued.
     """
     # Check only after locking. Otherwise this could miss another enqueue that has just been
     # debounced into the job, and now relies on it.

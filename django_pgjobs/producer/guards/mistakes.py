@@ -28,9 +28,8 @@ logger = logging.getLogger("django_pgjobs")
 #: Acquired, and never released, once this process has looked for a worker or runs one itself.
 worker_check = Lock()
 
-#: The name and handler of each job that ``warn_absorbed`` has reported. An enqueue is *absorbed*
-#: if a running job enqueues its own unique key, and so gets itself back instead of a new job.
-_absorbed: set[tuple[str, object]] = set()
+#: The name and handler of each job that ``warn_got_own_job`` has reported.
+_warned_declarations: set[tuple[str, object]] = set()
 
 
 def sync_only(alternative: str = "") -> Callable[[Callable[P, R]], Callable[P, R]]:
@@ -86,25 +85,29 @@ def _warn_if_no_worker(db: str) -> None:
             )
 
 
-def warn_if_absorbed(enqueued: Iterable[tuple[NewJob, int]]) -> None:
+def warn_if_got_own_job(enqueued: Iterable[tuple[NewJob, int]]) -> None:
     """Warn if a handler got its own id back from an enqueue, unless it asked for that."""
     if (running := running_job()) is None:
         return
     for job, job_id in enqueued:
         if job_id == running.id:
-            warn_absorbed(job, job_id)
+            warn_got_own_job(job, job_id)
 
 
-def warn_absorbed(job: NewJob, running_id: int) -> None:
-    """Warn, once per declared job, that an enqueue has returned the job that made it."""
+def warn_got_own_job(job: NewJob, running_id: int) -> None:
+    """Warn that a running job has enqueued its own unique key, and so got itself back.
+
+    Each declared job is reported only once.
+    """
     policy = job.key_policy
     if policy and policy.if_started != "enqueue":
+        # The caller has asked for no second job.
         return
     definition = registry.peek(job.job_name)
     declaration = (job.job_name, definition.function if definition else None)
-    if declaration in _absorbed:
+    if declaration in _warned_declarations:
         return
-    _absorbed.add(declaration)
+    _warned_declarations.add(declaration)
     advice = "To run again later, raise Snooze(delay)"
     if policy is None:
         advice += ", or have the handler call using(replace=True)"

@@ -40,8 +40,9 @@ def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str
         ImproperlyConfigured: there is no key to encrypt with.
     """
     conf = get_settings()
-    plain = payload
-    if definition.encrypt or (conf.encrypt and definition.encrypt is None):
+    unencrypted = payload
+    encrypts_by_default = conf.encrypt and definition.encrypt is None
+    if definition.encrypt or encrypts_by_default:
         arguments = json.loads(payload)
         names = names_to_encrypt(definition, arguments, by_default=conf.encrypt)
         if names:
@@ -53,12 +54,13 @@ def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str
         _report_secret(
             f"The argument {name!r} of {definition.name} {_ADVICE}, or {_ENCRYPT}.", name
         )
-    # Other suspects, such as a link with a secret in it, only ever get a warning.
+    # Weaker signs only ever get a warning. Look for them in a Django task, and in a job that has
+    # a link with a secret in it, but not in another framework's task (is_foreign).
     elif not definition.is_foreign and (
         isinstance(definition, DjangoTaskDefinition) or has_secret_link(payload)
     ):
         warn_of_arguments(definition.name, json.loads(payload))
-    return guard_payload(payload, plain)
+    return guard_payload(payload, unencrypted)
 
 
 def safeguard_meta(meta: str, job_name: str) -> None:
@@ -67,9 +69,9 @@ def safeguard_meta(meta: str, job_name: str) -> None:
     Raises:
         InvalidPayload: as ``safeguard``.
     """
-    if get_settings().secrets == "allow" or (
-        find_secret(meta) is None and not has_secret_link(meta)
-    ):
+    if get_settings().secrets == "allow":
+        return
+    if find_secret(meta) is None and not has_secret_link(meta):
         return
     data = read_entry(meta, DATA, {})
     if (name := find_secret(encode(data))) is not None:

@@ -1,8 +1,9 @@
 """Warn when ``unique_for`` drops the work of a schedule that has the same period.
 
-The key is held for ``unique_for`` from the enqueue. If a run enqueues a moment earlier in its
-period than the previous run did, it gets the previous run's job instead of a new one. A
-``unique_for`` that spans several runs is meant to drop some, and gets no warning.
+Say that a daily schedule's job enqueues a report with ``unique_for`` of one day. Yesterday it did
+so at 6:00:05, and today at 6:00:03. The key is then held for two more seconds, so today's enqueue
+returns yesterday's report. A ``unique_for`` that spans several runs is meant to drop some, and
+gets no warning.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Warnings about options that an enqueue accepts, but doesn't apply.
 
-That happens when a job with the same unique key exists. The enqueue then either returns that job
-and *drops* its own options, or replaces the job's arguments while the job *keeps* its old options.
-``job.given`` has the options that the caller passed.
+That happens when a job with the same unique key exists. An ordinary enqueue then returns that job,
+unchanged. One with ``replace`` or ``debounce`` updates the job's arguments, but leaves most of its
+options as they are. ``job.given`` has the options that the caller passed to ``using()``.
 """
 
 from __future__ import annotations
@@ -22,11 +22,19 @@ from ..options import EnqueueOptions, aware
 
 logger = logging.getLogger("django_pgjobs")
 
-_TIMES: Final = ("at", "delay", "expires")
-_CHECKED: Final = (*_TIMES, "queue", "priority", "max_attempts", "tags", "meta", "idempotency_key")
-_URGENCY: Final = frozenset({"at", "delay", "queue", "priority"})
+_TIME_OPTIONS: Final = ("at", "delay", "expires")
+_CHECKED: Final = (
+    *_TIME_OPTIONS,
+    "queue",
+    "priority",
+    "max_attempts",
+    "tags",
+    "meta",
+    "idempotency_key",
+)
+_URGENCY_OPTIONS: Final = frozenset({"at", "delay", "queue", "priority"})
 
-#: The job names that ``warn_if_dropped`` has reported.
+#: The job names that ``warn_if_duplicate_ignored_options`` has reported.
 _reported: Final[set[str]] = set()
 
 
@@ -41,24 +49,26 @@ def warn_unapplied(name: str, options: str, reason: str) -> None:
     logger.warning("An enqueue of %s did not apply %s. %s", name, options, reason)
 
 
-def warn_if_kept(connection: Executor, requests: Iterable[EnqueueRequest]) -> None:
+def warn_if_replace_ignored_options(
+    connection: Executor, requests: Iterable[EnqueueRequest]
+) -> None:
     """Warn if a replaced job took the new arguments, but kept its old options."""
     replaced = {
         request.handle.id: request.job
         for request in requests
-        if request.handle.outcome == "replaced"
-        and request.job.given
-        and request.job.given.keys() != {"idempotency_key"}
+        if request.handle.outcome == "replaced" and _has_options_besides_key(request.job)
     }
     if not replaced:
         return
     for row in read_options(connection, replaced):
         job = replaced[row.id]
-        if kept := _options_kept(job, row):
+        if ignored := _ignored_by_replace(job, row):
             advice = "To change that, cancel it and enqueue another."
-            if set(kept) <= set(_TIMES):
+            if set(ignored) <= set(_TIME_OPTIONS):
                 advice = "Set PGJOBS['FULL_REPLACE'], or call reschedule() for a new time."
-            warn_unapplied(job.job_name, ", ".join(kept), f"Job {row.id} keeps its own. {advice}")
+            warn_unapplied(
+                job.job_name, ", ".join(ignored), f"Job {row.id} keeps its own. {advice}"
+            )
         if "max_attempts" in (job.given or ()):
             _warn_about_attempts(job.job_name, job.max_attempts)
         if job.sets_time and row.expires_at and row.expires_at <= row.scheduled_at:
@@ -66,33 +76,38 @@ def warn_if_kept(connection: Executor, requests: Iterable[EnqueueRequest]) -> No
             logger.warning(message, row.id, job.job_name)
 
 
-def warn_if_dropped(connection: Executor, requests: Iterable[EnqueueRequest]) -> None:
+def warn_if_duplicate_ignored_options(
+    connection: Executor, requests: Iterable[EnqueueRequest]
+) -> None:
     """Warn, once per job name, if a duplicate asked for another time, queue or priority."""
-    # Find the enqueues that passed such an option and got an existing job, unchanged. Leave out
-    # replace and debounce.
-    duplicates = {
-        request.handle.id: request.job
-        for request in requests
-        if request.job.given
-        and request.handle.outcome == "found"
-        and not (request.job.key_policy and request.job.key_policy.replaces)
-        and not _URGENCY.isdisjoint(request.job.given)
-        and request.job.job_name not in _reported
-    }
+    duplicates = {}
+    for request in requests:
+        job = request.job
+        if not job.given or request.handle.outcome != "found":
+            continue
+        is_replace_or_debounce = job.key_policy and job.key_policy.replaces
+        if is_replace_or_debounce or job.job_name in _reported:
+            continue
+        if _URGENCY_OPTIONS.intersection(job.given):
+            duplicates[request.handle.id] = job
     if not duplicates:
         return
     for row in read_options(connection, duplicates):
         job = duplicates[row.id]
-        if job.job_name not in _reported and (dropped := _options_dropped(job, row)):
+        if job.job_name not in _reported and (ignored := _ignored_by_duplicate(job, row)):
             _reported.add(job.job_name)
             reason = (
                 f"It is a duplicate of job {row.id}, which keeps its own. Use another key for "
                 "a second job, or reschedule() for a new time. This is logged only once."
             )
-            warn_unapplied(job.job_name, ", ".join(dropped), reason)
+            warn_unapplied(job.job_name, ", ".join(ignored), reason)
 
 
-def _options_dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
+def _has_options_besides_key(job: NewJob) -> bool:
+    return any(name != "idempotency_key" for name in job.given or ())
+
+
+def _ignored_by_duplicate(job: NewJob, row: StoredOptions) -> Sequence[str]:
     """Return the passed options for time, queue and priority that the existing job differs in."""
     due = aware(row.scheduled_at)
     now = datetime.now(UTC)
@@ -100,6 +115,7 @@ def _options_dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
     is_unstarted = row.started_at is None
     delay = due.astimezone(UTC) - aware(row.created_at)
     differs = {
+        # All times in the past are alike.
         "at": is_unstarted and max(job.scheduled_at or now, now) != max(due, now),
         "delay": is_unstarted and delay != job.delay,
         "queue": job.queue != row.queue,
@@ -108,7 +124,7 @@ def _options_dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
     return [name for name in job.given or () if differs.get(name)]
 
 
-def _options_kept(job: NewJob, row: StoredOptions) -> Sequence[str]:
+def _ignored_by_replace(job: NewJob, row: StoredOptions) -> Sequence[str]:
     """Return the passed options that the replaced job, ``row``, didn't get."""
     passed_options = job.given or {}
     old_meta = read_meta(row.meta)

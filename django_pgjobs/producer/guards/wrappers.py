@@ -22,18 +22,23 @@ def is_wrapped(definition: JobDefinition) -> bool:
     # The app registry is not ready when the checks import this module.
     from ..jobs import JobRequest  # noqa: PLC0415
 
-    bound: Any = sys.modules.get(definition.function.__module__)
+    named_object: Any = sys.modules.get(definition.function.__module__)
     for name in definition.function.__qualname__.split("."):
-        bound = getattr_static(bound, name, None)
-    if type(bound) is staticmethod:
-        bound = bound.__func__
-    if type(bound) is MethodType:
+        named_object = getattr_static(named_object, name, None)
+    if type(named_object) is staticmethod:
+        named_object = named_object.__func__
+    if type(named_object) is MethodType:
         # A bound method, such as the job's enqueue, is not a wrapper.
         return False
     # Not isinstance(), because a proxy poses as the job.
-    if issubclass(type(bound), JobRequest) or bound is definition.function or not callable(bound):
+    if (
+        issubclass(type(named_object), JobRequest)
+        or named_object is definition.function
+        or not callable(named_object)
+    ):
         return False
-    reached: list[Any] = [bound]
+    # Search breadth first through what the callable refers to, such as its closure, for the job.
+    reached: list[Any] = [named_object]
     for _ in range(_DEPTH):
         reached = [part for value in reached for part in _referenced_objects(value)][:_WIDTH]
         if any(

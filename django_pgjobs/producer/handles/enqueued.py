@@ -34,7 +34,7 @@ from ...store.gates.batches import count_batch
 from ...store.gates.dependencies import BatchProgress
 from ..guards.mistakes import sync_only
 from .following import BaseEnqueuedJob
-from .job_states import JobState, read_state, read_states, try_with_result, with_result
+from .job_states import JobState, decode_result, read_state, read_states, try_decode_result
 from .messages import send_message
 from .polling import check_may_wait, deadline_after
 from .step_states import StepState, read_step_states
@@ -51,7 +51,7 @@ Outcome: TypeAlias = Literal["created", "found", "replaced", "added", "missing"]
 
 
 class _StateCache:
-    """Slots that are not fields, so that ``asdict`` and ``astuple`` omit them."""
+    """The private attributes of a handle. They aren't fields, so ``asdict`` omits them."""
 
     __slots__ = ("_outcome", "_state")
 
@@ -141,7 +141,7 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
             ResultNotStored: it could not be stored or rebuilt, and ``EXACT_OUTCOMES`` is on.
             EncryptionKeyMissing: it is encrypted with a key that this process doesn't have.
         """
-        state = with_result(self.id, self._read_details())
+        state = decode_result(self.id, self._read_details())
         self._remember(state)
         return check_fits(self.id, state.result)
 
@@ -298,8 +298,9 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
     async def _aload_result(self) -> None:
         """Rebuild the result now, because reading the attribute would block the event loop."""
         state = getattr(self, "_state", None)
+        # ``unreadable`` holds a result that hasn't been decoded yet.
         if state is not None and state.unreadable:
-            self._remember(await sync_to_async(try_with_result)(self.id, state))
+            self._remember(await sync_to_async(try_decode_result)(self.id, state))
 
 
 def build_handle(job_id: JobId, job: NewJob, outcome: Outcome) -> EnqueuedJob:
@@ -398,7 +399,7 @@ class Batch:
             batch_id = parse_id(self.id)
         except ParseError:
             # The id may come from a URL, and a database error would abort the transaction.
-            return BatchProgress(0, 0, 0, 0)
+            return BatchProgress(unfinished=0, completed=0, dead=0, cancelled=0)
         with on_shard_of(batch_id):
             return count_batch(connections[get_settings().database], batch_id)
 

@@ -57,7 +57,7 @@ _ByTenant = dict[str | None, _Readers]
 
 #: The readers that wait for the next poll, by process id and database alias. An entry exists while
 #: its poller thread runs. The process id keeps a forked child from using its parent's.
-_requests: Final[dict[tuple[int, str], _ByTenant]] = {}
+_waiting_readers: Final[dict[tuple[int, str], _ByTenant]] = {}
 _lock: Final = threading.Lock()
 
 
@@ -78,7 +78,8 @@ class BaseEnqueuedJob:
         Raises:
             JobNotFound: as for ``refresh``.
         """
-        return _read((self.id, parse_position(after)), {})[1]
+        _alias, output = _read_from_any_shard((self.id, parse_position(after)), tenants={})
+        return output
 
     async def aread_output(self, after: str | None = None) -> JobOutput:
         """Call ``read_output`` from async code."""
@@ -105,10 +106,10 @@ class BaseEnqueuedJob:
 
         def follow() -> Iterator[JobOutput]:
             follower = _Follower(self.id, after, timeout, tenants, self._invalidate)
-            yield from follower.accept(follower.read())
+            yield from follower.advance(follower.read())
             while not follower.is_done:
                 sleep(POLL_EVERY)
-                yield from follower.accept(follower.read())
+                yield from follower.advance(follower.read())
 
         return follow()
 
@@ -124,7 +125,7 @@ class BaseEnqueuedJob:
         async def follow() -> AsyncIterator[JobOutput]:
             follower = _Follower(self.id, after, timeout, tenants, self._invalidate)
             while not follower.is_done:
-                for output in follower.accept(await follower.aread()):
+                for output in follower.advance(await follower.aread_through_poller()):
                     yield output
 
         return follow()
@@ -135,11 +136,11 @@ class BaseEnqueuedJob:
 
 def follow_in_request(job_id: int, after: str | None, timeout: Duration) -> Iterator[JobOutput]:
     """Like ``afollow_output``, for a thread of a web server."""
-    follower = _Follower(job_id, after, timeout, find_tenant_settings(), lambda: None)
+    follower = _Follower(job_id, after, timeout, find_tenant_settings(), on_finish=lambda: None)
 
     def follow() -> Iterator[JobOutput]:
         while not follower.is_done:
-            yield from follower.accept(follower.read_shared())
+            yield from follower.advance(follower.read_through_poller())
 
     return follow()
 
@@ -150,7 +151,11 @@ def is_outage(error: Exception) -> bool:
 
 
 class _Follower:
-    """One reader's position in a job's output, and the ways to read what follows it."""
+    """One client's position in a job's output, and the ways to read what follows it.
+
+    The client calls one of the ``read`` methods and passes the result to ``advance``, until
+    ``is_done``. ``tenants`` has its ``app.tenant_id`` on each shard, for row-level security.
+    """
 
     def __init__(
         self,
@@ -165,12 +170,12 @@ class _Follower:
         self._id = job_id
         self._position = parse_position(after)
         self._ends_at = deadline_after(timeout)
-        self._yield_at = -inf
+        self._keepalive_at = -inf
         self._alias: str | None = None
         self._last: JobOutput | None = None
         self.is_done = False
 
-    def accept(self, output: JobOutput) -> list[JobOutput]:
+    def advance(self, output: JobOutput) -> list[JobOutput]:
         """Advance the position past ``output``. Return ``[output]`` if it should be yielded."""
         before = self._position
         self._position = parse_position(output.position)
@@ -182,16 +187,17 @@ class _Follower:
         # is_cut: the output has exceeded its size limit. is_restart: the job has started over, so
         # the text replaces what the client has.
         was_just_cut = output.is_cut and not before.is_cut
-        is_news = output.text or output.is_restart or was_just_cut
-        if not (is_news or has_new_status or output.is_finished or monotonic() >= self._yield_at):
+        has_new_text = output.text or output.is_restart or was_just_cut
+        has_changed = has_new_text or has_new_status or output.is_finished
+        if not has_changed and monotonic() < self._keepalive_at:
             return []
-        self._yield_at = monotonic() + _YIELD_AT_LEAST_EVERY
+        self._keepalive_at = monotonic() + _YIELD_AT_LEAST_EVERY
         return [output]
 
     def read(self) -> JobOutput:
         """Read on the caller's own connection. During an outage, return an empty read."""
         try:
-            self._alias, output = _read((self._id, self._position), self._tenants)
+            self._alias, output = _read_from_any_shard((self._id, self._position), self._tenants)
         except (Error, ShardUnavailable) as error:
             unchanged = self._ignore_outage(error)
             if broken := find_failed_connection(error):
@@ -202,7 +208,7 @@ class _Follower:
             check_may_wait(self._id, self._alias)
         return output
 
-    def read_shared(self) -> JobOutput:
+    def read_through_poller(self) -> JobOutput:
         """Read through the poller, or directly if the shard is unknown or it lacks the job."""
         polled = None
         if self._alias is not None:
@@ -212,8 +218,8 @@ class _Follower:
                 return self._ignore_outage(error)
         return polled or self._read_and_disconnect()
 
-    async def aread(self) -> JobOutput:
-        """Like ``read_shared``, for async code."""
+    async def aread_through_poller(self) -> JobOutput:
+        """Like ``read_through_poller``, for async code."""
         polled = None
         if self._alias is not None:
             try:
@@ -247,14 +253,17 @@ class _Follower:
                     connection.close()
 
 
-def _read(reader: Reader, tenants: Mapping[str, str]) -> tuple[str, JobOutput]:
+def _read_from_any_shard(reader: Reader, tenants: Mapping[str, str]) -> tuple[str, JobOutput]:
+    """Return the alias of the shard that has the job, and the reader's new output."""
+
     def find() -> tuple[str, JobOutput] | None:
         alias = get_settings().database
         with reading_as(tenants.get(alias), alias):
             (output,) = find_output([reader])
         return None if output is None else (alias, output)
 
-    return read_job(reader[0], find)
+    job_id, _position = reader
+    return read_job(job_id, find)
 
 
 # Output poller: one thread and one connection for all async readers of a database.
@@ -265,35 +274,36 @@ def join_next_poll(alias: str, reader: Reader, tenant: str | None) -> Future[Job
     key = (os.getpid(), alias)
     future = Future[JobOutput | None]()
     with _lock:
-        if key not in _requests:
+        if key not in _waiting_readers:
             # A thread may inherit context variables, which belong to one web request.
             run = Context().run
             threading.Thread(
                 target=run, args=(_run_poller, key), name="pgjobs-output", daemon=True
             ).start()
-        _requests.setdefault(key, {}).setdefault(tenant, {})[future] = reader
+        _waiting_readers.setdefault(key, {}).setdefault(tenant, {})[future] = reader
     return future
 
 
 def _run_poller(key: tuple[int, str]) -> None:
     """Answer the waiting readers at each interval, and exit when an interval has had none."""
-    while by_tenant := _take_next(key):
+    _pid, alias = key
+    while by_tenant := _take_waiting_readers(key):
         for tenant, readers in by_tenant.items():
             uncancelled = {
                 future: readers[future]
                 for future in readers
                 if future.set_running_or_notify_cancel()
             }
-            _answer(key[1], uncancelled, tenant)
+            _answer(alias, uncancelled, tenant)
     connections.close_all()
 
 
-def _take_next(key: tuple[int, str]) -> _ByTenant:
+def _take_waiting_readers(key: tuple[int, str]) -> _ByTenant:
     """Wait for one interval, and take its readers. If there are none, unregister the poller."""
     sleep(POLL_EVERY)
     with _lock:
-        if by_tenant := _requests.pop(key):
-            _requests[key] = {}
+        if by_tenant := _waiting_readers.pop(key):
+            _waiting_readers[key] = {}
         return by_tenant
 
 

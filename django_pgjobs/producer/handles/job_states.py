@@ -55,8 +55,8 @@ class JobState:
     progress: JobProgress | None = None
     result: Any = None
     error: str | None = None
-    #: The result in its stored form, if it hasn't been decoded into ``result`` yet. That is put
-    #: off if decoding would raise an error, or has to rebuild objects. See ``with_result``.
+    #: The result in its stored form, until ``decode_result`` turns it into ``result``. Decoding is
+    #: put off if it would raise an error, or has to rebuild objects. Pickles have this name.
     unreadable: Any = None
     tenant_key: str | None = None
 
@@ -115,9 +115,9 @@ def _tables(*, has_details: bool) -> dict[Any, QuerySet[Any]]:
         if has_details:
             field_names.extend(detail_fields)
         tables[model] = model.objects.only(*field_names)
-    readable = tables_with_readable_meta(connections[get_settings().database])
+    tables_with_meta = tables_with_readable_meta(connections[get_settings().database])
     for model in details:
-        if model._meta.db_table in readable:
+        if model._meta.db_table in tables_with_meta:
             tables[model] = tables[model].annotate(tenant_key=KT(f"meta__{TENANT_KEY}"))
     return tables
 
@@ -140,24 +140,27 @@ def _build_state(job: Any, error: str | None, *, has_details: bool) -> JobState:
     with suppress(ResultNotStored, *UNREADABLE):
         check_stored(job.id, missing_reason(stored))
         decrypted = RESULT.decrypt(job.id, stored)
+        # A typed result has objects to rebuild, such as dataclasses.
         if not is_typed(decrypted):
             return replace(state, result=load_decrypted(job.id, decrypted, job.job_name))
     return replace(state, unreadable=stored)
 
 
-def with_result(job_id: int, state: JobState) -> JobState:
+def decode_result(job_id: int, state: JobState) -> JobState:
     """Rebuild the objects that a job has returned, or raise why its result is unreadable."""
-    if not state.unreadable:
+    stored = state.unreadable
+    if not stored:
         return state
-    check_stored(job_id, missing_reason(state.unreadable))
-    result = _outside_event_loop(partial(load_result, job_id, state.unreadable, state.name))
+    # Raise ResultNotStored if the row has only a note of why there is no result.
+    check_stored(job_id, missing_reason(stored))
+    result = _outside_event_loop(partial(load_result, job_id, stored, state.name))
     return replace(state, result=result, unreadable=None)
 
 
-def try_with_result(job_id: int, state: JobState) -> JobState:
-    """Like ``with_result``, but leave an error for when the result is read."""
+def try_decode_result(job_id: int, state: JobState) -> JobState:
+    """Like ``decode_result``, but leave an error for when the result is read."""
     with suppress(ResultNotStored, *UNREADABLE):
-        return with_result(job_id, state)
+        return decode_result(job_id, state)
     return state
 
 

@@ -1,10 +1,12 @@
 """Read a job's output from a position, for one reader or for many at once.
 
-The text that a handler writes is stored in rows called *pieces*. A piece is identified by its
-*claim*, which is the number of the job's run that wrote it, and its *number* within that run.
+The text that a handler writes is stored in rows called *pieces*. A piece is identified by two
+numbers: its ``claim`` is 1 in the job's first run, 2 in the second and so on, and its ``number``
+counts the pieces of that run. ``job.claims`` is the number of the latest run.
 
-Pieces can be deleted when the job runs again or *discards* what it wrote. A discard leaves a
-marker piece. A reader that has text that is no longer stored must *restart* from the beginning.
+Usually a reader just gets the pieces after its last one. But pieces can be deleted, when the job
+runs again or *discards* what it wrote. A discard leaves a marker piece. A reader that has text
+that is no longer stored must *restart* from the beginning.
 """
 
 from __future__ import annotations
@@ -75,6 +77,7 @@ def parse_position(text: str | None) -> Position:
         )
     if re.fullmatch(r"([0-9]{1,9}-){3}[01]", text):
         return Position(*map(int, text.split("-")))
+    # No stored output matches this position.
     return Position(claim=-1, rows=-1)
 
 
@@ -85,13 +88,9 @@ def find_output(readers: Sequence[Reader]) -> list[JobOutput | None]:
     with noting_failure(connection):
         jobs = _find_jobs({job_id for job_id, _ in readers})
     job_readers = [(jobs[job_id], position) for job_id, position in set(readers) if jobs[job_id]]
-    outputs = dict(
-        zip(
-            [(job.pk, position) for job, position in job_readers],
-            read_new_output(job_readers),
-            strict=True,
-        )
-    )
+    outputs = {}
+    for (job, position), output in zip(job_readers, read_new_output(job_readers), strict=True):
+        outputs[job.pk, position] = output
     return [outputs.get(reader) for reader in readers]
 
 
@@ -103,16 +102,19 @@ def read_new_output(readers: Sequence[tuple[Any, Position]]) -> list[JobOutput]:
         (job.pk, job.claims, position.number if position.claim == job.claims else None)
         for job, position in readers
     ]
+    pieces_by_reader = read_output(get_connection(), ranges)
     outputs = []
-    for (job, position), pieces in zip(
-        readers, read_output(get_connection(), ranges), strict=True
-    ):
-        if position.claim == job.claims and any(piece.is_discard for piece in pieces):
+    for (job, position), pieces in zip(readers, pieces_by_reader, strict=True):
+        if position.claim != job.claims:
+            output = _output_from_all_pieces(job, position, pieces)
+        elif any(piece.is_discard for piece in pieces):
             # The handler has discarded text, which the reader may have, so read everything.
             (all_pieces,) = read_output(get_connection(), [(job.pk, job.claims, None)])
-            outputs.append(_advance(job, position, all_pieces, is_whole=True))
+            output = _output_from_all_pieces(job, position, all_pieces)
         else:
-            outputs.append(_advance(job, position, pieces, is_whole=position.claim != job.claims))
+            last_number = _last_number(job, pieces, default=position.number)
+            output = _build_output(job, position, pieces, last_number, is_restart=False)
+        outputs.append(output)
     return outputs
 
 
@@ -132,28 +134,40 @@ def _decrypted_text(job_id: int, piece: StoredPiece) -> str:
     )
 
 
-def _advance(
-    job: Any, position: Position, pieces: list[StoredPiece], *, is_whole: bool
-) -> JobOutput:
-    """Return the output after ``position``. With ``is_whole``, ``pieces`` are all stored ones."""
-    numbers = (piece.number for piece in pieces if piece.claim == job.claims)
-    number = max(numbers, default=0 if is_whole else position.number)
-    is_restart = False
+def _output_from_all_pieces(job: Any, position: Position, pieces: list[StoredPiece]) -> JobOutput:
+    """Return the output after ``position``, or all of it if the reader has to restart."""
+    last_number = _last_number(job, pieces, default=0)
     # Don't count the markers of discards. A replay of a workflow replaces them, which is no reason
     # for the reader to restart.
-    pieces = [piece for piece in pieces if not piece.is_discard]
-    if is_whole:
-        # The reader continues only if all the pieces that it has are still stored.
-        kept = sum(
-            (piece.claim, piece.number) <= (position.claim, position.number) for piece in pieces
-        )
-        is_restart = kept != position.rows or position.claim > job.claims
-        position = Position() if is_restart else position
-        pieces = pieces[position.rows :]
-    is_cut = bool(position.is_cut) or any(piece.is_cut for piece in pieces)
+    text_pieces = [piece for piece in pieces if not piece.is_discard]
+    # The reader continues only if all the pieces that it has are still stored.
+    last_read = (position.claim, position.number)
+    still_stored = sum((piece.claim, piece.number) <= last_read for piece in text_pieces)
+    if still_stored != position.rows or position.claim > job.claims:
+        return _build_output(job, Position(), text_pieces, last_number, is_restart=True)
+    new_pieces = text_pieces[position.rows :]
+    return _build_output(job, position, new_pieces, last_number, is_restart=False)
+
+
+def _last_number(job: Any, pieces: list[StoredPiece], *, default: int) -> int:
+    """Return the highest number among the pieces of the job's latest run."""
+    return max((piece.number for piece in pieces if piece.claim == job.claims), default=default)
+
+
+def _build_output(
+    job: Any,
+    position: Position,
+    new_pieces: list[StoredPiece],
+    last_number: int,
+    *,
+    is_restart: bool,
+) -> JobOutput:
+    """Return the output for a reader at ``position`` that now gets ``new_pieces``."""
+    is_cut = bool(position.is_cut) or any(piece.is_cut for piece in new_pieces)
     return JobOutput(
-        text="".join(_decrypted_text(job.pk, piece) for piece in pieces),
-        position=f"{job.claims}-{number}-{position.rows + len(pieces)}-{is_cut:d}",
+        text="".join(_decrypted_text(job.pk, piece) for piece in new_pieces),
+        # The fields of a Position, as parse_position reads them.
+        position=f"{job.claims}-{last_number}-{position.rows + len(new_pieces)}-{is_cut:d}",
         is_restart=is_restart,
         is_cut=is_cut,
         is_finished=job.status in FINAL,

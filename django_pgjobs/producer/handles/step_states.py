@@ -65,6 +65,14 @@ def _build_state(step: JobStep, status: str) -> StepState:
     result = None
     if step.result is not None and step.awaited_id is None:
         result = Owner(step.job_id, step.tenant_id).read(step.name, step.result)
-    times = step.started_at, step.finished_at, step.deadline
-    stopped_early = bool(step.stopped_early)
-    return StepState(step.name, step.kind, status, *times, step.awaited_id, result, stopped_early)
+    return StepState(
+        name=step.name,
+        kind=step.kind,
+        status=status,
+        started_at=step.started_at,
+        finished_at=step.finished_at,
+        deadline=step.deadline,
+        awaited_id=step.awaited_id,
+        result=result,
+        stopped_early=bool(step.stopped_early),
+    )

@@ -1,8 +1,8 @@
 """Compare a new job's arguments with those that the running job was claimed with.
 
-When a running job, the *caller*, enqueues its own unique key, this tells whether it asks for other
-work or would only repeat itself (next_runs.py). The caller's arguments are decoded again from its
-payload, because the handler and middleware can change the objects in ``context.arguments``.
+When a running job enqueues its own unique key, next_runs.py has to know whether it asks for other
+work or would only repeat itself. The running job's arguments are decoded again from its payload,
+because the handler and middleware can change the objects in ``context.arguments``.
 """
 
 from __future__ import annotations
@@ -42,21 +42,23 @@ _PARSERS: Final[dict[type, Callable[[str], object]]] = {
 
 
 def has_other_arguments(
-    job: NewJob, callers: Sequence[JobContext], definition: JobDefinition
+    job: NewJob, running_jobs: Sequence[JobContext], definition: JobDefinition
 ) -> bool:
-    """Return whether a job's arguments differ from those of every job in ``callers``.
+    """Return whether a job's arguments differ from those of every job in ``running_jobs``.
 
-    There are several callers if the handler processes a chunk.
+    There are several running jobs if the handler processes a chunk.
     """
     try:
         requested = _requested_arguments(job, definition)
-        return all(requested != _claimed_arguments(caller, definition) for caller in callers)
+        return all(
+            requested != _claimed_arguments(running, definition) for running in running_jobs
+        )
     except StorageUnavailable:
         # An extra run is better than a missed one.
         return True
 
 
-def has_other_values(job: NewJob, caller: JobContext, definition: JobDefinition) -> bool:
+def has_other_saved_values(job: NewJob, running: JobContext, definition: JobDefinition) -> bool:
     """Like ``has_other_arguments``, for an enqueue that saving a model has triggered.
 
     The database may return an equal value in another form, such as another time zone, so this
@@ -65,7 +67,7 @@ def has_other_values(job: NewJob, caller: JobContext, definition: JobDefinition)
     """
     try:
         requested = _requested_arguments(job, definition)
-        claimed = _claimed_arguments(caller, definition)
+        claimed = _claimed_arguments(running, definition)
     except StorageUnavailable:
         return True
     return not _is_same_value(_decoded(requested), _decoded(claimed))
@@ -76,21 +78,22 @@ def _requested_arguments(job: NewJob, definition: JobDefinition) -> dict[str, An
     return _comparable(arguments, definition)
 
 
-def _claimed_arguments(caller: JobContext, definition: JobDefinition) -> dict[str, Any]:
-    state = rerun_state(caller)
+def _claimed_arguments(running: JobContext, definition: JobDefinition) -> dict[str, Any]:
+    state = rerun_state(running)
     if state.arguments is None:
         stored = read_arguments(
-            state.payload, job_name=caller.name, tenant_id=caller.tenant_id, meta=caller._meta
+            state.payload, job_name=running.name, tenant_id=running.tenant_id, meta=running._meta
         )
-        upcasted = definition.upcasted(stored, caller.payload_version)
+        upcasted = definition.upcasted(stored, running.payload_version)
         state.arguments = _comparable(upcasted, definition)
     return state.arguments
 
 
 def _comparable(arguments: dict[str, Any], definition: JobDefinition) -> dict[str, Any]:
-    """Return arguments and defaults as JSON data, because not every type has a useful ``==``.
+    """Map the name of each argument or default to a value that can be compared with ``==``.
 
-    Each value is paired with any state of its object that the JSON data leaves out.
+    That value is a pair: the argument as JSON data, because not every type has a useful ``==``,
+    and any state of its object that the JSON data leaves out.
     """
     defaults = {
         name: parameter.default
@@ -108,6 +111,7 @@ def _comparable(arguments: dict[str, Any], definition: JobDefinition) -> dict[st
 
 
 def _decoded(comparable: dict[str, Any]) -> dict[str, Any]:
+    """Turn the JSON data in a result of ``_comparable`` back into dates, decimals and so on."""
     return {name: (untagged(from_json(data)), state) for name, (data, state) in comparable.items()}
 
 

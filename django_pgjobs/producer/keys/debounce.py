@@ -14,27 +14,30 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ...store.keys import lock_debounced, share_keys
 from ..enqueue_requests import EnqueueRequest, at_position, unresolved
 from ..inserting import insert_or_find, with_shared_key
-from .former_names import under_all_names
-from .replacement import change_jobs
+from .former_names import lookups_for_all_names
+from .replacement import replace_arguments
 
 
 def enqueue_debounced(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
     """Update the waiting jobs and insert the rest. The requests' keys must be distinct.
+
+    Each request is one job of the enqueue. ``resolve`` sets the job that is returned for it.
 
     Needs an open transaction. The caller then assigns the jobs their positions in their groups.
     """
     if not requests:
         return
     # Lock the waiting job of each key, under the job's current and former names, and update it.
-    lookups = under_all_names(requests)
+    lookups = lookups_for_all_names(requests)
     locked = lock_debounced(connection, [lookup.job for lookup in lookups])
     changes = {}
     for position, job_id in locked.items():
-        match = at_position(lookups, position)
-        match.request.resolve(job_id, "replaced")
-        changes[job_id] = match.job
+        lookup = at_position(lookups, position)
+        lookup.request.resolve(job_id, "replaced")
+        changes[job_id] = lookup.job
     if changes:
-        change_jobs(connection, changes)
+        replace_arguments(connection, changes)
+        # Record their keys outside the unique index, as for the new jobs below.
         share_keys(connection, changes)
 
     to_insert = unresolved(requests)

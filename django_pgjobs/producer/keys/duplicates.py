@@ -1,53 +1,76 @@
-"""Decide what ``replace`` does about the duplicates of one key, without running queries.
+"""Decide what ``replace`` does about the jobs that already have its key. This runs no queries.
 
 ``job`` is always the new job, and its *duplicates* are the existing jobs with the same unique key.
-A duplicate that has had no attempt gets the new job's arguments. One that has started can't, so
-the option ``if_started`` chooses: "enqueue" inserts the new job too and supersedes the duplicate,
-"skip" drops the new job, and "raise" raises an error.
+Usually there is one duplicate, which hasn't started. It gets the new arguments, and nothing is
+inserted. A duplicate that has started can't get them, so the option ``if_started`` chooses:
 
-The filters at the end of the file say what each value of ``Duplicate.state`` means.
+- "enqueue" inserts the new job, and *supersedes* the duplicate: it starts no further attempt.
+- "skip" leaves the duplicate alone, and drops the new job.
+- "raise" leaves it alone too, and raises an error.
+
+replacement.py carries out these decisions.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from ...store.enqueue import NewJob
 from ...store.keys import Duplicate
-from ...store.restarts import Outgoing
+
+# The values of ``Duplicate.state`` that the decisions depend on.
+
+#: It hasn't started.
+NOT_STARTED: Final = "waiting"
+#: It hasn't started, and depends on another duplicate that has.
+BEHIND_STARTED_DUPLICATE: Final = "following"
+RUNNING: Final = "running"
+#: It has had an attempt, and is waiting for the next one.
+BETWEEN_ATTEMPTS: Final = "started"
+#: It has run, and has finished during this enqueue.
+JUST_FINISHED: Final = "finished"
+#: It will never run, for example because it has expired.
+WILL_NOT_RUN: Final = "expired"
 
 
 def yields_to(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
     """Return the started duplicates because of which the enqueue is skipped or raises."""
-    can_proceed = if_started(job) == "enqueue" or unstarted(duplicates)
-    return [] if can_proceed else started(duplicates)
+    if if_started_option(job) == "enqueue":
+        return []
+    if not_started(duplicates):
+        # These can take the new arguments, so the enqueue goes ahead.
+        return []
+    return ever_started(duplicates)
 
 
 def supersedes(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
     """Return whether this enqueue supersedes the duplicates that don't get its arguments."""
-    if if_started(job) == "enqueue":
+    if if_started_option(job) == "enqueue":
         return True
     # With "skip" or "raise", a duplicate that has started must be allowed to finish its retries.
-    if waiting(duplicates):
+    if reusable(duplicates):
         # One that an earlier replace has superseded has no retries left to protect.
-        return all(other.is_superseded for other in under_way(duplicates))
+        return all(duplicate.is_superseded for duplicate in in_progress(duplicates))
     # may_create is False with if_missing="skip", which never inserts a job.
-    return job.may_create and not started(duplicates)
+    return job.may_create and not ever_started(duplicates)
 
 
 def adds(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
-    """Return whether the new job is inserted, instead of a duplicate being returned for it."""
-    return not waiting(duplicates) and supersedes(job, duplicates)
+    """Return whether the new job is inserted. If not, the enqueue returns a duplicate, if any."""
+    if reusable(duplicates):
+        return False
+    return supersedes(job, duplicates)
 
 
-def takes_free_key(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
+def inserts_with_free_key(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
     """Return whether the new job is inserted, and its key is free in the unique index."""
     return not holders(duplicates) and adds(job, duplicates)
 
 
 def are_relevant(duplicates: Sequence[Duplicate]) -> bool:
     """Return whether any duplicate conflicts with the new job, so that inserting isn't enough."""
-    return bool(holders(duplicates) or started(duplicates) or waiting(duplicates))
+    return bool(holders(duplicates) or ever_started(duplicates) or reusable(duplicates))
 
 
 def to_change(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
@@ -55,29 +78,23 @@ def to_change(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
 
     A running duplicate is never among them: it is marked as superseded only after the commit.
     """
+    to_update = not_started(duplicates)
     if not supersedes(job, duplicates):
-        return unstarted(duplicates)
-    between_attempts = "started"
-    # An expired duplicate will never run, so it matters only if the new job is inserted.
-    outdated = {between_attempts, "expired"} if adds(job, duplicates) else {between_attempts}
-    return unstarted(duplicates) + [other for other in duplicates if other.state in outdated]
+        return to_update
+    if adds(job, duplicates):
+        # A duplicate that will never run matters only here, where the new job may need its key.
+        to_supersede = _in_states(duplicates, BETWEEN_ATTEMPTS, WILL_NOT_RUN)
+    else:
+        to_supersede = _in_states(duplicates, BETWEEN_ATTEMPTS)
+    return to_update + to_supersede
 
 
-def state_of_successor(job: NewJob, outgoing: Outgoing | None) -> str:
-    """Return the state to assume for a duplicate that was enqueued during a cancellation.
+def if_started_option(job: NewJob) -> str | None:
+    """Return the new job's ``if_started`` option, or None if it has none."""
+    return job.key_policy.if_started if job.key_policy else None
 
-    Such a duplicate, a *successor*, runs only if the job that was being cancelled doesn't complete
-    after all (restarts.py). ``outgoing`` says what has become of that job.
-    """
-    # That job has completed, so the successor will never run.
-    if outgoing is Outgoing.UNNEEDED:
-        return "expired"
-    # That job is still running. Choose a state in which the successor is superseded together with
-    # that job, whose outcome then no longer counts.
-    if outgoing is Outgoing.STANDBY and if_started(job) == "enqueue":
-        between_attempts = "started"
-        return between_attempts
-    return "waiting"
+
+# Filters on a job's duplicates.
 
 
 def holders(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
@@ -86,34 +103,31 @@ def holders(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
     The index allows only one. The others, such as a job that was added while this one was running,
     store the key outside the index.
     """
-    return [other for other in duplicates if other.holds_key]
+    return [duplicate for duplicate in duplicates if duplicate.holds_key]
 
 
-def waiting(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
-    """Return the duplicates that can get the new arguments and be returned as the new job."""
-    return [other for other in duplicates if other.state == "waiting"]
-
-
-def unstarted(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
+def not_started(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
     """Return the duplicates that have had no attempt, so that they can get the new arguments."""
-    # A "following" duplicate depends on one that has started, so it can't be returned as the new
-    # job.
-    return [other for other in duplicates if other.state in {"waiting", "following"}]
+    return _in_states(duplicates, NOT_STARTED, BEHIND_STARTED_DUPLICATE)
 
 
-def under_way(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
-    """Return the duplicates that are running, or are between two attempts."""
-    between_attempts = "started"
-    return [other for other in duplicates if other.state in {"running", between_attempts}]
+def reusable(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
+    """Return the duplicates that, with the new arguments, make it needless to insert the job.
+
+    That leaves out one that depends on a started duplicate, whose place it therefore can't take.
+    """
+    return _in_states(duplicates, NOT_STARTED)
 
 
-def started(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
+def in_progress(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
+    """Return the duplicates that have started and not finished."""
+    return _in_states(duplicates, RUNNING, BETWEEN_ATTEMPTS)
+
+
+def ever_started(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
     """Return the duplicates that have had an attempt, even if they finished during the enqueue."""
-    between_attempts = "started"
-    states = {"running", between_attempts, "finished"}
-    return [other for other in duplicates if other.state in states]
+    return _in_states(duplicates, RUNNING, BETWEEN_ATTEMPTS, JUST_FINISHED)
 
 
-def if_started(job: NewJob) -> str | None:
-    """Return the new job's ``if_started`` option, or None if it has none."""
-    return job.key_policy.if_started if job.key_policy else None
+def _in_states(duplicates: Sequence[Duplicate], *states: str) -> list[Duplicate]:
+    return [duplicate for duplicate in duplicates if duplicate.state in states]

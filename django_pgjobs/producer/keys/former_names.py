@@ -35,7 +35,7 @@ def copies_under_former_names(job: NewJob) -> list[NewJob]:
     return [replace(job, job_name=name) for name in names if name != job.job_name]
 
 
-def under_all_names(requests: Iterable[EnqueueRequest]) -> list[KeyLookup]:
+def lookups_for_all_names(requests: Iterable[EnqueueRequest]) -> list[KeyLookup]:
     """Return each request's job under its current name, and then under its former ones."""
     return [
         KeyLookup(request, job)
@@ -44,18 +44,21 @@ def under_all_names(requests: Iterable[EnqueueRequest]) -> list[KeyLookup]:
     ]
 
 
-def former_gates(job: NewJob) -> dict[str, str]:
-    """Map each former name of a debounced job to the hashed name (*gate*) of its key there."""
+def former_key_hashes(job: NewJob) -> dict[str, str]:
+    """Map each former name of a debounced job to the hash of its key under that name."""
     return {
-        alias.job_name: key_gate(alias)
-        for alias in copies_under_former_names(job)
+        copy.job_name: key_gate(copy)
+        for copy in copies_under_former_names(job)
         if job.is_debounced
     }
 
 
-def resolve_renamed(connection: Executor, requests: Iterable[EnqueueRequest]) -> None:
-    """Give renamed jobs the holders of their keys, preferring one with the current name."""
-    lookups = under_all_names(
+def find_holders_of_renamed(connection: Executor, requests: Iterable[EnqueueRequest]) -> None:
+    """Resolve each request for a renamed job with the holder of its key, if there is one.
+
+    A holder with the current name takes precedence over one with a former name.
+    """
+    lookups = lookups_for_all_names(
         request for request in requests if copies_under_former_names(request.job)
     )
     if not lookups:
@@ -64,7 +67,9 @@ def resolve_renamed(connection: Executor, requests: Iterable[EnqueueRequest]) ->
     # In reverse, so that the current name overwrites the others.
     for position, job_id in sorted(holders.items(), reverse=True):
         if job_id:
-            at_position(lookups, position).request.resolve(job_id, "found", may_be_outgoing=True)
+            at_position(lookups, position).request.resolve(
+                job_id, "found", needs_cancellation_check=True
+            )
 
 
 def all_aliases(definitions: Iterable[JobDefinition] = registry) -> str:

@@ -1,19 +1,22 @@
-"""Lock ordering: take the keys of many jobs in one order, so that concurrent calls can't deadlock.
+"""Lock ordering: take the keys of many jobs in one order, so that enqueues can't deadlock.
 
-A *key* is a job's unique key, and its *holder* is the unfinished job that has it. Inserting a key
-waits for any open transaction that has written the same one, so a key acts like a lock. A *call*
-is one enqueue, with a *request* for each of its jobs. A request is *resolved* once it has the new
-or existing job to return.
+Inserting a job's unique key waits for any open transaction that has written the same key, so a key
+acts like a lock. If one enqueue took the keys A and B, and another B and A, they could deadlock.
+The rule is therefore that an enqueue may wait for a key only while it holds no higher one.
 
-A call may wait for a key only while it holds no higher one. A single INSERT in key order follows
-that rule. If the call then has to revisit a lower key, because its holder has just finished or is
-locked, it releases everything and handles each half of its keys separately. A call with a single
-key may wait and retry freely.
+A single INSERT in key order follows that rule, and is usually all that it takes. But sometimes the
+enqueue has to come back to a key, because the existing job with that key, its *holder*, has just
+finished or is locked. It then raises ``ContendedKeyError``. ``in_key_order`` rolls back to a
+savepoint, which releases all its keys, and handles each half of the jobs separately. An enqueue
+with a single key may wait and retry freely.
 
-A write that can't keep the order *gives way*: it fails instead of waiting. Its caller releases its
-locks, waits for that key alone, and tries again. Giving way works only until the savepoint is
-released. After that, a session that waits for its rows waits for the whole transaction, even if an
-outer savepoint rolls them back.
+A write that can't keep the order runs under ``without_waiting``, which raises the same error
+instead of waiting for a lock. The enqueue then waits for that key alone, and tries again.
+
+A rollback frees the waiting sessions only if the savepoint that wrote the rows is still open. Once
+that is released, they wait for the whole transaction, even if an outer savepoint is rolled back.
+
+A *request* is one job of an enqueue. To *resolve* it is to set the job that it returns.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ from ...exceptions import EnqueueError
 from ...store.administer import limit_lock_wait
 from ...store.enqueue import NewJob, reserve_ids
 from ...store.execute import JobId, open_transaction
-from ..enqueue_requests import EnqueueRequest, reopen
+from ..enqueue_requests import EnqueueRequest, clear_results
 
 #: The most jobs in one INSERT, which bounds the statement's size.
 INSERT_AT_MOST: Final = 10_000
@@ -73,7 +76,7 @@ def in_key_order(
 
 
 @contextmanager
-def giving_way(connection: BaseDatabaseWrapper) -> Iterator[None]:
+def without_waiting(connection: BaseDatabaseWrapper) -> Iterator[None]:
     """Raise ``ContendedKeyError`` instead of waiting for a lock. An insert has no NOWAIT."""
     previous = limit_lock_wait(connection, timeout="10ms")
     try:
@@ -86,7 +89,7 @@ def giving_way(connection: BaseDatabaseWrapper) -> Iterator[None]:
     limit_lock_wait(connection, timeout=previous)
 
 
-def await_keys(
+def wait_for_keys(
     connection: BaseDatabaseWrapper, write: Callable[..., object], jobs: Sequence[NewJob]
 ) -> None:
     """Wait for open transactions that are changing these keys, without keeping a lock.
@@ -128,7 +131,7 @@ def _try_write(
                 return True
         except ContendedKeyError:
             # The results may name rows that have just been rolled back.
-            reopen(requests)
+            clear_results(requests)
             if not is_single:
                 return False
     job = requests[0].job
@@ -146,6 +149,7 @@ def _sort_key(request: EnqueueRequest) -> tuple[int, str, bool, str]:
     """
     job = request.job
     key = job.idempotency_key
+    # Jobs without a key come after the others with their name.
     return (job.tenant_id, job.job_name, key is None, key or "")
 
 

@@ -1,14 +1,18 @@
 """Handle a running job that enqueues a job with its own unique key.
 
-Ordinarily that enqueue would be a duplicate, and return the running job, which is the *caller*.
-There are two special cases, which origins.py tells apart:
+Ordinarily that enqueue is a duplicate: it inserts nothing, and returns the running job. In two
+cases it may insert a job after all:
 
-- The handler asks for a *next run*: it enqueues itself for later, or with other arguments.
-- The handler saves a row, and a signal receiver enqueues the job again as a side effect. That is a
-  *rerun*, and could loop forever. Consecutive reruns are counted in a *streak*, which has a limit
-  (definitions/attempts/reruns.py).
+- A *next run*. The handler enqueues itself on purpose, for later or with other arguments, as a job
+  that polls an API does.
+- A *rerun*. The handler saves a row, and a signal receiver enqueues the job again as a side
+  effect. That could loop forever, so consecutive reruns are counted in a *streak*, which has a
+  limit (definitions/attempts/reruns.py).
 
 The new job is linked to the run that enqueued it, so cancelling that run also cancels it.
+
+``classify_self_enqueue`` tells the cases apart while the job's row is built. Later, the pipeline
+calls ``resolve_own_keys``, which finds out whether the keys really are the same.
 
 ``job.key_policy`` is None unless the job uses ``unique_for``, ``debounce`` or ``replace``. Without
 those, a next run needs the setting ``UNIQUE_NEXT_RUN`` or ``using(allow_rerun=True)``. It then
@@ -36,46 +40,49 @@ from ...store.enqueue import NewJob
 from ...store.execute import JobId
 from ...store.keys import OwnJob, find_duplicates, match_keys, read_own_jobs
 from ..enqueue_requests import EnqueueRequest, at_position
-from ..guards.mistakes import warn_absorbed
+from ..guards.mistakes import warn_got_own_job
 from ..options import EnqueueOptions
-from .claimed_arguments import has_other_arguments, has_other_values
-from .former_names import copies_under_former_names, under_all_names
-from .origins import Origin, find_origin, own_caller
+from .claimed_arguments import has_other_arguments, has_other_saved_values
+from .former_names import copies_under_former_names, lookups_for_all_names
+from .origins import Origin, find_origin, running_job_with_key
 
 
-def note_origin(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> None:
+def classify_self_enqueue(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> None:
     """Record how to treat a new job if the running job turns out to have the same key.
 
-    That depends on which code enqueues it. It may be a next run that the handler asked for
-    (``may_be_next_run``), or a side effect that could loop (``may_repeat_caller``).
+    This sets ``job.may_be_next_run`` for a next run, ``job.may_repeat_caller`` for a rerun, or
+    neither for an ordinary enqueue.
     """
-    if job.dependencies or (caller := own_caller(definition)) is None:
+    if job.dependencies:
+        return
+    running = running_job_with_key(definition)
+    if running is None:
         return
     if options.allow_rerun:
         job.may_be_next_run = job.key_policy is None
         return
-    origin = find_origin(caller, definition)
+    origin = find_origin(running, definition)
     if origin is Origin.HANDLER and job.key_policy:
         # The handler has asked for whatever the policy does.
         return
-    # SAVE means a signal receiver or an ORM method. COMMIT_HOOK means an on_commit callback that
-    # the handler has registered, but that is defined elsewhere.
     if origin is Origin.SAVE:
+        # A signal receiver or an ORM method is enqueueing the job.
         job.may_repeat_caller = _may_loop(job, definition)
-    elif _is_other_work(job, caller, definition, options):
+    elif _is_later_or_different(job, running, definition, options):
         job.may_be_next_run = job.key_policy is None and get_settings().unique_next_run
     elif origin is Origin.COMMIT_HOOK:
+        # It comes from an on_commit callback that is defined outside the handler.
         job.may_repeat_caller = _may_loop(job, definition)
 
 
-def _is_other_work(
-    job: NewJob, caller: JobContext, definition: JobDefinition, options: EnqueueOptions
+def _is_later_or_different(
+    job: NewJob, running: JobContext, definition: JobDefinition, options: EnqueueOptions
 ) -> bool:
     """Return whether a new job is due later, or has other arguments than the running one."""
     # Test the delay that the caller passed, because every debounced job has a job.delay.
     if options.delay or (job.scheduled_at and job.scheduled_at > datetime.now(UTC)):
         return True
-    return has_other_arguments(job, running_with(caller), definition)
+    return has_other_arguments(job, jobs_in_handler_call(running), definition)
 
 
 def _may_loop(job: NewJob, definition: JobDefinition) -> bool:
@@ -93,39 +100,44 @@ def _may_loop(job: NewJob, definition: JobDefinition) -> bool:
 
 
 def resolve_own_keys(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
-    """Turn each request with the running job's key into its next run, or give it that job."""
-    caller = running_job()
-    if caller is None:
+    """Decide about each job of an enqueue that has the running job's key.
+
+    Its request is either resolved with the running job, so that nothing is written, or left for
+    the later stages, with a link to the running job.
+    """
+    running = running_job()
+    if running is None:
         return
-    definition = registry.peek(caller.name)
+    definition = registry.peek(running.name)
     if definition is None:
         return
-    contexts = {context.id: context for context in running_with(caller)}
-    for request, running_row in _find_own_jobs(
-        connection, requests, definition, list(contexts)
-    ).items():
-        next_run = _as_next_run(request.job, running_row, contexts[running_row.id], definition)
+    contexts = {context.id: context for context in jobs_in_handler_call(running)}
+    matches = _match_running_jobs(connection, requests, definition, list(contexts))
+    for request, running_row in matches.items():
+        next_run = _linked_to_running_job(
+            request.job, running_row, contexts[running_row.id], definition
+        )
         if next_run is None:
             request.resolve(running_row.id, "found")
             continue
         request.job = next_run
         if next_run.key_policy:
-            rerun_state(caller).replaced_ids.add(running_row.id)
+            rerun_state(running).replaced_ids.add(running_row.id)
 
 
-def running_with(caller: JobContext) -> Sequence[JobContext]:
+def jobs_in_handler_call(running: JobContext) -> Sequence[JobContext]:
     """Return the jobs that share one call of a handler."""
-    return caller.chunk if isinstance(caller, ChunkedJob) else [caller]
+    return running.chunk if isinstance(running, ChunkedJob) else [running]
 
 
-def _find_own_jobs(
+def _match_running_jobs(
     connection: BaseDatabaseWrapper,
     requests: Sequence[EnqueueRequest],
     definition: JobDefinition,
     ids: list[int],
 ) -> dict[EnqueueRequest, OwnJob]:
     """Map each request that has the key of a running job in ``ids`` to that job, in order."""
-    lookups = under_all_names(
+    lookups = lookups_for_all_names(
         request
         for request in requests
         if request.job.job_name == definition.name and _may_add_run(request.job)
@@ -149,61 +161,67 @@ def _may_add_run(job: NewJob) -> bool:
     return policy is not None and policy.replaces and policy.if_started == "enqueue"
 
 
-def _as_next_run(
-    job: NewJob, running_row: OwnJob, caller: JobContext, definition: JobDefinition
+def _linked_to_running_job(
+    job: NewJob, running_row: OwnJob, running: JobContext, definition: JobDefinition
 ) -> NewJob | None:
     """Return a job with its link to the running one, or None if it must not be written."""
     meta = parse_meta(job.meta)
-    # A cancelled job gets no next run, or the chain of runs would outlive the cancellation.
-    if running_row.is_cancelled and not _is_rescheduling(job, running_row):
-        return None
     if not running_row.is_cancelled:
         meta[PREVIOUS_RUN] = str(running_row.id)
+    elif not _replaces_own_cancelled_job(job, running_row):
+        # A cancelled job gets no next run, or the chain of runs would outlive the cancellation.
+        return None
     if job.may_repeat_caller:
-        if (streak := _next_streak(job, running_row, caller, definition)) is None:
-            warn_absorbed(job, running_row.id)
+        if (streak := _next_streak(job, running_row, running, definition)) is None:
+            warn_got_own_job(job, running_row.id)
             return None
-        rerun_state(caller).has_rerun = True
+        rerun_state(running).has_rerun = True
         meta[RERUNS] = asdict(streak)
     return replace(job, meta=encode(meta))
 
 
-def _is_rescheduling(job: NewJob, running_row: OwnJob) -> bool:
+def _replaces_own_cancelled_job(job: NewJob, running_row: OwnJob) -> bool:
     """Return whether the handler has cancelled its own job, to put this one in its place."""
-    caller = running_job()
-    return bool(job.key_policy and caller and running_row.id in rerun_state(caller).cancelled_ids)
-
-
-def _next_streak(
-    job: NewJob, running_row: OwnJob, caller: JobContext, definition: JobDefinition
-) -> Streak | None:
-    """Return the streak for a rerun, or None if the rerun would only repeat the running job."""
-    streak = streak_in(caller._meta)
-    at = job.scheduled_at.timestamp() if job.scheduled_at else None
-    # A rerun that is scheduled for a new time counts as other work. extend_streak() finds that out
-    # by comparing with streak.at, the time of the previous rerun, but the first rerun has none.
-    # If it asks for exactly the time that the running job was enqueued for, use that as the
-    # previous time, so that it counts as a repeat. Any other time may be new: the running job may
-    # not have been enqueued for the time in the saved row.
-    if streak.at is None and at in {streak.enqueued_for, running_row.enqueued_for}:
-        streak = replace(streak, at=at)
-    # After one save has enqueued a rerun, a later save counts as a change even if it restores the
-    # claimed arguments, because it must update that rerun.
-    is_changed = rerun_state(caller).has_rerun or has_other_values(job, caller, definition)
-    return extend_streak(
-        streak,
-        is_changed=is_changed,
-        at=at,
-        now=datetime.now(UTC).timestamp(),
-        run_time=monotonic() - rerun_state(caller).started_at,
+    running = running_job()
+    return bool(
+        job.key_policy and running and running_row.id in rerun_state(running).cancelled_ids
     )
 
 
-def is_next_run(connection: BaseDatabaseWrapper, job: NewJob, holder_id: JobId) -> bool:
-    """Return whether the holder of a job's key is the caller, and isn't superseded."""
-    if (caller := running_job()) is None or caller.id != holder_id:
+def _next_streak(
+    job: NewJob, running_row: OwnJob, running: JobContext, definition: JobDefinition
+) -> Streak | None:
+    """Return the streak for a rerun, or None if the rerun would only repeat the running job."""
+    streak = streak_in(running._meta)
+    requested_time = job.scheduled_at.timestamp() if job.scheduled_at else None
+    # A rerun for a new time counts as other work, so extend_streak() compares the requested time
+    # with that of the previous rerun, streak.at. The first rerun has no previous one. Count it as
+    # a repeat only if it asks for exactly the time that the running job was enqueued for. Any
+    # other time may be new: the running job may not have been enqueued for the saved row's time.
+    running_job_times = {streak.enqueued_for, running_row.enqueued_for}
+    if streak.at is None and requested_time in running_job_times:
+        streak = replace(streak, at=requested_time)
+    # After one save has enqueued a rerun, a later save counts as a change even if it restores the
+    # claimed arguments, because it must update that rerun.
+    is_changed = rerun_state(running).has_rerun or has_other_saved_values(job, running, definition)
+    return extend_streak(
+        streak,
+        is_changed=is_changed,
+        at=requested_time,
+        now=datetime.now(UTC).timestamp(),
+        run_time=monotonic() - rerun_state(running).started_at,
+    )
+
+
+def is_key_held_by_running_job(
+    connection: BaseDatabaseWrapper, job: NewJob, holder_id: JobId
+) -> bool:
+    """Return whether the job that has this one's key is the running job, and isn't superseded."""
+    if (running := running_job()) is None or running.id != holder_id:
         return False
     duplicates = find_duplicates(
         connection, [job, *copies_under_former_names(job)], starts_within=timedelta(0), own_id=None
     )
-    return any(other.id == holder_id and not other.is_superseded for other in duplicates)
+    return any(
+        duplicate.id == holder_id and not duplicate.is_superseded for duplicate in duplicates
+    )

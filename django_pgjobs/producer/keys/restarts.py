@@ -1,18 +1,20 @@
 """Cancel and start again: an enqueue whose unique key belongs to a job that is being cancelled.
 
-That running job, the *predecessor*, may still complete. So the enqueue writes a *successor*, which
-waits for the predecessor to fail, as with ``after_failed``. The successor takes over the key in
-the unique index. That makes it the only successor, and the job that later duplicates find. If the
-predecessor completes, the successor is completed with a copy of its result: see
-``producer/gates/dependents.py``.
+Say that a user cancels a running export, and at once asks for it again. The running job still has
+the key, so it is the key's *holder*. Returning it as the duplicate would lose the new export. But
+it may also complete despite the cancellation, and then a second job would repeat the work.
 
-A key's *holder* is the job that has it. A holder is *outgoing* if it may end without doing the
-work of a new enqueue, as a predecessor or a successor may. A *request* is one job of the enqueue.
-To *reopen* it is to forget the holder that it has found, so that it is tried again.
+So the enqueue inserts a *successor*, which waits for the running job, its *predecessor*, to fail,
+as with ``after_failed``. If the predecessor completes instead, the successor is *unneeded*, and is
+completed with a copy of its result (producer/gates/dependents.py). The successor takes over the
+key in the unique index. That makes it the only successor, and the job that later enqueues find.
 
 The predecessor's row stays locked until the commit. Otherwise it could end while the successor is
-invisible. Only a call with one key may wait for that lock (``may_wait``), so a larger one raises
-``ContendedKeyError``, and key_order.py splits it.
+invisible. Only an enqueue with one key may wait for that lock (``may_wait``), so a larger one
+raises ``ContendedKeyError``, and key_order.py splits it.
+
+These functions take the *requests* of an enqueue, one for each job, after the holders have been
+found: ``request.handle`` is then the holder.
 """
 
 from __future__ import annotations
@@ -32,24 +34,26 @@ from ...store.gates.dependencies import Dependency
 from ...store.keys import give_up_keys
 from ...store.replacement import wait_for_duplicates
 from ...store.restarts import Outgoing, read_outgoing, yield_key
-from ..enqueue_requests import EnqueueRequest, reopen
+from ..enqueue_requests import EnqueueRequest, clear_results
 from .key_order import ContendedKeyError
-from .next_runs import running_with
+from .next_runs import jobs_in_handler_call
 
 
-def reopen_if_unneeded(
+def free_unneeded_successor_key(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], *, may_wait: bool
 ) -> list[EnqueueRequest]:
-    """Free the key of a successor whose predecessor has completed. Return the requests to repeat.
+    """If a request's holder is an unneeded successor, free its key, because it will never run.
+
+    Returns that request, which has to be written again, or an empty list.
 
     Raises:
         ContendedKeyError: the call has to be split, or the successor has ended meanwhile.
     """
-    for request, state in _read_states(connection, requests).items():
+    for request, state in _read_holder_states(connection, requests).items():
         if state is Outgoing.UNNEEDED:
-            _lock(connection, request.handle.id, may_wait=may_wait)
+            _lock_holder(connection, request.handle.id, may_wait=may_wait)
             give_up_keys(connection, [request.handle.id])
-            reopen([request])
+            clear_results([request])
             return [request]
     return []
 
@@ -62,12 +66,12 @@ def prepare_successor(
     Raises:
         ContendedKeyError: the call has to be split, or the attempt has ended meanwhile.
     """
-    for request, state in _read_states(connection, requests).items():
+    for request, state in _read_holder_states(connection, requests).items():
         job = request.job
         holder_id = request.handle.id
-        is_stopping = state in {Outgoing.STOPPING, Outgoing.SUPERSEDED}
-        if is_stopping and _may_await(connection, job, holder_id):
-            _lock(connection, holder_id, may_wait=may_wait)
+        is_being_cancelled = state in {Outgoing.STOPPING, Outgoing.SUPERSEDED}
+        if is_being_cancelled and _may_become_successor(connection, job, holder_id):
+            _lock_holder(connection, holder_id, may_wait=may_wait)
             yield_key(connection, job.tenant_id, job.job_name, job.idempotency_key)
             # A superseded holder's outcome doesn't count, so the new job needn't wait for it.
             return _as_successor(job, holder_id) if state is Outgoing.STOPPING else job
@@ -84,21 +88,22 @@ def meta_with_predecessor(meta: str | None, predecessor_id: JobId) -> str:
     return encode(parse_meta(meta) | {PREDECESSOR: str(predecessor_id)})
 
 
-def _read_states(
+def _read_holder_states(
     connection: Executor, requests: Sequence[EnqueueRequest]
 ) -> dict[EnqueueRequest, Outgoing]:
-    """Map each request whose holder is outgoing to the reason for that."""
-    holders = {request: request.handle.id for request in requests if request.may_be_outgoing}
+    """Map requests to their holders' states, if those are being cancelled or are successors."""
+    holders = {
+        request: request.handle.id for request in requests if request.needs_cancellation_check
+    }
     states = read_outgoing(connection, set(holders.values()))
     return {request: states[job_id] for request, job_id in holders.items() if job_id in states}
 
 
-def _may_await(connection: Executor, job: NewJob, holder_id: JobId) -> bool:
+def _may_become_successor(connection: Executor, job: NewJob, holder_id: JobId) -> bool:
     """Return whether a job may be written as the successor of the one that has its key."""
     # A job must not enqueue its own successor, or it would outlive every cancellation.
-    if (caller := running_job()) and any(
-        context.id == holder_id for context in running_with(caller)
-    ):
+    running = running_job()
+    if running and any(context.id == holder_id for context in jobs_in_handler_call(running)):
         return False
     # A job runs if any one of the failures that it waits for occurs, so a job that already waits
     # for a failure can't also require the holder's.
@@ -108,10 +113,11 @@ def _may_await(connection: Executor, job: NewJob, holder_id: JobId) -> bool:
     # either directly or by counting toward a parent batch.
     parent_ids = {dependency.parent_id for dependency in job.dependencies}
     batches = read_outsiders(connection, parent_ids) if parent_ids else []
-    return holder_id not in parent_ids.union(*(batch.job_ids for batch in batches))
+    counts_toward_parent_batch = any(holder_id in batch.job_ids for batch in batches)
+    return holder_id not in parent_ids and not counts_toward_parent_batch
 
 
-def _lock(connection: Executor, holder_id: JobId, *, may_wait: bool) -> None:
+def _lock_holder(connection: Executor, holder_id: JobId, *, may_wait: bool) -> None:
     """Lock a holder. Raise ContendedKeyError if this call may not wait, or the job has ended."""
     if not (may_wait and wait_for_duplicates(connection, [holder_id])):
         raise ContendedKeyError

@@ -12,7 +12,7 @@ A job's *duplicates* are the other jobs with its key, and a key's *holder* is th
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from secrets import token_urlsafe
 from typing import Final
@@ -38,42 +38,44 @@ from ...store.replacement import (
 )
 from ..gates.after_commit import unblock_after_commit
 from ..handles.enqueued import EnqueuedJob
-from .duplicates import started
+from .duplicates import ever_started, in_progress
 from .key_order import ContendedKeyError
 
 #: How far to follow a job whose successors have been superseded in turn.
 _SUCCESSORS_AT_MOST: Final = 1_000
 
 #: Dependencies, by the ids of the job and its parent.
-_Edges = dict[tuple[JobId, int], Dependency]
+_DependenciesByIds = dict[tuple[JobId, int], Dependency]
 
 
 def take_over(
     connection: BaseDatabaseWrapper, successor: EnqueuedJob, duplicates: Sequence[Duplicate]
 ) -> None:
     """Cancel the started duplicates' children. If the successor is new, give it their parents."""
-    started_ids = [duplicate.id for duplicate in started(duplicates)]
-    caller = running_job()
-    if caller is not None and caller.id in started_ids:
+    started_ids = [duplicate.id for duplicate in ever_started(duplicates)]
+    running = running_job()
+    if running is not None and running.id in started_ids:
         # A job that replaces itself asks for further work, so its dependents don't move.
-        caller._has_replaced_itself = True  # noqa: SLF001
-    if not (started_ids and get_settings().full_replace) or _is_enqueued_by_any(started_ids):
+        running._has_replaced_itself = True  # noqa: SLF001
+    if not started_ids or not get_settings().full_replace:
+        return
+    if _is_enqueued_by_any(started_ids):
         return
     _cancel_children(connection, started_ids, successor.id)
     if not successor.created:
         return
-    parents = set(list_parent_ids(connection, started_ids))
-    if parents:
-        # Skip a parent that waits for an old job: it is going to wait for the new one, so the new
-        # one can't also wait for it.
-        unfinished = [
-            duplicate.id for duplicate in started(duplicates) if duplicate.state != "finished"
-        ]
-        parents -= set(find_followers(connection, parents, [*unfinished, successor.id]))
-        unblock_after_commit(inherit_parents(connection, successor.id, started_ids, parents))
+    parent_ids = set(list_parent_ids(connection, started_ids))
+    if not parent_ids:
+        return
+    # Skip a parent that itself waits for one of the duplicates. It is going to wait for the
+    # successor, so the successor can't also wait for it.
+    unfinished_ids = [duplicate.id for duplicate in in_progress(duplicates)]
+    parent_ids -= set(find_followers(connection, parent_ids, [*unfinished_ids, successor.id]))
+    gates = inherit_parents(connection, successor.id, started_ids, parent_ids)
+    unblock_after_commit(gates)
 
 
-def release_cancelled_keys(
+def free_keys_of_cancelled_children(
     connection: BaseDatabaseWrapper, holders: Collection[JobId], *, may_wait: bool
 ) -> list[JobId]:
     """Release the keys of holders that are about to be cancelled with their workflows.
@@ -105,7 +107,7 @@ def follow_successors(
     """
     if not get_settings().full_replace:
         return dependencies
-    edges: _Edges = {
+    by_ids: _DependenciesByIds = {
         (job_id, dependency.parent_id): dependency for job_id, dependency in dependencies
     }
     parent_ids = {
@@ -113,40 +115,40 @@ def follow_successors(
     }
     if parent_ids:
         parent_ids -= find_unfinished_parents(connection, parent_ids)
-    # Each round moves the dependencies on superseded parents to their successors.
+    # A successor may have been superseded in turn, so repeat until no dependency moves.
     for _ in range(_SUCCESSORS_AT_MOST):
         if not parent_ids:
             break
         cancelled = find_cancelled(connection, parent_ids)
         if not cancelled:
             break
-        successors = find_successors(connection, cancelled)
+        parent_ids = _move_to_successors(by_ids, find_successors(connection, cancelled))
+    return [(job_id, dependency) for (job_id, _), dependency in by_ids.items()]
+
+
+def _move_to_successors(by_ids: _DependenciesByIds, successors: Mapping[int, JobId]) -> set[int]:
+    """Point the dependencies on superseded jobs at their successors. Return the new parents."""
+    moved = []
+    for job_id, parent_id in list(by_ids):
         # A job can wait only for older ones.
-        outdated = [
-            (job_id, parent_id)
-            for job_id, parent_id in edges
-            if parent_id in successors and successors[parent_id] < job_id
-        ]
-        moved = []
-        for job_id, parent_id in outdated:
-            dependency = edges.pop((job_id, parent_id))
+        if parent_id in successors and successors[parent_id] < job_id:
+            dependency = by_ids.pop((job_id, parent_id))
             moved.append((job_id, replace(dependency, parent_id=successors[parent_id])))
-        for job_id, dependency in moved:
-            _add_edge(edges, job_id, dependency)
-        parent_ids = {dependency.parent_id for _, dependency in moved}
-    return [(job_id, dependency) for (job_id, _), dependency in edges.items()]
+    for job_id, dependency in moved:
+        _add_dependency(by_ids, job_id, dependency)
+    return {dependency.parent_id for _, dependency in moved}
 
 
-def _add_edge(edges: _Edges, job_id: JobId, dependency: Dependency) -> None:
+def _add_dependency(by_ids: _DependenciesByIds, job_id: JobId, dependency: Dependency) -> None:
     """Add a dependency. If the job has that parent already, the stricter condition applies."""
     parent_id = dependency.parent_id
-    existing = edges.get((job_id, parent_id), dependency)
+    existing = by_ids.get((job_id, parent_id), dependency)
     if {existing.wants, dependency.wants} == {"success", "failure"}:
         raise InvalidOption(
             f"A job can't wait for job {parent_id} both to succeed and to fail. That "
             "job has superseded another of the parents, so pass only one of them."
         )
-    edges[job_id, parent_id] = existing.stricter(dependency)
+    by_ids[job_id, parent_id] = existing.stricter(dependency)
 
 
 def _is_enqueued_by_any(ids: Sequence[JobId]) -> bool:
@@ -154,9 +156,9 @@ def _is_enqueued_by_any(ids: Sequence[JobId]) -> bool:
 
     The new job then continues their work, so it must not cancel it.
     """
-    if (caller := running_job()) is None:
+    if (running := running_job()) is None:
         return False
-    return any(job_id in ids for job_id in own_and_workflow_ids(caller))
+    return any(job_id in ids for job_id in own_and_workflow_ids(running))
 
 
 def _cancel_children(

@@ -1,11 +1,12 @@
 """Throttle (``unique_for``): one job in a period for each key, even if that job has finished.
 
-Each unique key is *taken* for its period by a row in ``job_keys``. That row names the key's
-*holder*: the job that later enqueues get instead of a new one. A *request* is one job of an
-enqueue, and is *resolved* once it has the job to return.
+The first enqueue *takes* the unique key for its period, with a row in ``job_keys``. That row names
+the key's *holder*: the job that later enqueues get instead of a new one. A holder loses the key
+early if it ends up dead or cancelled.
 
-A *reservation* is a request that only takes its key. It stands for a new batch's callback, which
-is inserted after the batch's members, but must take its key in order with theirs.
+A *request* is one job of an enqueue, and is *resolved* once it has the job to return. A
+*reservation* is a request that only takes its key. It stands for a new batch's callback, which is
+inserted after the batch's members. To avoid deadlocks, it must take its key in order with theirs.
 """
 
 from __future__ import annotations
@@ -20,14 +21,14 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ...store.enqueue import NewJob
 from ...store.execute import JobId
 from ...store.keys import KeyHolder, find_successes, keep_keys, take_keys
-from ..enqueue_requests import EnqueueRequest, at_position, job_rows, reopen, unresolved
+from ..enqueue_requests import EnqueueRequest, at_position, clear_results, job_rows, unresolved
 from ..guards.skipped_runs import warn_if_run_skipped
 from ..handles.enqueued import EnqueuedJob
-from ..inserting import insert_or_find, insert_successor, rely_on_existing
-from .former_names import resolve_renamed
+from ..inserting import insert_or_find, insert_successor, protect_returned_jobs
+from .former_names import find_holders_of_renamed
 from .key_order import ContendedKeyError, in_key_order
-from .restarts import reopen_if_unneeded
-from .succession import release_cancelled_keys
+from .restarts import free_unneeded_successor_key
+from .succession import free_keys_of_cancelled_children
 
 #: How far before an enqueue to search the history: a naive datetime may be an hour off.
 _MARGIN: Final = timedelta(days=1)
@@ -41,37 +42,39 @@ def enqueue_throttled(connection: BaseDatabaseWrapper, requests: Sequence[Enqueu
 
     Needs an open transaction. The requests' keys must be distinct.
     """
-    in_key_order(connection, requests, partial(_write, ignored_holders=[RESERVED]))
+    in_key_order(connection, requests, partial(_write, ignored_holder_ids=[RESERVED]))
 
 
 def _write(
     connection: BaseDatabaseWrapper,
     requests: Sequence[EnqueueRequest],
-    ignored_holders: list[JobId],
+    ignored_holder_ids: list[JobId],
 ) -> None:
     """Resolve the requests, or raise ContendedKeyError so that ``in_key_order`` tries again.
 
-    The keys of ``ignored_holders`` count as free. That list is kept between the tries.
+    The keys of ``ignored_holder_ids`` count as free. That list is kept between the tries.
     """
-    is_single = len(requests) == 1
-    may_be_children = _find_holders(connection, requests, ignored_holders)
+    may_wait = len(requests) == 1
+    to_protect = _take_keys_or_find_holders(connection, requests, ignored_holder_ids)
     # A holder may have been enqueued to run in place of a job that was being cancelled
     # (restarts.py). If that job has completed after all, free the holder's key and look again.
-    while reopen_if_unneeded(connection, requests, may_wait=is_single):
-        may_be_children = _find_holders(connection, requests, ignored_holders)
-    # Forget the holder that a reservation has found, if it may end without doing its work
-    # (may_be_outgoing). The enqueue that inserts the callback later checks that holder again.
-    reopen(_reservations(request for request in requests if request.may_be_outgoing))
+    while free_unneeded_successor_key(connection, requests, may_wait=may_wait):
+        to_protect = _take_keys_or_find_holders(connection, requests, ignored_holder_ids)
+    # A reservation can't rely on a holder that may be about to be cancelled, so it forgets that
+    # holder. The enqueue that inserts the callback later checks it again.
+    uncertain = [request for request in requests if request.needs_cancellation_check]
+    clear_results(_reservations(uncertain))
     # If the holder is being cancelled, insert the job, to run unless the holder completes after
     # all. For that reason, its period begins only when it starts.
-    if insert_successor(connection, requests, may_wait=is_single):
+    if insert_successor(connection, requests, may_wait=may_wait):
         return
     # This enqueue now depends on the holders, so they must not be cancelled with their workflows.
-    rely_on_existing(connection, [request for request in may_be_children if request.result])
+    protect_returned_jobs(connection, [request for request in to_protect if request.result])
     for request in _reservations(unresolved(requests)):
         request.result = EnqueuedJob(RESERVED, request.job.job_name, created=False)
     if free := unresolved(requests):
         insert_or_find(connection, free)
+        # Write the new jobs' ids to the keys that were taken for them.
         keep_keys(connection, job_rows(free), [request.handle.id for request in free])
 
 
@@ -79,48 +82,53 @@ def _reservations(requests: Iterable[EnqueueRequest]) -> list[EnqueueRequest]:
     return [request for request in requests if request.job.is_reservation]
 
 
-def _find_holders(
+def _take_keys_or_find_holders(
     connection: BaseDatabaseWrapper,
     requests: Sequence[EnqueueRequest],
-    ignored_holders: list[JobId],
+    ignored_holder_ids: list[JobId],
 ) -> list[EnqueueRequest]:
     """Resolve the duplicates, and take the other keys.
 
-    Returns the requests whose holders may have been enqueued by a workflow, as its children.
+    Returns the requests whose holders may be children of a workflow. Those holders have to be
+    protected from being cancelled with it.
     """
-    resolve_renamed(connection, requests)
-    may_be_children = [request for request in requests if request.result is not None]
+    find_holders_of_renamed(connection, requests)
+    to_protect = [request for request in requests if request.result is not None]
     if not (remaining := unresolved(requests)):
-        return may_be_children
+        return to_protect
     jobs = job_rows(remaining)
-    holders = _take_keys(connection, jobs, ignored_holders)
+    holders = _take_keys(connection, jobs, ignored_holder_ids)
     warn_if_run_skipped(jobs, holders)
     for holder in holders:
         request = at_position(remaining, holder.position)
         if holder.job_id is not None:
-            request.resolve(holder.job_id, "found", may_be_outgoing=holder.may_be_outgoing)
+            request.resolve(
+                holder.job_id, "found", needs_cancellation_check=holder.may_be_outgoing
+            )
         if holder.is_child:
-            may_be_children.append(request)
-    return may_be_children
+            to_protect.append(request)
+    return to_protect
 
 
 def _take_keys(
-    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], ignored_holders: list[JobId]
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], ignored_holder_ids: list[JobId]
 ) -> Sequence[KeyHolder]:
     """Take the free keys, and return the holder of each key.
 
-    Holders that no longer count are added to ``ignored_holders``, for the next try.
+    Holders that no longer count are added to ``ignored_holder_ids``, for the next try.
     """
-    holders = take_keys(connection, jobs, released=ignored_holders)
+    holders = take_keys(connection, jobs, released=ignored_holder_ids)
     child_ids = [holder.job_id for holder in holders if holder.job_id and holder.is_child]
     # Free the keys of holders that are about to be cancelled with their workflows.
-    if freed_ids := release_cancelled_keys(connection, child_ids, may_wait=len(jobs) == 1):
+    if freed_ids := free_keys_of_cancelled_children(
+        connection, child_ids, may_wait=len(jobs) == 1
+    ):
         if len(jobs) > 1:
             raise ContendedKeyError
-        holders = take_keys(connection, jobs, released=ignored_holders + freed_ids)
+        holders = take_keys(connection, jobs, released=ignored_holder_ids + freed_ids)
     # A dead or cancelled job must not keep a new one from trying.
     unsuccessful = _unsuccessful_holders(connection, holders)
-    ignored_holders += unsuccessful
+    ignored_holder_ids += unsuccessful
     # Try again if a holder no longer counts, or if a key's holder wasn't found.
     if unsuccessful or len(holders) < len(jobs):
         raise ContendedKeyError

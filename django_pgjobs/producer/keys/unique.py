@@ -1,11 +1,13 @@
-"""Enqueue unique jobs that have a key policy: throttle, debounce or replace.
+"""Enqueue unique jobs that have a key policy: throttle (``unique_for``), debounce or replace.
 
 A job's *key* is its ``idempotency_key``, which may be derived from its ``unique_by`` arguments. By
 default, an enqueue whose key is taken returns the unfinished job that has it. A *key policy*
-changes that. Throttle is ``unique_for``. A *request* is one job of an enqueue.
+changes that. ``make_unique`` sets both while a job's row is built. ``write_by_policy`` then passes
+each *request*, which is one job of an enqueue, to the module for its policy.
 
-A job with parents is a duplicate only of one with the same parents. Its ``idempotency_key``
-therefore includes them, and its plain key is kept as ``shared_key``, outside the unique index.
+A job that waits for other jobs, its *parents*, is a duplicate only of one with the same parents.
+Its ``idempotency_key`` therefore includes them, as in "report-7 after success:41". The plain key
+is kept as ``shared_key``, outside the unique index.
 """
 
 from __future__ import annotations
@@ -25,13 +27,14 @@ from ...exceptions import InvalidOption
 from ...store.enqueue import KeyPolicy, NewJob
 from ...store.gates.dependencies import Dependency
 from ..enqueue_requests import EnqueueRequest, job_rows
-from ..guards.unapplied import warn_if_kept, warn_unapplied
-from ..inserting import insert_or_find, rely_on_existing
+from ..guards.unapplied import warn_if_replace_ignored_options, warn_unapplied
+from ..inserting import insert_or_find, protect_returned_jobs
 from ..meta import meta_with_order
 from ..options import EnqueueOptions
 from .debounce import enqueue_debounced
+from .hidden_duplicates import check_for_hidden_duplicates
 from .key_order import in_key_order
-from .replacement import check_snapshot, replacing_writer
+from .replacement import replacing_writer
 from .throttle import enqueue_throttled
 
 logger = logging.getLogger("django_pgjobs")
@@ -47,7 +50,7 @@ def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
     job.key_policy = definition.key_policy
     if options.dependencies:
         if not options.idempotency_key:
-            _key_by_parents(job, job.dependencies)
+            _add_parents_to_key(job, job.dependencies)
         elif job.is_debounced:
             raise InvalidOption(
                 f"{definition.name} has debounce, which doesn't apply to a job that waits for "
@@ -78,20 +81,23 @@ def _replace_policy(job: NewJob, definition: JobDefinition, options: EnqueueOpti
             f"{definition.name} is debounced, so a job that has started is always followed by "
             "another one. Remove if_started and if_missing."
         )
-    is_full = get_settings().full_replace
+    # Only with FULL_REPLACE does the existing job also get the time and expiry that are passed.
+    is_full_replace = get_settings().full_replace
+    has_time = options.at is not None or options.delay is not None
     return replace(
         policy or KeyPolicy(),
         replaces=True,
         postpones=False,
         at_most=None,
+        # if_missing="skip" never inserts a job, so it implies if_started="skip".
         if_started=options.if_started or options.if_missing or "enqueue",
         may_create=options.if_missing != "skip",
-        sets_time=is_full and (options.at, options.delay) != (None, None),
-        sets_expiry=is_full and options.expires is not None,
+        sets_time=is_full_replace and has_time,
+        sets_expiry=is_full_replace and options.expires is not None,
     )
 
 
-def as_callback(job: NewJob, batch: Dependency, member_ids: Iterable[int]) -> NewJob:
+def as_batch_callback(job: NewJob, batch: Dependency, member_ids: Iterable[int]) -> NewJob:
     """Return a copy of a job that waits for a batch.
 
     For its unique key, two batches with the same members count as the same parent.
@@ -103,18 +109,21 @@ def as_callback(job: NewJob, batch: Dependency, member_ids: Iterable[int]) -> Ne
         raise InvalidOption(f"{job.job_name} has if_missing='skip', so it can't be a callback.")
     if job.key_policy and job.key_policy.replaces and not job.key_policy.postpones:
         warn_unapplied(job.job_name, "replace", "A batch's callback replaces no other job.")
-    if job.is_debounced and "idempotency_key" in (job.given or ()):
+    passed_options = job.given or ()
+    if job.is_debounced and "idempotency_key" in passed_options:
         warn_unapplied(job.job_name, "idempotency_key", "A debounced callback is always written.")
     callback = replace(job, dependencies=(*job.dependencies, batch))
     callback.may_be_next_run = False
     callback.may_repeat_caller = False
     if job.idempotency_key:
         members = [replace(batch, parent_id=member_id) for member_id in member_ids]
-        _key_by_parents(callback, [*job.dependencies, *(members or [batch])])
+        # An empty batch is identified by its own id.
+        batch_parents = members or [batch]
+        _add_parents_to_key(callback, [*job.dependencies, *batch_parents])
     return callback
 
 
-def _key_by_parents(job: NewJob, parents: Sequence[Dependency]) -> None:
+def _add_parents_to_key(job: NewJob, parents: Sequence[Dependency]) -> None:
     """Make a job a duplicate only of one with the same parents, unless it has ``unique_for``.
 
     Any other job might run too early for it, or be cancelled by a parent that it doesn't have.
@@ -126,6 +135,7 @@ def _key_by_parents(job: NewJob, parents: Sequence[Dependency]) -> None:
     if is_throttled(job, parents):
         return
     if is_throttled(job):
+        # It has unique_for, but waits for a failure.
         logger.warning(
             "unique_for is not applied to %s as a fallback, because one that is never needed "
             "would suppress the others. To apply it, pass after_failed with an idempotency_key.",
@@ -138,13 +148,16 @@ def _key_by_parents(job: NewJob, parents: Sequence[Dependency]) -> None:
 
 
 def is_throttled(job: NewJob, parents: Sequence[Dependency] = ()) -> bool:
-    """Return whether ``unique_for`` applies to a job with these parents."""
+    """Return whether a job has ``unique_for``, and isn't a fallback of these parents.
+
+    A fallback runs only if a parent fails, and is never throttled.
+    """
     is_fallback = any(parent.wants == "failure" for parent in parents)
     return bool(job.key_policy and job.key_policy.period) and not is_fallback
 
 
-def is_correction(job: NewJob) -> bool:
-    """Return whether a job was enqueued with ``replace``, and isn't debounced."""
+def is_explicit_replace(job: NewJob) -> bool:
+    """Return whether a job was enqueued with ``replace=True``, and isn't debounced."""
     return job.key_policy is not None and job.key_policy.replaces and not job.is_debounced
 
 
@@ -158,7 +171,9 @@ def write_by_policy(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueR
     """
     merged = _merge_by_key(requests)
     distinct = list(dict.fromkeys(merged.values()))
-    check_snapshot(connection, [job for job in job_rows(distinct) if is_correction(job)])
+    check_for_hidden_duplicates(
+        connection, [job for job in job_rows(distinct) if is_explicit_replace(job)]
+    )
 
     dependents = []
     debounced = []
@@ -166,6 +181,7 @@ def write_by_policy(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueR
     plain_or_replacing = []
     for request in distinct:
         if request.job.shared_key:
+            # Its key includes its parents.
             dependents.append(request)
         elif request.job.is_debounced:
             debounced.append(request)
@@ -181,9 +197,9 @@ def write_by_policy(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueR
     enqueue_debounced(connection, debounced)
 
     replacing = [request for request in plain_or_replacing if request.job.key_policy]
-    rely_on_existing(connection, replacing + debounced)
-    _share_results(merged)
-    warn_if_kept(connection, requests)
+    protect_returned_jobs(connection, replacing + debounced)
+    _copy_results_back(merged)
+    warn_if_replace_ignored_options(connection, requests)
 
 
 def _merge_by_key(requests: Sequence[EnqueueRequest]) -> dict[EnqueueRequest, EnqueueRequest]:
@@ -191,6 +207,7 @@ def _merge_by_key(requests: Sequence[EnqueueRequest]) -> dict[EnqueueRequest, En
     by_key: dict[Hashable, EnqueueRequest] = {}
     merged = {}
     for request in requests:
+        # ``identity`` is the tenant, name and key. A job without a key is merged with no other.
         key = request.job.identity or request
         if key in by_key:
             by_key[key].job = _merge(by_key[key].job, request.job)
@@ -216,8 +233,10 @@ def _merge(first: NewJob, later: NewJob) -> NewJob:
     # Keep the first request's policy, and so its if_started, unless that is "skip" or the later
     # request is debounced.
     policy = first.key_policy
-    if policy is None or policy.if_started == "skip" or later.key_policy.postpones:
+    is_later_debounced = later.key_policy.postpones
+    if policy is None or policy.if_started == "skip" or is_later_debounced:
         policy = later.key_policy
+    # The meta records the requested time and the order of dict items, so take both from ``later``.
     meta = meta_with_time(first.meta, later.scheduled_at)
     return replace(
         first,
@@ -233,7 +252,7 @@ def _merge(first: NewJob, later: NewJob) -> NewJob:
     )
 
 
-def _share_results(merged: dict[EnqueueRequest, EnqueueRequest]) -> None:
+def _copy_results_back(merged: dict[EnqueueRequest, EnqueueRequest]) -> None:
     """Resolve the requests that were merged. Only the first with a key has created its job."""
     seen: set[EnqueueRequest] = set()
     for request, written in merged.items():
