@@ -197,6 +197,7 @@ def rename_jobs(
         "idempotency_keys": [job.idempotency_key for job in jobs],
         "job_name": name,
         "payload_version": version,
+        # The new job has max_attempts=1, so the next attempt is the last.
         "runs_once": runs_once,
     }
     execute(connection, "administer/rename_jobs", params)
@@ -269,7 +270,9 @@ def find_unsuccessful_jobs(
 ) -> FoundJobs:
     """Search one page of dead or cancelled jobs."""
     page = {"after_id": after_id, "until_id": until_id, "limit": limit}
-    classes = error_classes and ["" if name == NO_ERROR else name for name in error_classes]
+    classes = error_classes
+    if error_classes:
+        classes = ["" if name == NO_ERROR else name for name in error_classes]
     params = {
         **page,
         "fingerprint": fingerprint,

@@ -20,9 +20,13 @@ class AlertLease:
 def take_alerts(
     connection: Executor, *, watcher_id: str, term: timedelta, abandoned: datetime | None = None
 ) -> AlertLease | None:
-    """Acquire or renew the lease. Return None if another process has just created it."""
+    """Acquire or renew the lease for ``term``. Return None if another process has just created it.
+
+    Also take over a lease whose expiry equals ``abandoned``, as its holder has stopped renewing.
+    """
     params = {"watcher_id": watcher_id, "term": term, "abandoned": abandoned}
-    return next(iter(fetch_rows(connection, "alerts/take_alerts", params, AlertLease)), None)
+    leases = fetch_rows(connection, "alerts/take_alerts", params, AlertLease)
+    return leases[0] if leases else None
 
 
 def save_alerts(connection: Executor, state: str, *, watcher_id: str, term: timedelta) -> bool:

@@ -71,9 +71,10 @@ def delete_forwards(connection: Executor, forwards: Sequence[CancellationToForwa
 
 
 def record_needs(connection: Executor, duplicates: Sequence[tuple[JobId, str | None]]) -> None:
-    """Record the enqueues that returned an existing child of a workflow instead of a new job.
+    """Record that enqueues rely on existing jobs, so that cancelling a workflow spares those.
 
-    Each of ``duplicates`` is the existing job's id, and the meta that the new job would have had.
+    An enqueue relies on the job that it has returned as a duplicate. Each of ``duplicates`` is
+    that job's id, and the meta that the new job would have had.
     """
     params = {
         "ids": bigints(job_id for job_id, _ in duplicates),
@@ -99,7 +100,10 @@ def has_requests(connection: Executor, ids: Iterable[int]) -> bool:
 
 
 def is_withdrawn(connection: Executor, job_id: int) -> bool:
-    """Return whether a workflow must start no further step."""
+    """Return whether a workflow must start no further step, although it isn't cancelled yet.
+
+    It is then a child that is to be cancelled, or was superseded along with its children.
+    """
     return any(fetch_values(connection, "children/is_withdrawn", {"id": job_id}))
 
 

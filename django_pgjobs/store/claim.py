@@ -42,8 +42,9 @@ class Claim:
 
     Attributes:
         last_tenant: The last tenant that took part. The next walk starts after it.
-        carry: Jobs that this tenant may still take. If there are any, the next walk includes it.
-        reach: The sum of the tenants' shares, up to where the next walk starts.
+        carry: The jobs that are left of that tenant's share. If there are any, the next walk
+            starts with it instead.
+        reach: The sum of the shares, in jobs, of the tenants up to where the next walk starts.
         mean_weight: The mean weight of the walked tenants that may start a job, if there are any.
         sole_tenant: The only tenant with pending jobs, or None.
         is_truncated: There may be more tenants than were walked.
@@ -174,9 +175,9 @@ def claim_jobs_of_tenant(
         "now": now,
     }
     # If another tenant is now the only one with pending jobs, the statement serves that one.
-    jobs, (served_tenant, is_alone, is_capped, is_drained, next_due) = _split_claim_rows(
-        run(connection, "claim/claim_jobs_of_tenant", params, binary=True)
-    )
+    rows = run(connection, "claim/claim_jobs_of_tenant", params, binary=True)
+    jobs, summary = _split_claim_rows(rows)
+    served_tenant, is_alone, is_capped, is_drained, next_due = summary
     return Claim(
         jobs=note_caps(jobs, [served_tenant] if is_capped else []),
         last_tenant=served_tenant,
@@ -219,7 +220,9 @@ def claim_chunk(
         "reach": reach,
         "lease": lease,
     }
-    return sorted(fetch_rows(connection, "claim/claim_chunk", params, ClaimedJob), key=_urgency)
+    return sorted(
+        fetch_rows(connection, "claim/claim_chunk", params, ClaimedJob), key=_most_urgent_first
+    )
 
 
 def check_samples(connection: Executor, ids: Collection[JobId]) -> list[str]:
@@ -302,6 +305,7 @@ def _split_claim_rows(rows: Iterable[tuple[Any, ...]]) -> tuple[list[ClaimedJob]
     """
     jobs = []
     summary: tuple[Any, ...] = ()
+    # The positional fields of ClaimedJob are the columns of a job.
     width = len(ClaimedJob.__match_args__)
     for row in rows:
         if row[0] is None:
@@ -309,11 +313,11 @@ def _split_claim_rows(rows: Iterable[tuple[Any, ...]]) -> tuple[list[ClaimedJob]
         else:
             jobs.append(ClaimedJob(*row[:width]))
     # RETURNING has no order.
-    jobs.sort(key=_urgency)
+    jobs.sort(key=_most_urgent_first)
     return jobs, summary
 
 
-_urgency: Final = attrgetter("claim_order", "id")
+_most_urgent_first: Final = attrgetter("claim_order", "id")
 
 
 def note_caps(jobs: list[ClaimedJob], capped: Collection[int]) -> list[ClaimedJob]:

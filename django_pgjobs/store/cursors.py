@@ -7,7 +7,10 @@ from .handlers import has_transaction, recheck_job
 
 
 def take_cursor(connection: Executor, job_id: int, fence_token: int) -> list[str | None]:
-    """Return ``[cursor]``, or ``[]`` if the lease is lost."""
+    """Read a job's cursor at the start of an attempt.
+
+    Return ``[cursor]``, where it is None if none was saved, or ``[]`` if the lease is lost.
+    """
     params = {"job_id": job_id, "fence_token": fence_token}
     return fetch_values(connection, "finish/take_cursor", params)
 
@@ -16,9 +19,10 @@ def save_cursor(connection: Executor, job_id: int, fence_token: int, cursor: str
     """Save the cursor; return False if the write is rejected."""
     params = {"job_id": job_id, "fence_token": fence_token, "cursor": cursor}
     rows = fetch_values(connection, "finish/save_cursor", params)
+    # There is no row if the write is rejected. Otherwise, its value says whether the isolation
+    # level is REPEATABLE READ or above, where the snapshot may be too old to show a lost lease.
     keeps_snapshot = any(rows)
     if keeps_snapshot and has_transaction(connection):
-        # The transaction's snapshot may be too old to show that the lease is lost.
         return bool(recheck_job(connection, job_id, fence_token))
     return bool(rows)
 

@@ -29,9 +29,9 @@ from .job_rows import WRITTEN
 from .job_rows import KeyPolicy as KeyPolicy  # noqa: PLC0414
 from .job_rows import NewJob as NewJob  # noqa: PLC0414
 
-# The columns that COPY takes unchanged from a ``NewJob``: those of any insert (``ENQUEUED``), less
-# two. Those that may hold personal data come last, because an error quotes the first hundred
-# characters of a line.
+# The columns that COPY takes unchanged from a ``NewJob``: those of any insert (``ENQUEUED``),
+# except for the key, which it never has, and the payload, which ``_COPY`` adds at the end. Those
+# that may hold personal data come last, because an error quotes a line's first 100 characters.
 _COPIED: Final = sorted(
     (
         column
@@ -149,7 +149,8 @@ def enqueue_job_and_wake(
     """
     params = job_params(job) | {"count": count}
     ((job_id, created_at, notified),) = run(connection, "enqueue/enqueue_job_and_wake", params)
-    return None if job_id is None else InsertedJob(job_id, created_at), notified
+    inserted = None if job_id is None else InsertedJob(job_id, created_at)
+    return inserted, notified
 
 
 def job_params(job: NewJob) -> dict[str, Any]:
@@ -224,14 +225,13 @@ def _copy_lines(jobs: Sequence[NewJob], reserved: ReservedIds) -> Iterator[str]:
     """Return the rows in COPY's text format. A value that jobs share is formatted only once."""
     format_value = cache(_format_value)
     format_timing = cache(partial(_format_timing, reserved))
-    # One iterator over all jobs for each part of a line, in the order of ``_COPY``.
-    columns = (
-        map(str, reserved.ids),
-        starmap(format_timing, map(_timing_fields, jobs)),
-        *(map(format_value, map(attrgetter(column.field), jobs)) for column in _COPIED),
-        map(_escaped, map(attrgetter("payload"), jobs)),
-    )
-    return map("\t".join, zip(*columns, strict=True))
+    # Each of these iterates over all jobs, and yields one part of each line.
+    ids = map(str, reserved.ids)
+    timings = starmap(format_timing, map(_timing_fields, jobs))
+    copied_columns = [map(format_value, map(attrgetter(column.field), jobs)) for column in _COPIED]
+    payloads = map(_escaped, map(attrgetter("payload"), jobs))
+    # In the order of ``_COPY``.
+    return map("\t".join, zip(ids, timings, *copied_columns, payloads, strict=True))
 
 
 def _format_timing(  # noqa: PLR0917 - the values of _timing_fields
@@ -245,8 +245,14 @@ def _format_timing(  # noqa: PLR0917 - the values of _timing_fields
     """Return the columns from epoch to priority_worth."""
     # The server's clock, as reserve_ids read it, decides what is due.
     now = reserved.now
-    due = scheduled_at or (now + delay if delay else now)
-    expires_at = expires_at or (due + expires_in if expires_in else None)
+    if scheduled_at:
+        due = scheduled_at
+    elif delay:
+        due = now + delay
+    else:
+        due = now
+    if expires_in and not expires_at:
+        expires_at = due + expires_in
     status = JobStatus.SCHEDULED if due > now else JobStatus.PENDING
     # In the order of ``_COPY``: epoch, created_at, scheduled_at, expires_at, status,
     # priority_worth.

@@ -63,7 +63,7 @@ def _is_in_worker(connection: BaseDatabaseWrapper) -> bool:
     return getattr(connection, "pgjobs_is_watched", False)
 
 
-def _keeps_plans(connection: BaseDatabaseWrapper) -> bool:
+def _should_use_cached_plan(connection: BaseDatabaseWrapper) -> bool:
     """Return whether to record a success through a PL/pgSQL function, whose plan is cached.
 
     That only helps if the server session lives on to run later jobs. Otherwise it adds work.
@@ -76,14 +76,19 @@ def _keeps_plans(connection: BaseDatabaseWrapper) -> bool:
     return session_lasts and _is_in_worker(connection) and alias not in _without_functions
 
 
-class _FirstCursor(PrefacedCursor):
+class _BeginRecordCursor(PrefacedCursor):
     # The cursor sends these commands in the same round trip as its statement.
     preface = _BEGIN_RECORD
 
 
 @dataclass(slots=True)
 class Recorder:
-    """An executor that does ``begin_record`` in the round trip of its first statement."""
+    """Records an atomic job's success in its handler's transaction.
+
+    It is passed to ``complete_jobs`` in place of the connection, and so has the methods that
+    store/execute.py calls on one: ``statement``, ``cursor`` and ``transaction``. That lets it use
+    a cached plan, and send the commands of ``begin_record`` together with its first statement.
+    """
 
     connection: BaseDatabaseWrapper
     _has_begun: bool = False
@@ -91,7 +96,7 @@ class Recorder:
 
     def complete(self, success: Success, worker_id: WorkerId) -> list[EndedJob]:
         """Like ``complete_jobs``, with a cached plan if the connection can use one."""
-        self._calls_functions = _keeps_plans(self.connection)
+        self._calls_functions = _should_use_cached_plan(self.connection)
         try:
             return complete_jobs(self, [success], worker_id=worker_id)
         except ProgrammingError as error:
@@ -119,7 +124,7 @@ class Recorder:
         if not self._has_begun:
             self._has_begun = True
             if self._can_pipeline():
-                with using_cursor_class(self.connection, _FirstCursor):
+                with using_cursor_class(self.connection, _BeginRecordCursor):
                     return self.connection.cursor()
             begin_record(self.connection)
         return open_cursor(self.connection)
@@ -136,8 +141,10 @@ class Recorder:
         """Return whether ``_BEGIN_RECORD`` can be sent together with the first statement."""
         wrapper = self.connection
         raw = wrapper.connection
+        if not _is_in_worker(wrapper) or not can_pipeline():
+            return False
         # Django's query log can't show a pipeline.
-        if not (_is_in_worker(wrapper) and can_pipeline()) or wrapper.queries_logged:
+        if wrapper.queries_logged:
             return False
         # If the handler has run no query, psycopg has yet to send BEGIN.
         return raw is not None and raw.info.transaction_status == TransactionStatus.INTRANS
@@ -145,7 +152,10 @@ class Recorder:
 
 @contextmanager
 def unless_changed(connection: BaseDatabaseWrapper) -> Iterator[None]:
-    """Undo and leave the block if its rows have changed since the transaction's snapshot."""
+    """Run a block in a savepoint. On a serialization failure, roll it back and continue after it.
+
+    That failure means that its rows have changed since the transaction's snapshot.
+    """
     try:
         with transaction.atomic(using=connection.alias):
             yield
@@ -167,7 +177,8 @@ def recheck_job(connection: BaseDatabaseWrapper, job_id: int, fence_token: int) 
         # Rolling back the savepoint releases the row lock.
         transaction.set_rollback(True, using=connection.alias)
         return rows
-    # The row has changed since the snapshot, so read it on a separate connection.
+    # This is reached only if the block was undone: the row has changed since the snapshot. Read it
+    # on a separate connection.
     with connection.wrap_database_errors, connect_beside(connection.alias) as other:
         return hold_job(other, job_id, fence_token)
 

@@ -29,6 +29,7 @@ def read_lifetimes(connection: Executor, ids: Sequence[JobId]) -> dict[str, date
     """Return the period in which these jobs have history rows, for ``@is_in_lifetimes``."""
     params = {"ids": list(ids)}
     ((since, until, now, attempts),) = run(connection, "partitions/read_lifetimes", params)
+    # ``attempts`` is how many rows of attempts the jobs should have.
     if attempts and count_attempts_between(connection, ids, since, until) != attempts:
         # The clock may have been set back, so the missing attempts can be in any partition.
         since = until = None

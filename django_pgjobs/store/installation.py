@@ -1,7 +1,9 @@
 """The ids that tell a site from its copies, such as staging.
 
-Nothing that is stored in the database can do that, because a copy has it too. The server's ids
-differ in a restored dump, and the address differs in a restored snapshot.
+Nothing that is stored in the database can do that, because a copy has it too. So each id is a hash
+of things that a copy doesn't keep. One is the internal ids that the server gave our tables, which
+differ in a restored dump. The other is the server's address or its start time, which differ in a
+restored snapshot.
 """
 
 from __future__ import annotations
@@ -43,10 +45,8 @@ def read_installation(alias: str, *, fresh: bool = False) -> Installation:
         psycopg.Error: the server can't be reached, or has no job tables.
     """
     database = connections[alias].settings_dict
-    hosts, ports = (
-        database[key] or database["OPTIONS"].get(key.lower()) or os.environ.get(f"PG{key}")
-        for key in ("HOST", "PORT")
-    )
+    hosts = database["HOST"] or database["OPTIONS"].get("host") or os.environ.get("PGHOST")
+    ports = database["PORT"] or database["OPTIONS"].get("port") or os.environ.get("PGPORT")
     # ``__wrapped__`` is the function without its cache.
     read = _read.__wrapped__ if fresh else _read
     return read(alias, hosts or "", str(ports or ""), database["NAME"], datetime.now(UTC).date())
@@ -60,7 +60,6 @@ def _read(alias: str, hosts: str, ports: str, *cache_key: object) -> Installatio
     changes.
     """
     with connect_beside(alias) as connection:
-        # The last part says when the server started.
         tables, _, started = identify_tables(connection).rpartition("/")
         host = connection.info.host
         port = str(connection.info.port)
@@ -85,5 +84,5 @@ def _hash(identity: str) -> str:
 
 
 def identify_tables(connection: Executor) -> str:
-    """Return the server's ids of our tables."""
+    """Return the server's ids of our tables, followed by a slash and the server's start time."""
     return str(fetch_values(connection, "observe/identify_tables", {})[0])

@@ -40,7 +40,10 @@ _PLAIN: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyPolicy:
-    """Deduplication policy for jobs with the same key, beyond returning an unfinished one.
+    """What an enqueue does about a job with the same key, beyond returning an unfinished one.
+
+    ``unique_for`` sets ``period``. ``debounce`` sets ``replaces``, ``postpones``, ``at_most`` and
+    ``is_until_begun``. ``using(replace=True)`` sets ``replaces`` and the last four attributes.
 
     Attributes:
         period: how long after its enqueue a job holds its key, even if it has finished.
@@ -99,9 +102,10 @@ class NewJob:
     new_batch_id: int | None = None
     #: Only its ``unique_for`` key is taken. The same call inserts the job later.
     is_reservation: bool = False
-    #: It is inserted even if the job that enqueues it holds its key.
+    #: A handler enqueues it on purpose, so it is inserted even if the running job has its key.
     may_be_next_run: bool = False
-    #: It is a side effect of a running job, and isn't inserted if that job has its key.
+    #: A running job enqueues it as a side effect, such as of saving a row, which could loop. See
+    #: producer/keys/next_runs.py.
     may_repeat_caller: bool = False
     #: For a job with a key, the options to warn about if an existing job is returned without them.
     given: Mapping[str, Any] | None = field(default=None, repr=False)
@@ -147,7 +151,9 @@ class NewJob:
 # those of a job that sets none.
 _get_options: Final = attrgetter(*(name for name in WRITTEN if name not in _PLAIN))
 _get_links: Final = attrgetter(*carried_fields(LINKED), "dependencies")
-_BARE: Final = NewJob("", "", 0, 0, "", 1, 1)
+_BARE: Final = NewJob(
+    job_name="", queue="", tenant_id=0, priority=0, payload="", payload_version=1, max_attempts=1
+)
 _NO_OPTIONS: Final = _get_options(_BARE)
 _NO_LINKS: Final = _get_links(_BARE)
 

@@ -49,13 +49,24 @@ class Duplicate:
     """An unfinished job with the key at ``position`` (from 1) of a call.
 
     Attributes:
-        state: waiting, claimed (it may or may not start), running, started (between attempts),
-            expired (it will never start), finished (during the call, after starting),
-            following (it waits for a duplicate that has started, so it can't take its place), or
-            successor (it waits for the outcome of a job that was being cancelled).
+        state: one of the values below.
         holds_key: it has the key in the unique index.
         is_latest: it is the job of the last replace.
         is_superseded: an earlier replace has made its latest attempt its last.
+
+    ``find_duplicates`` returns these states:
+
+    - "waiting": it hasn't started.
+    - "claimed": it was claimed a moment ago, and may or may not start.
+    - "running": its handler is running.
+    - "started": it is between two attempts.
+    - "expired": it will never start.
+    - "successor": it waits for the outcome of a job that was being cancelled.
+
+    producer/keys/duplicate_search.py adds two:
+
+    - "finished": it has run, and has finished during the enqueue.
+    - "following": it depends on a duplicate that has started, so it can't take that one's place.
     """
 
     position: int
@@ -146,9 +157,13 @@ def probe_sharers(connection: Executor, jobs: Sequence[NewJob], slots: Sequence[
 
 
 def find_sharers(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId | None]:
-    """Map the position of each job to a duplicate that the unique index would not show."""
-    # A job with dependencies may have two keys: one that it shares, and another for the unique
-    # index. The result is None if the duplicate has other parents, or the index has to decide.
+    """Find the duplicates that the unique index would not show, because their keys are shared.
+
+    Map the position of each job that has one to the id that its enqueue should return. That is
+    None if the two jobs wait for different parents, or if the unique index has to decide.
+    """
+    # A job with parents has two keys: the plain one that it shares, and one for the unique index,
+    # which includes its parents.
     parent_keys = [job.idempotency_key if job.shared_key else None for job in jobs]
     params = {**_key_and_gate_params(jobs), "parent_keys": parent_keys}
     return dict(run(connection, "keys/find_sharers", params))
@@ -191,7 +206,7 @@ def find_duplicates(
 
 
 def match_keys(connection: Executor, jobs: Sequence[NewJob], ids: list[int]) -> dict[int, JobId]:
-    """Return which of ``ids`` has each job's key, by position."""
+    """Map the position of each job to the one among ``ids`` that has the same key, if any."""
     params = {**_key_and_gate_params(jobs), "ids": bigints(ids)}
     del params["job_names"]
     return dict(run(connection, "keys/match_keys", params))
@@ -204,12 +219,12 @@ def read_own_jobs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, Own
 
 
 def lock_debounced(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId]:
-    """Lock a job for each key; return the ids by position."""
+    """Lock a job that hasn't started for each key, without waiting; return the ids by position."""
     return dict(run(connection, "keys/lock_debounced", _key_and_gate_params(jobs)))
 
 
 def lock_outdated(connection: Executor, ids: Iterable[JobId]) -> list[Outdated]:
-    """Lock debounced jobs with old arguments."""
+    """Lock the waiting debounced jobs whose key has a job that was committed later."""
     return fetch_rows(connection, "keys/lock_outdated", {"ids": bigints(ids)}, Outdated)
 
 
@@ -257,8 +272,12 @@ def keep_latest(
 ) -> None:
     """Record that these jobs supersede all others with their keys, except for their ``peers``.
 
-    With peers, the record goes under "GATE all", and "GATE ID" exempts each peer. Older releases
-    read only "GATE", and would cancel the peers.
+    The peers of a job are those that got the same arguments. The rows go into ``job_keys``, under
+    names that begin with the key's hash:
+
+    - Without peers, one row named "HASH" has the job's id.
+    - With peers, that row is named "HASH all", and a row "HASH ID" exempts each peer. Older
+      releases read only "HASH", and would cancel the peers.
     """
     # Keep the record for as long as a superseded job could be redriven.
     policy = KeyPolicy(period=redrivable_for())
@@ -268,15 +287,17 @@ def keep_latest(
         kept_job = replace(job, key_policy=policy)
         gate = key_gate(job)
         peer_ids = peers[job_id] if peers else ()
-        records[f"{gate} all" if peer_ids else gate] = kept_job, job_id
-        records |= {f"{gate} {peer_id}": (kept_job, peer_id) for peer_id in peer_ids}
+        name = f"{gate} all" if peer_ids else gate
+        records[name] = (kept_job, job_id)
+        for peer_id in peer_ids:
+            records[f"{gate} {peer_id}"] = (kept_job, peer_id)
     if records:
-        rows, holders = zip(*records.values(), strict=True)
-        keep_keys(connection, rows, holders, gates=list(records))
+        kept_jobs, kept_ids = zip(*records.values(), strict=True)
+        keep_keys(connection, kept_jobs, kept_ids, gates=list(records))
 
 
 def keep_debounced(connection: Executor, ids: Iterable[JobId]) -> None:
-    """Like ``keep_latest``, for jobs that are starting."""
+    """Like ``keep_latest``, for debounced jobs that are starting."""
     execute(connection, "keys/keep_debounced", {"ids": bigints(ids), "period": redrivable_for()})
 
 

@@ -28,10 +28,10 @@ def awaited_migration(chain: Iterable[BaseException]) -> str | None:
     """Return an unapplied migration, as ``app.name``, if that may explain one of the errors."""
     for error in chain:
         # If the query lacked part of the schema, such as a table, ask the database that it ran on.
-        if isinstance(error.__cause__, MISSING_SCHEMA) and (
-            failed := find_failed_connection(error)
-        ):
-            return _find_unapplied(failed.alias, int(monotonic()))
+        if not isinstance(error.__cause__, MISSING_SCHEMA):
+            continue
+        if connection := find_failed_connection(error):
+            return _find_unapplied(connection.alias, int(monotonic()))
     return None
 
 

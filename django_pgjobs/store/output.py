@@ -96,10 +96,12 @@ def read_output(
     """
     pieces_by_reader: list[list[StoredPiece]] = [[] for _ in readers]
     for start in range(0, len(readers), _READERS_AT_ONCE):
-        ids, claims, numbers = map(
-            list, zip(*readers[start : start + _READERS_AT_ONCE], strict=True)
-        )
-        params = {"ids": ids, "claims": claims, "numbers": numbers}
+        some_readers = readers[start : start + _READERS_AT_ONCE]
+        params = {
+            "ids": [job_id for job_id, _, _ in some_readers],
+            "claims": [claim for _, claim, _ in some_readers],
+            "numbers": [last_number for _, _, last_number in some_readers],
+        }
         for piece in fetch_rows(connection, "output/read_output", params, StoredPiece):
             pieces_by_reader[start + piece.reader - 1].append(piece)
     return pieces_by_reader

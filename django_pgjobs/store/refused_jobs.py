@@ -40,7 +40,13 @@ def list_next_refused_jobs(
     limited: Collection[str],
     walked: int,
 ) -> list[RefusedJob]:
-    """Return the refused jobs among the next waiting ones."""
+    """Return the refused jobs among the ``walked`` waiting jobs that are due soonest.
+
+    Args:
+        fingerprint: how the fingerprints of refused attempts begin.
+        since: leave out the attempts that ended before this, whose backoff is over.
+        limited: leave out the jobs that have had free retries with these causes.
+    """
     params = {
         "fingerprint": fingerprint,
         "since": since,

@@ -67,7 +67,7 @@ def lock_duplicates(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
 
 
 def wait_for_duplicates(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Lock jobs; return those that are still unfinished."""
+    """Lock jobs, waiting if necessary; return those that are still unfinished."""
     return fetch_values(connection, "keys/wait_for_duplicates", {"ids": bigints(sorted(ids))})
 
 
@@ -94,7 +94,7 @@ def find_successors(connection: Executor, cancelled: Mapping[JobId, datetime]) -
 
 
 def supersede_jobs(connection: Executor, ids: Iterable[JobId]) -> None:
-    """Remove the keys of locked jobs, and block them."""
+    """Take locked jobs' keys out of the unique index, and block the jobs permanently."""
     execute(connection, "keys/supersede_jobs", {"ids": bigints(ids)})
 
 
@@ -134,6 +134,7 @@ def replace_jobs(connection: Executor, changes: Mapping[JobId, NewJob]) -> list[
         "expires_at": [job.expires_at for job in jobs],
         "expires_in": [job.expires_in for job in jobs],
         "group_keys": [job.group_key for job in jobs],
+        # Whether the start time changes too.
         "postpones": [job.sets_time for job in jobs],
         "sets_expiry": [job.sets_expiry for job in jobs],
         "at_most": [policy.at_most for policy in key_policies(jobs)],

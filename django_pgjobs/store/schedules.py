@@ -204,7 +204,10 @@ def skip_slots(
 def interrupt_backoffs(
     connection: Executor, due_ats: Mapping[JobId, datetime], *, now: datetime | None = None
 ) -> list[str]:
-    """Try jobs early if they wait out a default backoff. Return the queues of the pending ones."""
+    """Give an extra, early try to jobs whose default backoff keeps their schedules from firing.
+
+    ``due_ats`` has the time of each job's try. Return the queues of those that are now pending.
+    """
     params = {"ids": list(due_ats), "due_ats": list(due_ats.values()), "now": now}
     return fetch_values(connection, "schedules/interrupt_backoffs", params)
 

@@ -39,7 +39,8 @@ class Step:
     retries: int = 0
     #: The names of the messages that it waits for; None for its own name.
     topics: list[str] | None = None
-    #: The name of the message that it has received. A wait for a job uses it as in ``follow``.
+    #: The name of the message that it has received. A wait for a job has no message. If it has
+    #: moved on to that job's successor, this holds the id that the handler asked for, as text.
     message: str | None = None
     #: The time until a wait's deadline, or until a failed step's retry.
     time_left: timedelta | None = None
@@ -50,6 +51,7 @@ class Step:
     stopped_early: bool = False
     #: It is unfinished, and the handler has returned without reaching it.
     is_unreached: bool = False
+    #: The base class that a replay raises, if the class of its exception is missing.
     replayed_as: str | None = None
 
     @property
@@ -83,7 +85,13 @@ class SavedStep:
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """The state of a wait and its messages."""
+    """The state of a wait and its messages.
+
+    Attributes:
+        time_left: the time until its deadline; None if it has none.
+        message: the name of the oldest unread message for it, if any. ``payload`` is its value.
+        unread_for: for a ``receive``, the age of the job's newest unread message of any name.
+    """
 
     time_left: timedelta | None
     message: str | None
@@ -93,7 +101,17 @@ class Wait:
 
 @dataclass(frozen=True, slots=True)
 class Awaited:
-    """The state of a job or batch that a job waits for."""
+    """The state of a job or batch that a job waits for.
+
+    Attributes:
+        is_known: it exists.
+        has_lost_results: a result was erased, or deleted without being saved.
+        size: the size of the outcomes.
+        outcomes: a JSON array of [id, name, status, result, error]; None if it is unfinished, or
+            if they are too large.
+        successor_id: the job that has superseded it, if any.
+        is_circular: the wait could never end. See ``check_awaited``.
+    """
 
     is_known: bool = True
     has_lost_results: bool = False
@@ -151,7 +169,9 @@ def save_step(
     # So check again whether the lease is lost or a cancellation was requested.
     if keeps_snapshot and has_transaction(connection):
         rechecked = recheck_job(connection, job_id, fence_token)
-        return SavedStep(rechecked[0], has_failures) if rechecked else None
+        if not rechecked:
+            return None
+        cancel_requested = rechecked[0]
     return SavedStep(cancel_requested, has_failures)
 
 

@@ -100,7 +100,6 @@ def read_pool_sizes() -> dict[str, int]:
     for alias, settings in connections.settings.items():
         if pool := settings["OPTIONS"].get("pool"):
             pool_options = pool if isinstance(pool, Mapping) else {}
-            sizes[alias] = pool_options.get("max_size") or pool_options.get(
-                "min_size", _DEFAULT_POOL_SIZE
-            )
+            min_size = pool_options.get("min_size", _DEFAULT_POOL_SIZE)
+            sizes[alias] = pool_options.get("max_size") or min_size
     return sizes

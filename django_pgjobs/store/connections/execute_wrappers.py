@@ -57,7 +57,8 @@ def with_last_edit(execute: Execute, edit: Callable[[str], str]) -> Execute:
 
 def _split(execute: partial[Any]) -> tuple[Execute, Execute]:
     """Return the first wrapper of a chain and the rest. Django links them with ``partial``."""
-    # A wrapper that is itself a partial has been merged with that link.
+    # Each link is partial(wrapper, rest). If the wrapper is itself a partial, Python has merged
+    # the two, and the wrapper's own arguments come before ``rest``.
     *arguments, rest = execute.args
     return partial(execute.func, *arguments, **execute.keywords), rest
 

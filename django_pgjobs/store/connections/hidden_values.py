@@ -36,8 +36,11 @@ class DiscreetServerCursor(HideErrorDetails, ServerBindingCursor):
     """Django's cursor that binds on the server, for the ORM."""
 
 
-class _SharedCursor(DiscreetServerCursor):
-    """Binds the project's own queries, such as those of a signal receiver, on the client."""
+class _MixedBindingCursor(DiscreetServerCursor):
+    """Binds queries of our models on the server, and all others on the client.
+
+    The others are the project's own, such as those of a signal receiver.
+    """
 
     connection: psycopg.Connection[Any]
 
@@ -51,8 +54,8 @@ class _SharedCursor(DiscreetServerCursor):
 def bound_on_server(wrapper: BaseDatabaseWrapper) -> Iterator[None]:
     """Bind the values of the ORM's queries of our models on the server, within the block."""
     # A project that has chosen server-side binding gets it for its own queries too.
-    is_chosen = wrapper.settings_dict["OPTIONS"].get("server_side_binding") is True
-    factory = DiscreetServerCursor if is_chosen else _SharedCursor
+    project_binds_on_server = wrapper.settings_dict["OPTIONS"].get("server_side_binding") is True
+    factory = DiscreetServerCursor if project_binds_on_server else _MixedBindingCursor
     with using_cursor_class(wrapper, factory), single_statements(wrapper, _uses_our_models):
         yield
 

@@ -1,4 +1,8 @@
-"""Lending: let a thread with an occasional short statement use another thread's session."""
+"""Let a thread that only runs an occasional short statement use another thread's session.
+
+That saves a database connection. The owner of a session offers it with ``lending``, and the other
+thread asks for it with ``borrow_instead_of``.
+"""
 
 from __future__ import annotations
 

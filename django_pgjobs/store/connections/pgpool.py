@@ -38,11 +38,9 @@ def may_be_proxied(connection: psycopg.Connection[Any]) -> bool:
     with socket.socket(fileno=socket.dup(connection.fileno())) as duplicate:
         address = duplicate.getsockname()
     client_port = address[1] if isinstance(address, tuple) else None
-    ports = (client_port, connection.info.port)
-    return (
-        _fetch_first_row(connection, "SELECT inet_client_port(), current_setting('port')::int")
-        != ports
-    )
+    ports_seen_by_client = (client_port, connection.info.port)
+    query = "SELECT inet_client_port(), current_setting('port')::int"
+    return _fetch_first_row(connection, query) != ports_seen_by_client
 
 
 def _fetch_first_row(connection: psycopg.Connection[Any], query: str) -> object:

@@ -117,11 +117,14 @@ def _settings_promise_own_session(alias: str) -> bool:
 
 def _share_sessions(*pair: Executor) -> bool:
     """Return whether two connections are seen to share a backend, or to change backends."""
-    backends: dict[str, int] = {}
+    # The backend that each connection, "0" or "1", got at its first query.
+    first_pids: dict[str, int] = {}
     for side in _PROBE_ORDER:
         pid = read_backend(pair[int(side)])
-        has_changed_backend = backends.setdefault(side, pid) != pid
-        if has_changed_backend or backends.get("0") == backends.get("1"):
+        first_pid = first_pids.setdefault(side, pid)
+        has_changed_backend = pid != first_pid
+        have_same_backend = first_pids.get("0") == first_pids.get("1")
+        if has_changed_backend or have_same_backend:
             return True
     return False
 
@@ -163,9 +166,12 @@ def _search(observer: BoundedConnection, open_another: _Opener) -> BoundedConnec
         query_after = _await_next_query(observer, pid, query_before)
         if _is_reset(query_after) and not _is_reset(query_before):
             reset_pids.add(pid)
-        # Ignore the deadline after the first try, because success takes at least two connections,
+        if query_after == query_before:
+            # The pooler runs nothing after a disconnect.
+            break
+        # The first try may exceed the deadline, because success takes at least two connections,
         # however slow the network is.
-        if query_after == query_before or (earlier_tries > 0 and monotonic() > deadline):
+        if earlier_tries > 0 and monotonic() > deadline:
             break
     return None
 

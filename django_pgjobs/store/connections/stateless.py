@@ -66,7 +66,8 @@ class StatelessCursor(HideErrorDetails, psycopg.ClientCursor[Any]):
         # A stateless connection can't prepare statements. So the frequent ones are replaced by
         # calls of PL/pgSQL functions with the same SQL, whose plans the server caches.
         calls = [(_call_for(query), params) for query, params in statements]
-        if not connection.calls_functions or calls == list(statements):
+        has_function = calls != list(statements)
+        if not (connection.calls_functions and has_function):
             return self._send(connection, statements)
         try:
             return self._send(connection, calls)
@@ -199,4 +200,5 @@ def settings_statement(settings: Mapping[str, str], *, is_local: bool) -> tuple[
     # FOR UPDATE keeps a read/write-splitting proxy from sending this to a standby.
     # One short column, because behind a pooler this result precedes that of every statement.
     query = f"SELECT num_nulls({calls}) AS n FOR UPDATE"
-    return query.encode(), [text for setting in settings.items() for text in setting]
+    names_and_values = [text for setting in settings.items() for text in setting]
+    return query.encode(), names_and_values

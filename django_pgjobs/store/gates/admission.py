@@ -107,9 +107,9 @@ def admit_by_limits(
 ) -> list[Refusal]:
     """Admit as many claimed jobs as their limits allow, in the given order; return the others.
 
-    Sends lock_gates and take_permits in one transaction and one round
-    trip. The second takes its snapshot after the first has the lock, which is what makes limits
-    strict. ``timeout`` bounds the wait for a lock. Only tests pass ``now``.
+    Sends lock_gates and take_permits in one transaction and one round trip. The second takes its
+    snapshot after the first has the lock, which is what makes limits strict. ``timeout`` bounds
+    the wait for a lock. Only tests pass ``now``.
     """
     lock = ("gates/lock_gates", _lock_params((entry.gate for entry in entries), timeout))
     rows = run_after_lock(connection, lock, "gates/take_permits", _permit_params(entries, now))

@@ -138,8 +138,9 @@ def gates_opened_by(job_id: JobId, batch_id: int) -> list[str]:
 
     ``batch_id`` is the job's own id if the job has dependents but is not in a batch.
     """
-    gates = [f"{JOB}{job_id}"]
-    return gates if batch_id == job_id else [*gates, f"{BATCH}{batch_id}"]
+    if batch_id == job_id:
+        return [f"{JOB}{job_id}"]
+    return [f"{JOB}{job_id}", f"{BATCH}{batch_id}"]
 
 
 def parse_gate_id(gate: str) -> int:

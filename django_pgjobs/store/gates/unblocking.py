@@ -134,7 +134,11 @@ def unblock_groups(connection: Executor, gates: Iterable[str]) -> list[str]:
 
 
 def unblock_stalled(connection: Executor, gates: Mapping[str, int], *, limit: int) -> list[str]:
-    """Unblock jobs regardless of capacity; return queues."""
+    """Unblock jobs whether or not their limits have room; return the queue of each.
+
+    This is for a line whose unblocked jobs aren't being claimed, and so would leave it only one at
+    a time. ``gates`` maps each limit to the tenant to start with.
+    """
     params = {"gates": list(gates), "tenant_ids": bigints(gates.values()), "limit": limit}
     return fetch_values(connection, "gates/unblock_stalled", params)
 

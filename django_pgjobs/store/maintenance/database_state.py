@@ -191,7 +191,8 @@ def read_database_state(connection: Executor) -> DatabaseState | None:
     return DatabaseState.from_facts(json.loads(facts), age)
 
 
-def _build(record: type[Record], facts: dict[str, Any], *times: str) -> Record:
+def _build(record: type[Record], facts: dict[str, Any], *datetime_fields: str) -> Record:
     """Build a dataclass from the facts, ignoring unknown ones that a newer release may write."""
-    facts = facts | {name: datetime.fromisoformat(facts[name]) for name in times if facts[name]}
+    parsed = {name: datetime.fromisoformat(facts[name]) for name in datetime_fields if facts[name]}
+    facts = facts | parsed
     return record(**{name: facts[name] for name in signature(record).parameters if name in facts})

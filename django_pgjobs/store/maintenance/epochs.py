@@ -71,18 +71,20 @@ class OldEpochRow:
 class Restamped(list[JobId]):
     """The ids of the rows that a scan has moved to the newest epoch."""
 
-    def __init__(self, strays: list[OldEpochRow], limit: int) -> None:
-        super().__init__(stray.id for stray in strays if stray.is_moved)
-        self._strays = strays
-        self._is_full = len(strays) >= limit
+    def __init__(self, rows: list[OldEpochRow], limit: int) -> None:
+        super().__init__(row.id for row in rows if row.is_moved)
+        self._rows = rows
+        self._has_reached_limit = len(rows) >= limit
 
     def may_have_left_rows(self, *, below: int) -> bool:
         """Return whether rows may remain in epochs before ``below``.
 
         The scan may have skipped such a row, or reached its limit among them.
         """
-        older = [stray for stray in self._strays if stray.epoch < below]
-        return any(self._is_full or not stray.is_moved for stray in older)
+        older = [row for row in self._rows if row.epoch < below]
+        if older and self._has_reached_limit:
+            return True
+        return any(not row.is_moved for row in older)
 
 
 def read_epochs(connection: Executor) -> Epochs:

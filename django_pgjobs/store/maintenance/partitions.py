@@ -134,6 +134,7 @@ def _gaps(periods: list[Period]) -> list[tuple[Any, Any]]:
     """Return the time ranges that the periods, given in ascending order, do not cover."""
     starts = ["-infinity", *(period.ends_at for period in periods)]
     ends = [*(period.starts_at for period in periods), "infinity"]
+    # A gap runs from the end of one period to the start of the next. An unbounded end has none.
     pairs = zip(starts, ends, strict=True)
     return [(start, end) for start, end in pairs if start and end]
 
@@ -196,12 +197,16 @@ def create_partition(
     """
     names = _ddl_placeholders(connection, table, day)
     with _ddl_cursor(connection, lock_timeout) as cursor:
-        lock_parent = (_LOCK_PARENT,) if has_begun else ()
-        has_default = find_default(connection, table=table) is not None
-        # PostgreSQL refuses to attach a partition while DEFAULT has rows of its day. So move those
-        # rows to a staging table first, and into the new partition afterward.
-        attach = (*_TAKE_OUT, *_ATTACH, *_PUT_BACK) if has_default else _ATTACH
-        for command in (_CREATE, _BOUND, *lock_parent, *attach):
+        commands = [_CREATE, _ADD_BOUNDS_CHECK]
+        if has_begun:
+            commands.append(_LOCK_PARENT)
+        if find_default(connection, table=table) is None:
+            commands += _ATTACH
+        else:
+            # PostgreSQL refuses to attach a partition while DEFAULT has rows of its day. So move
+            # those rows to a staging table first, and into the new partition afterward.
+            commands += [*_MOVE_DAY_TO_STAGING, *_ATTACH, *_MOVE_STAGING_TO_PARTITION]
+        for command in commands:
             cursor.execute(sql.SQL(command).format(**names))
         _match_parent(connection, table, names["partition"])
     return partition_for(table, day).name
@@ -233,7 +238,9 @@ def remove_default_day(
             last = f"({page + _PAGES_AT_ONCE},0)"
             cursor.execute(sql.SQL(delete).format(first=first, last=last, **names))
         if archives:
-            _rename_to_archive(connection, Partition(names["partition"].as_string(), None, None))
+            _rename_to_archive(
+                connection, Partition(names["partition"].as_string(), starts_at=None, ends_at=None)
+            )
 
 
 def partition_for(table: str, day: date) -> Partition:
@@ -275,7 +282,7 @@ def protect_partition(
     Default privileges may let a role query a partition, where the parent's policies don't apply.
     """
     with _ddl_cursor(connection, lock_timeout) as cursor:
-        cursor.execute(_PROTECT.format(sql.SQL(name)))
+        cursor.execute(_ENABLE_ROW_SECURITY.format(sql.SQL(name)))
 
 
 def drop_partition(
@@ -332,20 +339,23 @@ _CREATE: Final = (
 )
 _IS_OF_DAY: Final = sql.SQL("{0} >= {1}::timestamptz AND {0} < {2}::timestamptz")
 # Saves ATTACH a scan under its lock.
-_BOUND: Final = "ALTER TABLE {partition} ADD CONSTRAINT {check} CHECK ({is_of_day})"
+_ADD_BOUNDS_CHECK: Final = "ALTER TABLE {partition} ADD CONSTRAINT {check} CHECK ({is_of_day})"
 _DELETE_DAY: Final = "DELETE FROM {default} WHERE {is_of_day}"
 _COUNT_PAGES: Final = "SELECT pg_relation_size(%s::regclass) / current_setting('block_size')::int"
 _HAS_ROW_SECURITY: Final = "SELECT 1 FROM pg_class WHERE oid = %s::regclass AND relrowsecurity"
-_PROTECT: Final = sql.SQL("ALTER TABLE {} ENABLE ROW LEVEL SECURITY")
+_ENABLE_ROW_SECURITY: Final = sql.SQL("ALTER TABLE {} ENABLE ROW LEVEL SECURITY")
 _LOCK_PARENT: Final = "LOCK TABLE ONLY {parent} IN ACCESS EXCLUSIVE MODE"
 # Insert the rows after ATTACH. Before it, logical replication would send them as rows of a table
 # that the subscriber does not have, even with publish_via_partition_root.
-_TAKE_OUT: Final = (
+_MOVE_DAY_TO_STAGING: Final = (
     "CREATE UNLOGGED TABLE {staging} (LIKE {parent})",
     "LOCK TABLE {default} IN ACCESS EXCLUSIVE MODE",
     "WITH moved AS (" + _DELETE_DAY + " RETURNING *) INSERT INTO {staging} TABLE moved",
 )
-_PUT_BACK: Final = ("INSERT INTO {partition} SELECT * FROM {staging}", "DROP TABLE {staging}")
+_MOVE_STAGING_TO_PARTITION: Final = (
+    "INSERT INTO {partition} SELECT * FROM {staging}",
+    "DROP TABLE {staging}",
+)
 _ATTACH: Final = (
     "ALTER TABLE {parent} ATTACH PARTITION {partition} "
     "FOR VALUES FROM ({starts_at}) TO ({ends_at})",
@@ -365,7 +375,7 @@ def _match_parent(
 ) -> None:
     """Give a new partition the parent's row-level security, and its owner, who runs migrations."""
     if connection.execute(_HAS_ROW_SECURITY, [table]).fetchall():
-        connection.execute(_PROTECT.format(partition))
+        connection.execute(_ENABLE_ROW_SECURITY.format(partition))
     if schema_owner := read_schema_owner(connection):
         command = sql.SQL("ALTER TABLE {} OWNER TO {}")
         connection.execute(command.format(partition, sql.Identifier(schema_owner.owner)))

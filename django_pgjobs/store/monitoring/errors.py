@@ -128,7 +128,11 @@ def list_dead_jobs(
     examines_all: bool = False,
     now: datetime | None = None,
 ) -> list[DeadJobs]:
-    """Return the recently dead jobs, grouped by error."""
+    """Return the jobs that died ``within`` a period, grouped by error, the largest group first.
+
+    It counts up to ``most`` jobs, and returns up to ``limit`` groups. Expected errors and webhooks
+    to customers are left out. ``examines_all`` lifts the bound of ``DEAD_EXAMINED``.
+    """
     tenant_ids = None if tenants is None else list(tenants)
     params = {
         "since": (now or read_now(connection)) - within,
@@ -207,7 +211,8 @@ def read_error_groups(
     now = read_now(connection)
     # Attempts are counted over ``within``, and dead jobs over ``dead_for``. The search for an
     # error's first occurrence goes back ``first_within``. For those two, None means all history.
-    first_within = first_within and max(within, first_within)
+    if first_within:
+        first_within = max(within, first_within)
     params = {
         "since": now - within,
         "within": within,

@@ -52,7 +52,18 @@ def list_holds(
     counted: int,
     most: int,
 ) -> list[StoredHold]:
-    """Return all pauses, and the caps whose blocked or pending jobs are late."""
+    """Return all pauses, and the caps whose blocked or pending jobs are late.
+
+    Args:
+        waiting_gates: the gates of the limits and keys that have blocked jobs.
+        late_gates: those of them whose jobs are late.
+        waiting_tenants: the tenants that have pending jobs.
+        late_tenants: those of them that have pending jobs in a late queue.
+        queues: the queues that have pending jobs.
+        walked: how many overrides to read, besides those of ``waiting_gates``.
+        counted: where the count of each tenant's pending jobs stops.
+        most: how many holds of each kind to return.
+    """
     params = {
         "waiting_gates": sorted(waiting_gates),
         "late_gates": sorted(late_gates),

@@ -109,14 +109,14 @@ def read_waits(
     queue: str | None = None,
     tenants: Collection[int] | None = None,
 ) -> list[QueueWait]:
-    """Return the wait time of each queue."""
+    """Return each queue's wait time, among up to ``walked`` pairs of tenant and priority."""
     tenant_ids = None if tenants is None else list(tenants)
     params = {"walked": walked, "only": queue, "tenants": tenant_ids}
     return fetch_rows(connection, "observe/read_waits", params, QueueWait)
 
 
 def count_unfinished(connection: Executor, *, waiting: int, blocked: int) -> list[UnfinishedJobs]:
-    """Return how many jobs are waiting or blocked."""
+    """Count the waiting and the blocked jobs, up to ``waiting`` and ``blocked`` of them."""
     params = {"waiting": waiting, "blocked": blocked}
     return fetch_rows(connection, "observe/count_unfinished", params, UnfinishedJobs)
 

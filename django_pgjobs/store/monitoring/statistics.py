@@ -33,6 +33,8 @@ LOST: Final = "lost"
 
 #: A rate is averaged over this many complete minutes.
 _RATE_OVER: Final = 5
+#: Those minutes in a series. Its last value is the current minute, which isn't complete.
+_RATE_MINUTES: Final = slice(-_RATE_OVER - 1, -1)
 
 #: The value of each series of a QueueHistory in a minute that has no row.
 _MISSING_MINUTE: Final = (0, 0, 0, 0, None)
@@ -136,7 +138,7 @@ class QueueHistory:
     @property
     def completed_per_minute(self) -> float:
         """The average number of jobs completed per minute, over the last complete minutes."""
-        return sum(self.completed[-_RATE_OVER - 1 : -1]) / _RATE_OVER
+        return sum(self.completed[_RATE_MINUTES]) / _RATE_OVER
 
     @property
     def arrived_per_minute(self) -> float | None:
@@ -144,11 +146,12 @@ class QueueHistory:
 
         It is the jobs that started plus the growth of the backlog, so producers need not count.
         """
+        # The backlog in the minute before those of the average, and in the last of them.
         before = self.pending[-_RATE_OVER - 2]
         after = self.pending[-2]
         if before is None or after is None:
             return None
-        started = sum(self.started[-_RATE_OVER - 1 : -1])
+        started = sum(self.started[_RATE_MINUTES])
         return max(0, started + after - before) / _RATE_OVER
 
 

@@ -1,7 +1,9 @@
-"""Queries around a read-only statement that shorten its usual response.
+"""Wrap a read-only statement in a query that shortens its usual response.
 
 Hosted databases bill for egress. An idle process repeats the same reads all month, and each
 response describes its columns again, even if it has no rows.
+
+Each statement begins with a comment that names it, which stays in front.
 """
 
 from __future__ import annotations

@@ -9,7 +9,8 @@ comment line of each gives its name and parameters::
 A statement or another fragment uses it as ``@runs_once(jobs_active)``. The expansion is
 textual, so the planner sees the same statement as if it had been written out.
 
-The paths of ``schema/job_columns.py`` are column lists, which a statement uses like ``*``::
+``schema/job_columns.py`` names the lists of columns that are copied together, such as ``KEPT`` and
+``ENQUEUED``. It calls each list a ``Path``. A statement uses one like ``*``::
 
     @KEPT                       id, job_name, …
     job.@KEPT                   job.id, job.job_name, …
@@ -17,7 +18,8 @@ The paths of ``schema/job_columns.py`` are column lists, which a statement uses 
     @ENQUEUED_PARAMETERS        %(job_name)s::text, …
     @ENQUEUED_ARRAYS            %(job_name_array)s::text[], …
 
-A line with ``@PART`` is repeated for each table of that kind in ``schema/job_data.py``.
+A line with ``@PART`` is repeated for each table that ``schema/job_data.py`` lists as a ``PART``.
+Any other ``@NAME`` in capitals is one of the constants in ``_CONSTANTS``.
 """
 
 from __future__ import annotations
