@@ -26,17 +26,17 @@ def on_all_shards(operation: Operation) -> Operation:
     """Run an operation on every shard, and add up the results."""
 
     @wraps(operation)
-    def fan_out(*args: Any, **kwargs: Any) -> Any:
-        return reduce(_add, ask_each(lambda: operation(*args, **kwargs)).values())
+    def run_on_shards(*args: Any, **kwargs: Any) -> Any:
+        return reduce(_add_results, ask_each(lambda: operation(*args, **kwargs)).values())
 
-    return cast(Operation, fan_out)
+    return cast(Operation, run_on_shards)
 
 
 def on_shards_that_know(operation: Operation) -> Operation:
     """Try an operation on every shard. Raise only if all reject it, as for an unknown worker."""
 
     @wraps(operation)
-    def fan_out(*args: Any, **kwargs: Any) -> Any:
+    def run_on_shards(*args: Any, **kwargs: Any) -> Any:
         results = []
         errors = []
 
@@ -49,35 +49,39 @@ def on_shards_that_know(operation: Operation) -> Operation:
         ask_each(attempt)
         if not results:
             raise errors[0]
-        return reduce(_add, results)
+        return reduce(_add_results, results)
 
-    return cast(Operation, fan_out)
+    return cast(Operation, run_on_shards)
 
 
 def on_shards_of_jobs(operation: Operation) -> Operation:
     """Run an operation on each shard that has some of the given jobs, and add up the results."""
 
     @wraps(operation)
-    def fan_out(actor: Actor, ids: Iterable[int], *args: Any, **kwargs: Any) -> Any:
+    def run_on_shards(actor: Actor, ids: Iterable[int], *args: Any, **kwargs: Any) -> Any:
         ids = list(ids)
         # The operation itself rejects invalid ids.
-        if len(shards_in_reach()) == 1 or not (ids and all(map(is_id, ids))):
+        has_valid_ids = bool(ids) and all(map(is_id, ids))
+        if len(shards_in_reach()) == 1 or not has_valid_ids:
             return operation(actor, ids, *args, **kwargs)
-        parts = split_by_shard(ids)
-        results = ask_each(
-            lambda: operation(actor, parts[get_settings().database], *args, **kwargs), parts
-        )
-        return reduce(_add, results.values())
+        ids_by_shard = split_by_shard(ids)
 
-    return cast(Operation, fan_out)
+        def run_on_current_shard() -> Any:
+            return operation(actor, ids_by_shard[get_settings().database], *args, **kwargs)
+
+        results = ask_each(run_on_current_shard, ids_by_shard)
+        return reduce(_add_results, results.values())
+
+    return cast(Operation, run_on_shards)
 
 
 def read_all_shards(read: Callable[[], T]) -> dict[str, T]:
     """Read what an operation must know from every shard, even inside ``on_shard``.
 
     Raises:
-        ShardUnavailable: a shard is down. The error has no ``answers``, which would say that the
-            operation has succeeded on the others.
+        ShardUnavailable: a shard is down. Usually this error has the other shards' results in
+            ``answers``. Here it has none, or the caller would think that the operation itself has
+            succeeded on those shards.
     """
     try:
         return ask_each(read, get_shards())
@@ -98,13 +102,13 @@ def is_id(value: object) -> bool:
     return type(value) is int and 0 < value < 2**63
 
 
-def _add(first: Any, second: Any) -> Any:
+def _add_results(first: Any, second: Any) -> Any:
     """Add two results: counts, lists, dataclasses of those, or "did it change" flags."""
     if is_dataclass(first):
         names = [field.name for field in fields(first)]
         result_class: Any = type(first)
         return result_class(
-            **{name: _add(getattr(first, name), getattr(second, name)) for name in names}
+            **{name: _add_results(getattr(first, name), getattr(second, name)) for name in names}
         )
     if isinstance(first, bool | None):
         return first or second

@@ -1,4 +1,4 @@
-"""Alias of ``operations.cloning``."""
+"""Keeps this import path working. The code is in ``operations.cloning``."""
 
 from __future__ import annotations
 

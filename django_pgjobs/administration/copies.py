@@ -37,7 +37,7 @@ from .operations.selection import BATCH
 _REASON: Final = "Copied from another environment."
 
 #: Seconds between two readings of the heartbeats.
-_PAUSE: Final = 0.2
+_POLL_EVERY: Final = 0.2
 
 
 @dataclass(slots=True)
@@ -101,7 +101,7 @@ def _find_running_worker(alias: str) -> str | None:
     latest = first
     while latest and monotonic() < deadline:
         note_progress("Checking for running workers")
-        sleep(_PAUSE)
+        sleep(_POLL_EVERY)
         latest = _read_heartbeats(alias)
         for worker_id, heartbeat_at in latest.items():
             if heartbeat_at != first.get(worker_id):

@@ -1,4 +1,7 @@
-"""What the enqueue form and command tell an operator, so that a typing mistake shows."""
+"""Notes and warnings for an operator who enqueues a job in the admin or with ``pgjobs_enqueue``.
+
+They help the operator notice a typing mistake, such as a misspelled queue or a wrong date.
+"""
 
 from __future__ import annotations
 
@@ -27,17 +30,19 @@ def describe_input(
 ) -> str:
     """Describe how the input was parsed. For a private or encrypted argument, show only a type."""
     hidden = names_to_encrypt(job, arguments, by_default=get_settings().encrypt)
-    listed = ", ".join(
-        f"{name}="
-        + (f"<{type(value).__name__}>" if is_private or name in hidden else short_repr(value))
-        for name, value in arguments.items()
-    )
+    shown = []
+    for name, value in arguments.items():
+        if is_private or name in hidden:
+            shown.append(f"{name}=<{type(value).__name__}>")
+        else:
+            shown.append(f"{name}={short_repr(value)}")
+    listed = ", ".join(shown)
     text = _("Arguments: %(arguments)s. Earliest start: %(start)s.")
     return text % {"arguments": listed or _("none"), "start": _format(at) if at else _("now")}
 
 
 def warn_of_start(at: datetime | None) -> Iterator[str]:
-    """Warn of a start before the current minute."""
+    """Warn if a start time is more than a minute in the past."""
     if at and at < datetime.now(at.tzinfo) - timedelta(minutes=1):
         yield _("%(start)s is in the past, so the job is due immediately.") % {
             "start": _format(at)

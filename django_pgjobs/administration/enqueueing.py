@@ -1,4 +1,4 @@
-"""Alias of ``operations.enqueueing``."""
+"""Keeps this import path working. The code is in ``operations.enqueueing``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Alias of ``operations.erasure``."""
+"""Keeps this import path working. The code is in ``operations.erasure``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Job filters: select the jobs of a bulk action by name, queue, tenant, status, time or id."""
+"""Job filters: select the jobs of a bulk action by name, queue, tenant, status, time or id.
+
+``UnfinishedFilter`` selects unfinished jobs, ``UnsuccessfulFilter`` dead or cancelled ones, and
+``ChosenJobs`` a list of ids. A parameter named ``wanted`` is any of the three. ``search`` yields
+the matching ids in batches, so that no statement has to read a whole table.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +75,8 @@ class _Filter:
         # does, or unpickling, or decoding a job's argument.
         is_copy = all(filter_field.name in values for filter_field in fields(UnfinishedFilter))
         for name in ("tenant", "batch"):
-            if not is_copy and values.get(name, ...) is None:
+            is_explicit_none = name in values and values[name] is None
+            if is_explicit_none and not is_copy:
                 report_none(name, stacklevel=2)
         return super().__new__(cls)
 
@@ -105,7 +111,8 @@ class UnfinishedFilter(_Filter):
 
     def __post_init__(self) -> None:
         make_plain(self)
-        _check(self, {status.value for status in JobStatus if status not in FINAL} | {None})
+        unfinished_statuses = {status.value for status in JobStatus if status not in FINAL}
+        _check_common_fields(self, unfinished_statuses | {None})
 
     def find(
         self,
@@ -163,15 +170,15 @@ class UnsuccessfulFilter(_Filter):
 
     def __post_init__(self) -> None:
         make_plain(self)
-        _check(self, {JobStatus.DEAD.value, JobStatus.CANCELLED.value})
+        _check_common_fields(self, {JobStatus.DEAD.value, JobStatus.CANCELLED.value})
         _check_text("fingerprint", self.fingerprint)
         _check_text("error_classes", self.error_classes)
         if self.fault not in (None, "site"):
             raise OperationError(f"fault must be 'site' or None, not {self.fault!r}.")
 
     def __reduce_ex__(self, protocol: SupportsIndex) -> str | tuple[Any, ...]:
-        is_narrowed = self.error_classes or self.fault
-        if is_narrowed and type(self) is UnsuccessfulFilter:
+        has_newer_fields = self.error_classes or self.fault
+        if has_newer_fields and type(self) is UnsuccessfulFilter:
             # Pickle it as a call with keywords, which fails in a release without these fields. If
             # it were pickled by position, that release would drop them and select more jobs.
             return partial(UnsuccessfulFilter, **constructor_inputs(self)), ()
@@ -198,8 +205,8 @@ class UnsuccessfulFilter(_Filter):
         )
 
 
-#: Selects jobs in batches. ``find`` returns the next matches with ``after_id < id <= until_id``,
-#: and with ``tenants`` only their jobs, whatever the filter says.
+#: Each filter has a ``find`` method, which returns the next batch of matches with
+#: ``after_id < id <= until_id``. If ``tenants`` is given, it leaves out other tenants' jobs.
 JobFilter: TypeAlias = ChosenJobs | UnfinishedFilter | UnsuccessfulFilter
 
 
@@ -278,12 +285,15 @@ def filter_parameters(
 
 
 def _allowed_tenants(tenant: int | None, allowed: frozenset[int] | None) -> list[int] | None:
+    """Return the filter's tenant, or else all, within those ``allowed``. None means no limit."""
     if tenant is None:
         return None if allowed is None else list(allowed)
     return [tenant] if allowed is None or tenant in allowed else []
 
 
-def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | None]) -> None:
+def _check_common_fields(
+    wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | None]
+) -> None:
     """Validate the fields that both filters have, and normalize the tenant and the times."""
     if type(wanted.all) is not bool:
         raise OperationError(f"all must be True or False, not {wanted.all!r}.")
@@ -300,9 +310,8 @@ def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | No
     for name in ("since", "until"):
         instant = from_project_time(getattr(wanted, name))
         object.__setattr__(wanted, name, instant)
-        if instant is not None and not (
-            isinstance(instant, datetime) and timezone.is_aware(instant)
-        ):
+        is_aware = isinstance(instant, datetime) and timezone.is_aware(instant)
+        if instant is not None and not is_aware:
             raise OperationError(f"{name} must be an aware datetime, not {instant!r}.")
 
 

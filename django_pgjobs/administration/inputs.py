@@ -30,6 +30,7 @@ T = TypeVar("T")
 def read_ids(jobs: object) -> list[int]:
     """Return the ids of one job, an iterable of jobs, or text with a list of ids."""
     if isinstance(jobs, str):
+        # If the text has no ids, ``read_id`` raises the error that says so.
         return _read(parse_ids, jobs) or [read_id(jobs)]
     if isinstance(jobs, Iterable) and not isinstance(jobs, bytes):
         return [read_id(job) for job in jobs]
@@ -78,8 +79,8 @@ def read_bulk_options(
     check_filter(matching, KINDS[action].filter)
     for name, value in {"at": at, "queue": queue, "job": job}.items():
         if value is not None and name not in KINDS[action].options:
-            owner = next(key for key, kind in KINDS.items() if name in kind.options)
-            raise OperationError(f"{name} is only for {owner}, not for {action}.")
+            other_action = next(key for key, kind in KINDS.items() if name in kind.options)
+            raise OperationError(f"{name} is only for {other_action}, not for {action}.")
     at = read_time(at)
     if at is not None and not (isinstance(at, datetime) and at.utcoffset() is not None):
         raise OperationError(f"at must be an aware datetime, not {at!r}.")

@@ -1,4 +1,4 @@
-"""Alias of ``operations.inspections``."""
+"""Keeps this import path working. The code is in ``operations.inspections``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Alias of ``operations.limits``."""
+"""Keeps this import path working. The code is in ``operations.limits``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Alias of ``operations.moves``."""
+"""Keeps this import path working. The code is in ``operations.moves``."""
 
 from __future__ import annotations
 

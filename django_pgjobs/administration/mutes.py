@@ -1,4 +1,4 @@
-"""Alias of ``operations.mutes``."""
+"""Keeps this import path working. The code is in ``operations.mutes``."""
 
 from __future__ import annotations
 

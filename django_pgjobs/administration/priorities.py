@@ -1,4 +1,4 @@
-"""Alias of ``operations.priorities``."""
+"""Keeps this import path working. The code is in ``operations.priorities``."""
 
 from __future__ import annotations
 

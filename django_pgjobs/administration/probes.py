@@ -1,4 +1,4 @@
-"""Alias of ``operations.breakers``."""
+"""Keeps this import path working. The code is in ``operations.breakers``."""
 
 from __future__ import annotations
 

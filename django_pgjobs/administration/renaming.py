@@ -1,5 +1,9 @@
 """Work out the row that a waiting job needs under another job name, or why it can't have one.
 
+``pgjobs_move --to-job`` renames jobs, as after a function was renamed. Changing the name alone
+isn't enough: the new job may encrypt other arguments, or derive another unique key from them. So
+the arguments are read, and then encoded as if the new job had been enqueued with them.
+
 ``source`` is the definition of the job's old name, or None if that is no longer registered, and
 ``target`` is the definition of the new name. With ``is_trial``, the plan is for a dry run, and
 writes no files.
@@ -65,8 +69,8 @@ def plan_renames(
 ) -> tuple[list[RenamedJob], dict[JobId, str]]:
     """Return the new rows of the locked jobs that can be renamed, and why the others can't.
 
-    ``taken`` has the tenant and unique key of each job in earlier batches. This adds those of
-    these jobs.
+    ``taken`` has the tenant and new unique key of each job that an earlier call has planned. The
+    keys of ``jobs`` are added to it, so that a dry run finds duplicates across its batches.
     """
     # Find the jobs with a shared key: each has a position at its key's gate.
     positions = JobPlace.objects.filter(job_id__in=[job.pk for job in jobs])
@@ -80,7 +84,9 @@ def plan_renames(
             if (job.held_by or "").startswith(KEY):
                 raise _Refused(SUPERSEDED)
             rows.append(
-                _renamed(job, target, shares_key=job.pk in ids_with_shared_key, is_trial=is_trial)
+                _build_renamed_row(
+                    job, target, shares_key=job.pk in ids_with_shared_key, is_trial=is_trial
+                )
             )
         except _Refused as refusal:
             refused[JobId(job.pk)] = str(refusal)
@@ -98,7 +104,7 @@ def plan_renames(
     return [row for row in rows if row.id not in refused], refused
 
 
-def _renamed(
+def _build_renamed_row(
     job: ActiveJob, target: JobDefinition, *, shares_key: bool, is_trial: bool
 ) -> RenamedJob:
     """Return a job's row as ``target`` would have enqueued it, or raise ``_Refused``."""
@@ -108,12 +114,14 @@ def _renamed(
     shares_key |= (job.meta or {}).get(KEY_GATE, "").startswith(DEBOUNCE)
     # Under the new name, its key would be shared if that job has a key policy (as with unique_for
     # or debounce), or is unique while this job waits for parents.
-    if shares_key or target.key_policy or (has_parents and target.unique_by is not None):
+    would_share_key = target.key_policy or (has_parents and target.unique_by is not None)
+    if shares_key or would_share_key:
         raise _Refused(SHARED_KEY)
     source = registry.load(job.job_name)
     arguments, secret_names = _read_arguments(job, source, target)
     encrypted_by_target = names_to_encrypt(target, secret_names, by_default=get_settings().encrypt)
-    if (secret_names & arguments.keys()) - set(encrypted_by_target):
+    exposed_names = (secret_names & arguments.keys()) - set(encrypted_by_target)
+    if exposed_names:
         raise _Refused(UNENCRYPTED)
     key = job.idempotency_key
     try:
@@ -131,11 +139,11 @@ def _renamed(
         if is_trial and referenced_files(job.payload):
             # Return only the key. Building the row would write its large arguments to the storage.
             return RenamedJob(
-                JobId(job.pk),
-                job.tenant_id,
-                "",
-                None,
-                key or target.unique_key_of(encoded_arguments),
+                id=JobId(job.pk),
+                tenant_id=job.tenant_id,
+                payload="",
+                meta=None,
+                idempotency_key=key or target.unique_key_of(encoded_arguments),
             )
         row = new_job(target, options, bound)
     except (EnqueueError, ImproperlyConfigured):

@@ -1,4 +1,4 @@
-"""Alias of ``operations.rescheduling``."""
+"""Keeps this import path working. The code is in ``operations.rescheduling``."""
 
 from __future__ import annotations
 

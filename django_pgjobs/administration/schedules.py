@@ -1,4 +1,4 @@
-"""Alias of ``operations.schedules``."""
+"""Keeps this import path working. The code is in ``operations.schedules``."""
 
 from __future__ import annotations
 

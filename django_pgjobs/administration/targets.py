@@ -1,4 +1,4 @@
-"""Alias of ``operations.queues``."""
+"""Keeps this import path working. The code is in ``operations.queues``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Alias of ``operations.tenant_moves``."""
+"""Keeps this import path working. The code is in ``operations.tenant_moves``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Alias of ``operations.workers``."""
+"""Keeps this import path working. The code is in ``operations.workers``."""
 
 from __future__ import annotations
 

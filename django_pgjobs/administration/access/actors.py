@@ -44,7 +44,7 @@ _PER_TENANT: Final = frozenset(
 #: The name that is stored when there is no user.
 _SYSTEM: Final = "the system"
 
-#: That name in the error message of a job that code has cancelled or force stopped.
+#: Finds ``_SYSTEM`` in the error message of a job that code has cancelled or force stopped.
 _SYSTEM_IN_MESSAGE: Final = re.compile(rf"^(Cancelled|Force stopped) by {_SYSTEM}(?=[.:])")
 
 
@@ -54,9 +54,9 @@ def may(actor: Actor, permission: str) -> bool:
     A user who is limited to some tenants can't view or change what all tenants share, such as a
     queue, even with the permission.
     """
-    return actor is None or (
-        bool(actor.has_perm(permission)) and is_in_tenant_scope(actor, permission)
-    )
+    if actor is None:
+        return True
+    return bool(actor.has_perm(permission)) and is_in_tenant_scope(actor, permission)
 
 
 def is_in_tenant_scope(actor: Actor, permission: str) -> bool:
@@ -76,9 +76,10 @@ def require(actor: Actor, permission: str) -> None:
     if actor is None or may(actor, permission):
         return
     user = f"User {name!r}" if (name := actor_name(actor)) else "An anonymous user"
-    text = f"{user} lacks the permission {permission}."
     if actor.has_perm(permission):
         text = f"{user} is limited to some tenants, but {permission} affects them all."
+    else:
+        text = f"{user} lacks the permission {permission}."
     raise PermissionRequired(text, permission=permission)
 
 

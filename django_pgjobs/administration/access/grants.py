@@ -60,15 +60,13 @@ def explain_stale_grants(
         'Features that use them fail with "permission denied". Run manage.py pgjobs_roles again '
         "with the same options, and apply the script that it prints."
     )
-    return [
-        (problem % {"role": role, "process": process, "names": ", ".join(names)}, remedy)
-        for role, process in list_process_roles(connection, is_worker=is_worker)
-        if (
-            names := list_missing_privileges(
-                connection, role, _required_privileges(process), functions
-            )
-        )
-    ]
+    problems = []
+    for role, process in list_process_roles(connection, is_worker=is_worker):
+        names = list_missing_privileges(connection, role, _required_privileges(process), functions)
+        if names:
+            values = {"role": role, "process": process, "names": ", ".join(names)}
+            problems.append((problem % values, remedy))
+    return problems
 
 
 def list_missing_worker_grants(connection: Executor) -> list[str]:
@@ -95,10 +93,10 @@ def _required_privileges(process: str) -> list[Privilege]:
     The column is empty for a privilege on a whole table or sequence.
     """
     grants = re.findall(r"GRANT (.+) ON (?:SEQUENCE )?(.+) TO ", "\n".join(read_grants(process)))
-    return [
-        Privilege(relation, name, column)
-        for privileges, relations in grants
-        for relation in relations.split(", ")
-        for name, columns in re.findall(r"([A-Z]+)(?: \((.+?)\))?", privileges)
-        for column in columns.split(", ")
-    ]
+    required = []
+    for privileges, relations in grants:
+        for relation in relations.split(", "):
+            # Each privilege may list columns, as in "SELECT, UPDATE (status, priority)".
+            for name, columns in re.findall(r"([A-Z]+)(?: \((.+?)\))?", privileges):
+                required += [Privilege(relation, name, column) for column in columns.split(", ")]
+    return required

@@ -50,9 +50,8 @@ def tenant_scope(actor: Actor) -> frozenset[int] | None:
         return None
     if not hasattr(actor, _CACHE):
         tenant_ids = find_function("OPERATOR_TENANTS", path)(actor)
-        setattr(
-            actor, _CACHE, None if tenant_ids is None else frozenset(map(plain_tenant, tenant_ids))
-        )
+        scope = None if tenant_ids is None else frozenset(map(plain_tenant, tenant_ids))
+        setattr(actor, _CACHE, scope)
     tenants: frozenset[int] | None = getattr(actor, _CACHE)
     return tenants
 
@@ -68,7 +67,8 @@ def find_foreign_tenant(
 ) -> int | None:
     """Return the tenant that the ``tenant_by`` argument names, if the actor can't access it.
 
-    The handler works for that tenant, whichever one the job is filed under.
+    The handler works on that tenant's data, even if the job is stored with another tenant id. So
+    checking only the job's tenant would let a limited user run a job for any tenant.
 
     Raises:
         InvalidPayload: the actor is limited, and the argument can't be a tenant.

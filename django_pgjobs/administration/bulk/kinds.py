@@ -1,8 +1,8 @@
 """The kinds of action on many jobs, and how the admin, commands and bulk actions perform them.
 
-Each kind has a dry run, ``foresee``, which says which jobs the action would skip and why. It may
-also return *notes*: warnings about the jobs that it would change. Both are iterators of a job id
-and a sentence, so both have the type ``Skips``.
+Each kind has a dry run, which says which jobs the action would skip and why. It may also return
+*notes*: warnings about the jobs that it would change. Both are iterators of a job id and a
+sentence, so both have the type ``Skips``.
 """
 
 from __future__ import annotations
@@ -27,7 +27,8 @@ class Kind:
             a pair of those and the notes on other jobs.
         filter: the class of filter that selects its jobs; None for either.
         options: the names of its options.
-        is_watched: whether the jobs run again, so that their outcomes decide if it continues.
+        is_watched: whether a bulk action tracks the outcomes of the jobs that it has changed, so
+            that it can stop if too many of them fail.
     """
 
     permission: str
@@ -41,7 +42,10 @@ class Kind:
     def forecast(self, batches: forecasts.Batches, **options: Any) -> tuple[forecasts.Skips, ...]:
         """Return the jobs that ``run`` would skip, and notes on the others."""
         forecast = self.foresee(batches, **options)
-        return forecast if isinstance(forecast, tuple) else (forecast, iter(()))
+        if isinstance(forecast, tuple):
+            return forecast
+        no_notes: forecasts.Skips = iter(())
+        return forecast, no_notes
 
 
 KINDS: Final[Mapping[str, Kind]] = {

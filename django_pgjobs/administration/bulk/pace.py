@@ -46,12 +46,12 @@ ALL_AT_ONCE: Final = Pace()
 def check_pace(pace: object) -> None:
     """Raise OperationError unless this is a Pace that the table's constraint accepts."""
     match pace:
-        case Pace(rate=None | int() | float(), trial=int(), tolerance=None | int() | float()) if (
-            (pace.rate is None or pace.rate > 0)
-            and 0 <= pace.trial < 2**31
-            and 0 <= (pace.tolerance or 0) <= 1
-        ):
-            return
+        case Pace(rate=None | int() | float(), trial=int(), tolerance=None | int() | float()):
+            has_valid_rate = pace.rate is None or pace.rate > 0
+            has_valid_trial = 0 <= pace.trial < 2**31
+            has_valid_tolerance = 0 <= (pace.tolerance or 0) <= 1
+            if has_valid_rate and has_valid_trial and has_valid_tolerance:
+                return
     raise OperationError(
         "pace must be a Pace with a rate above 0, a trial of 0 or more jobs and a tolerance from "
         f"0 to 1, not {pace!r}."
@@ -81,20 +81,22 @@ def next_batch(pace: Pace, counts: OutcomeCounts, *, done: int, elapsed: timedel
         done: the number of jobs processed so far.
         elapsed: the time since the last batch.
     """
-    is_trial = 0 < done <= pace.trial
-    if is_trial and counts.dead:
-        return Batch(0, stopped={"dead": counts.dead, "of": done})
+    is_in_trial = 0 < done <= pace.trial
+    if is_in_trial and counts.dead:
+        return Batch(size=0, stopped={"dead": counts.dead, "of": done})
     outcomes = counts.completed + counts.failed
-    if (
+    has_too_many_failures = (
         pace.tolerance is not None
         and outcomes >= _MIN_OUTCOMES
         and counts.failed >= pace.tolerance * outcomes
-    ):
-        return Batch(0, stopped={"failed": counts.failed, "of": outcomes})
-    if is_trial and counts.unfinished:
-        return Batch(0)
+    )
+    if has_too_many_failures:
+        return Batch(size=0, stopped={"failed": counts.failed, "of": outcomes})
+    if is_in_trial and counts.unfinished:
+        # Wait until the trial's jobs have finished.
+        return Batch(size=0)
     if pace.trial and not done:
-        return Batch(pace.trial)
+        return Batch(size=pace.trial)
     return _throttled(pace.rate, elapsed)
 
 
@@ -104,4 +106,5 @@ def _throttled(rate: float | None, elapsed: timedelta) -> Batch:
     if rate is None:
         return Batch(BATCH)
     tokens = min(elapsed.total_seconds() * rate, max(1.0, _MAX_BURST_SECONDS * rate), BATCH)
-    return Batch(int(tokens), credit=timedelta(seconds=(tokens - int(tokens)) / rate))
+    size = int(tokens)
+    return Batch(size, credit=timedelta(seconds=(tokens - size) / rate))

@@ -101,18 +101,28 @@ def preview_shard(
     summary = count_jobs(actor, wanted)
     if not summary.count:
         return summary
-    # A cancellation needs a dry run only to warn of the on_failure jobs that it would enqueue.
-    depends_on_status = action in {"purge", "move"} or (
-        action == "cancel" and not names_with_hooks()
-    )
-    if depends_on_status and not (options or isinstance(wanted, ChosenJobs)):
-        # Whether a job is skipped depends only on its status, and the count already says how many
-        # are running. So don't read the jobs again.
+    if _depends_only_on_status(action) and not (options or isinstance(wanted, ChosenJobs)):
+        # The count already says how many jobs are running, so don't read the jobs again.
         running = summary.exceptions
         # A running job can be cancelled, but not purged or moved.
         if running and action != "cancel":
             return replace(summary, skipped=Counter({RUNNING: running}))
         return summary
+    return _add_dry_run(summary, actor, wanted, action, options)
+
+
+def _depends_only_on_status(action: str) -> bool:
+    """Return whether a job's status is enough to preview this action, if it has no options."""
+    if action == "cancel":
+        # A cancellation needs a dry run only to warn of the on_failure jobs that it would enqueue.
+        return not names_with_hooks()
+    return action in {"purge", "move"}
+
+
+def _add_dry_run(
+    summary: Preview, actor: Actor, wanted: JobFilter, action: str, options: dict[str, Any]
+) -> Preview:
+    """Add the skipped jobs and the notes to a count, as far as a dry run gets in the time."""
     deadline = monotonic() + _SECONDS
     checked = 0
 
@@ -128,9 +138,10 @@ def preview_shard(
                     return
         checked = summary.count
 
-    # The dry run returns the skipped jobs and the notes, both as pairs of a job id and a sentence.
-    forecast = KINDS[action].forecast(filter(None, batches()), **options)
-    skipped, notes = (Counter(why for _, why in jobs) for jobs in forecast)
+    nonempty_batches = (ids for ids in batches() if ids)
+    skips, warnings = KINDS[action].forecast(nonempty_batches, **options)
+    skipped = Counter(sentence for _job_id, sentence in skips)
+    notes = Counter(sentence for _job_id, sentence in warnings)
     summary = replace(summary, skipped=skipped, notes=notes, is_checked=checked >= summary.count)
     return replace(summary, exceptions=skipped.total()) if action == "redrive" else summary
 

@@ -51,7 +51,7 @@ _MAX_SUBJECT_IDS: Final = 10
 #: The fields of a filter that processes of version 0.10 can't read.
 _NEWER_FIELDS: Final = frozenset({"error_classes", "fault"})
 
-#: How many batches are searched to list the jobs of such a filter.
+#: The most batches to search for the jobs of a filter that has those fields.
 _LISTED_BATCHES: Final = 10
 
 
@@ -94,7 +94,7 @@ def ask(
     stored_options = dict(options or {})
     # If version 0.10 can't read the filter, put a list of the matching jobs in the column that it
     # reads, and keep the real filter in the options.
-    if act == "redrive" and (chosen := _list_for_older_releases(wanted, tenants)):
+    if act == "redrive" and (chosen := _list_jobs_for_older_releases(wanted, tenants)):
         stored_options["filter"] = stored_filter
         stored_filter = to_json(chosen)
     with transaction.atomic(using=get_connection().alias):
@@ -122,7 +122,7 @@ def ask(
     return row
 
 
-def _list_for_older_releases(
+def _list_jobs_for_older_releases(
     wanted: JobFilter, tenants: frozenset[int] | None
 ) -> ChosenJobs | None:
     """Return the jobs of a filter that 0.10 can't read, unless there are too many to search.
@@ -157,9 +157,8 @@ def stop(actor: Actor, act_id: int, *, reason: str = "") -> bool:
         request_id = AuditEntry.objects.get(pk=act_id).details.get("request")
     require(actor, KINDS[act.act].permission)
     check_reason(reason)
-    return _stop_parts(
-        actor, Q(details__request=request_id) if request_id else Q(pk=act_id), reason
-    )
+    is_part = Q(details__request=request_id) if request_id else Q(pk=act_id)
+    return _stop_parts(actor, is_part, reason)
 
 
 @on_all_shards
@@ -169,9 +168,8 @@ def _stop_parts(actor: Actor, is_part: Q, reason: str) -> bool:
     is_stopped = False
     for entry in AuditEntry.objects.filter(is_part, pk__in=list_bulk_actions(get_connection())):
         with transaction.atomic(using=get_connection().alias):
-            if unfinished.filter(pk=entry.pk).update(
-                ended_at=Now(), stopped={"by": actor_name(actor)}
-            ):
+            part = unfinished.filter(pk=entry.pk)
+            if part.update(ended_at=Now(), stopped={"by": actor_name(actor)}):
                 action = f"stop to {entry.act}"
                 is_stopped = True
                 record(actor, action, entry.subject, tenants=entry.tenants, reason=reason)
@@ -196,9 +194,8 @@ def is_visible(actor: Actor, act: BulkAct) -> bool:
 def describe(wanted: JobFilter) -> str:
     """Describe a filter for the audit log."""
     if isinstance(wanted, ChosenJobs):
-        return ", ".join(map(str, wanted.ids[:_MAX_SUBJECT_IDS])) + (
-            " …" if len(wanted.ids) > _MAX_SUBJECT_IDS else ""
-        )
+        listed = ", ".join(map(str, wanted.ids[:_MAX_SUBJECT_IDS]))
+        return f"{listed} …" if len(wanted.ids) > _MAX_SUBJECT_IDS else listed
     values = _filter_values(wanted, timespec="seconds")
     return " ".join(f"{name}:{value}" for name, value in values.items()) or "all"
 

@@ -68,11 +68,19 @@ def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
     )
     kind = KINDS[act.act]
     options = {name: act.options.get(name) or None for name in kind.options}
-    changed_ids = kind.changed(kind.run(actor, ids, reason=act.reason, **options)) if ids else []
-    is_truncated = len(ids) < len(found.ids)
-    has_more = is_truncated or may_continue(found)
+    changed_ids = []
+    if ids:
+        result = kind.run(actor, ids, reason=act.reason, **options)
+        changed_ids = kind.changed(result)
+    if len(ids) < len(found.ids):
+        # The pace allowed only some of the jobs found. The next batch finds the rest again.
+        after_id: int = ids[-1]
+        has_more = True
+    else:
+        after_id = found.last_id or act.until_id
+        has_more = may_continue(found)
     BulkAct.objects.using(get_connection().alias).filter(pk=act.pk).update(
-        after_id=ids[-1] if is_truncated else found.last_id or act.until_id,
+        after_id=after_id,
         done=act.done + len(changed_ids),
         skipped=act.skipped + len(ids) - len(changed_ids),
         watched=[*act.watched, *changed_ids][-BATCH:] if kind.is_watched else [],

@@ -140,11 +140,10 @@ class _Synchronization:
         }
         # Create or update a row for each declared schedule.
         for key, schedule in sorted(on_this_shard.items()):
-            columns = _columns(schedule) | self._inherited_columns(schedule, rows)
+            columns = _declared_columns(schedule) | self._inherited_columns(schedule, rows)
             tenant = schedule.options.tenant
-            if key not in rows and (
-                former := self._find_key_before_rename(schedule, rows, tenant)
-            ):
+            former = None if key in rows else self._find_key_before_rename(schedule, rows, tenant)
+            if former:
                 self._update(rows.pop(former), columns | {"name": schedule.name})
             elif key not in rows:
                 self._create(key, columns)
@@ -155,12 +154,16 @@ class _Synchronization:
             self._store_tenant_string(schedule)
         # Remove our rows that are no longer declared, or now belong on another shard.
         for key, row in rows.items():
-            if key not in on_this_shard and row.owner == self._owner and row.removed_at is None:
-                if key not in self._declared and self._may_be_declared(row):
-                    self._changes.kept.append(row.name)
-                else:
-                    self._remove(row)
+            if key in on_this_shard or not self._is_ours_and_in_use(row):
+                continue
+            if key not in self._declared and self._may_be_declared(row):
+                self._changes.kept.append(row.name)
+            else:
+                self._remove(row)
         return self._changes
+
+    def _is_ours_and_in_use(self, row: CronSchedule) -> bool:
+        return row.owner == self._owner and row.removed_at is None
 
     def _read_rows(self) -> dict[tuple[str, int], CronSchedule]:
         """Return this codebase's rows, and any others that have a declared name, by key."""
@@ -192,21 +195,26 @@ class _Synchronization:
     ) -> dict[str, Any]:
         """Return the columns to copy from the row that the schedule had without a tenant.
 
-        Adding ``tenant_by`` to a job gives its schedule a tenant, and so a new row.
+        Adding ``tenant_by`` to a job gives its schedule a tenant, and so a new row. If the old row
+        was paused, the new one must be too.
         """
         job = self._registry.find(schedule.job_name)
         if job is None or job.tenant_by is None:
             return {}
         former = self._find_key_before_rename(schedule, rows, schedule.options.tenant)
-        tenant_row = rows.get(schedule.key, rows[former] if former else None)
+        tenant_row = rows.get(schedule.key)
+        if tenant_row is None and former:
+            tenant_row = rows[former]
         # Copy nothing if the tenant's row is already in use. After a deploy was rolled back, that
         # row exists but is marked as removed, and so counts as new.
         if tenant_row and tenant_row.removed_at is None:
             return {}
         # Look for a row without a tenant (0), under the schedule's name or else its former one.
         for key in ((schedule.name, 0), self._find_key_before_rename(schedule, rows, 0)):
-            row = rows.get(key) if key and key not in self._declared else None
-            if row and row.owner == self._owner and row.removed_at is None:
+            if key is None or key in self._declared:
+                continue
+            row = rows.get(key)
+            if row and self._is_ours_and_in_use(row):
                 return {"enabled": row.enabled}
         return {}
 
@@ -270,7 +278,7 @@ class _Synchronization:
         self._changes.removed.append(row.name)
 
 
-def _columns(schedule: Schedule) -> dict[str, Any]:
+def _declared_columns(schedule: Schedule) -> dict[str, Any]:
     size = len(schedule.payload.encode())
     limit = get_settings().max_payload_bytes
     if size > limit:

@@ -1,8 +1,11 @@
 """Find the schedule in code that already does the work of a stored or an imported one.
 
+With both schedules, the job would run twice. The system checks warn of that, and the import from
+Celery beat checks for it.
+
 A *timetable* computes the times of a cron expression or an interval in a time zone. Different
 expressions can give the same times, so two timetables are compared by their next time after each
-of many sample instants, the *probes*.
+of many sample instants.
 """
 
 from __future__ import annotations
@@ -26,8 +29,8 @@ from ...definitions.schedules.timetables import CronTimetable, Timetable, read_t
 
 #: Two timetables are compared at this many instants, this far apart. Together, they fall on
 #: every second of a minute, minute of an hour, hour of a day, weekday and month.
-_PROBES: Final = 400
-_PROBE_STEP: Final = timedelta(hours=25, minutes=7, seconds=1)
+_SAMPLES: Final = 400
+_SAMPLE_STEP: Final = timedelta(hours=25, minutes=7, seconds=1)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,13 +100,13 @@ def list_declared(job_name: str) -> list[Schedule]:
 def _has_same_times(stored: Timetable, declared: Timetable) -> bool:
     """Return whether two timetables give the same times, or just the same interval."""
     now = datetime.now(UTC)
-    probes = [now + number * _PROBE_STEP for number in range(_PROBES)]
+    instants = [now + number * _SAMPLE_STEP for number in range(_SAMPLES)]
     interval = read_interval(stored.expression)
-    if interval and _is_only_a_period(declared):
+    if interval and _names_no_time_of_day(declared):
         # Compare only how often they run. The stored interval may have come from Celery beat,
         # which counts it from the last run, so its start is arbitrary.
-        return all(_has_period(declared, interval.every, probe) for probe in probes)
-    return all(stored.next(probe).at == declared.next(probe).at for probe in probes)
+        return all(_has_period(declared, interval.every, instant) for instant in instants)
+    return all(stored.next(instant).at == declared.next(instant).at for instant in instants)
 
 
 def _has_period(timetable: Timetable, every: timedelta, after: datetime) -> bool:
@@ -112,7 +115,7 @@ def _has_period(timetable: Timetable, every: timedelta, after: datetime) -> bool
     return first - after <= every and timetable.next(first).at - first == every
 
 
-def _is_only_a_period(timetable: Timetable) -> bool:
+def _names_no_time_of_day(timetable: Timetable) -> bool:
     """Return whether a timetable says how often to run, but names no time of day."""
     if isinstance(timetable, CronTimetable):
         return timetable.is_hourly

@@ -14,9 +14,9 @@ from ...store.monitoring.server import read_only
 from ...translation import gettext as _
 from ..filters import JobFilter, may_continue, search
 
-#: How many jobs to examine, and to select.
-_EXAMINED: Final = 10_000
-_SELECTED: Final = 1_000
+#: The search for the selected jobs stops after it has examined, or found, this many.
+_MAX_EXAMINED: Final = 10_000
+_MAX_SELECTED: Final = 1_000
 
 
 def describe_overlap(action: str, wanted: JobFilter, visible: QuerySet[Any]) -> list[str]:
@@ -32,7 +32,8 @@ def describe_overlap(action: str, wanted: JobFilter, visible: QuerySet[Any]) -> 
         for batch in search(get_connection(), wanted):
             examined += batch.examined
             selected += batch.ids
-            if may_continue(batch) and (examined >= _EXAMINED or len(selected) >= _SELECTED):
+            has_enough = examined >= _MAX_EXAMINED or len(selected) >= _MAX_SELECTED
+            if may_continue(batch) and has_enough:
                 break
         jobs = visible.filter(pk__in=selected, meta__has_key=SCHEDULE)
         # EXCLUSIVE marks the runs of a schedule that already wait for each other.

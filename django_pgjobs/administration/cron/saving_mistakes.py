@@ -1,4 +1,8 @@
-"""Calls of ``put_schedule()`` that are valid, but would lose a run or a customer's schedule."""
+"""Warn of calls of ``put_schedule()`` that are valid, but probably a mistake.
+
+A call that leaves out the tenant can overwrite another customer's schedule with the same name. One
+with ``start_at=now()`` loses its first run, because that time has passed when the row is saved.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ _STACK_LEVEL: Final = 4
 
 
 def check_current_tenant(name: str) -> None:
-    """Warn if a schedule that names no tenant is saved where a job would get one.
+    """Warn if there is a current tenant. Called for a schedule that is saved without a tenant.
 
     Raises:
         InvalidSchedule: instead of the warning, if ``PGJOBS["STRICT_SCHEDULES"]`` is on.

@@ -74,8 +74,8 @@ def changed_columns(row: CronSchedule, columns: Mapping[str, Any]) -> set[str]:
 
     The payload also counts as changed if different arguments should now be encrypted.
     """
-    written = encrypted_columns(columns, row.tenant_id)["payload"]
-    is_stored_alike = encrypted_names(row.payload) == encrypted_names(written)
+    written_payload = encrypted_columns(columns, row.tenant_id)["payload"]
+    encrypts_same_names = encrypted_names(row.payload) == encrypted_names(written_payload)
     stored = {name: getattr(row, name) for name in columns} | {"payload": readable_payload(row)}
     start_at, end_at = row.dates
     zone = row.timezone
@@ -85,7 +85,7 @@ def changed_columns(row: CronSchedule, columns: Mapping[str, Any]) -> set[str]:
     with suppress(InvalidSchedule):
         stored["cron_expression"] = read_expression(row.cron_expression)[0]
     changed = {name for name, value in columns.items() if stored[name] != value}
-    return changed if is_stored_alike else changed | {"payload"}
+    return changed if encrypts_same_names else changed | {"payload"}
 
 
 def columns_to_update(written: Mapping[str, Any], changed: set[str]) -> dict[str, Any]:
@@ -96,9 +96,8 @@ def columns_to_update(written: Mapping[str, Any], changed: set[str]) -> dict[str
     """
     # Leaving them out also suits an older schema, which has only cron_expression of these.
     unchanged = {"cron_expression", "start_at", "end_at", "one_at_a_time"} - changed
-    return {name: written[name] for name in written if name not in unchanged} | {
-        "next_run_at": None
-    }
+    values = {name: value for name, value in written.items() if name not in unchanged}
+    return values | {"next_run_at": None}
 
 
 def shard_of_schedule(tenant: int, queue: str | None, job_name: str) -> str:
@@ -140,7 +139,10 @@ def route_schedule(name: str, tenant: int, queue: str | None, job_name: str) -> 
 
 
 def refuse_second_schedule(name: str, job_name: str) -> None:
-    """Keep a job's new ``tenant_by`` from turning the update of a schedule into a duplicate.
+    """Refuse to save a schedule for a tenant if it already exists without one.
+
+    After ``tenant_by`` is added to a job, a call that used to update its schedule would create a
+    second one under the tenant in the arguments, and the job would run twice.
 
     Raises:
         OperationError: the job has a schedule with this name and no tenant.

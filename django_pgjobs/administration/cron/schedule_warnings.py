@@ -24,12 +24,21 @@ from .duplicates import Work, list_declared
 #: The columns to read. Every release's table must have them, because migrate runs these checks
 #: before it updates the table.
 _COLUMNS: Final = (
-    *("name", "tenant_id", "job_name", "payload", "payload_version"),
-    *("queue_name", "cron_expression", "timezone", "start_at", "end_at", "next_run_at"),
+    "name",
+    "tenant_id",
+    "job_name",
+    "payload",
+    "payload_version",
+    "queue_name",
+    "cron_expression",
+    "timezone",
+    "start_at",
+    "end_at",
+    "next_run_at",
 )
 
 #: migrate may run without the encryption keys.
-_NO_KEY: Final = (EncryptionKeyMissing, ImproperlyConfigured)
+_MISSING_KEY_ERRORS: Final = (EncryptionKeyMissing, ImproperlyConfigured)
 
 
 def list_schedule_warnings(schedule: CronSchedule) -> list[str]:
@@ -95,7 +104,7 @@ def _argument_warnings(row: CronSchedule) -> list[str]:
     error: Exception | None
     try:
         error = definition.find_argument_error(upcast_arguments(row, with_files=False))
-    except _NO_KEY:
+    except _MISSING_KEY_ERRORS:
         return []
     except UndecodablePayload as undecodable:
         error = undecodable
@@ -127,7 +136,7 @@ def _find_duplicates(
         if row.tenant_id not in tenants:
             continue
         # Other warnings and the health check report a schedule that can't be read.
-        with suppress(*_NO_KEY, InvalidSchedule, UndecodablePayload):
+        with suppress(*_MISSING_KEY_ERRORS, InvalidSchedule, UndecodablePayload):
             work = Work(
                 definition=definition,
                 arguments=upcast_arguments(row, with_files=False),

@@ -1,7 +1,7 @@
 """Cancel a batch as a whole: its unfinished members, and those that are added later.
 
-A batch has a row that is marked when it is cancelled. In this module, ``BATCH`` is unrelated: it
-is the number of jobs that one statement changes.
+A batch has a row that is marked when it is cancelled. Its members are then cancelled in *parts*,
+with one statement for each.
 """
 
 from __future__ import annotations
@@ -52,7 +52,10 @@ def cancel_batch(
     ids = begin_cancellation(actor, batch_id, reason=reason)
     while ids:
         parts.append(cancel_part(actor, ids, reason=reason))
-        ids = _next_members(actor, batch_id, after_id=ids[-1]) if len(ids) == BATCH else []
+        # ``BATCH`` is the size of a full part. A shorter one is the last.
+        if len(ids) != BATCH:
+            break
+        ids = _next_members(actor, batch_id, after_id=ids[-1])
     return Cancellation.sum(parts)
 
 

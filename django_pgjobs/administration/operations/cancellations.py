@@ -59,7 +59,7 @@ _REDRIVE_TIMEOUT: Final = 10.0
 
 #: When to search once more for late children. A shard can't tell when an attempt on another
 #: shard ends.
-_LAST_SWEEP: Final = timedelta(days=1)
+_LAST_SWEEP_AFTER: Final = timedelta(days=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,22 +99,24 @@ def cancel_because(actor: Actor, ids: Iterable[int], cause: Cause, *, reason: st
     text = attribution("Cancelled", actor, reason)
     jobs_by_id = outlast_locks(
         within_reach(actor, job_ids),
-        lambda missing: _cancel(actor, dict.fromkeys(missing, cause), text, reason),
+        lambda missing: _cancel_unlocked(actor, dict.fromkeys(missing, cause), text, reason),
         _find_timeouts,
     )
-    return _report(job_ids, jobs_by_id)
+    return _signal_and_summarize(job_ids, jobs_by_id)
 
 
-def _report(job_ids: Iterable[JobId], jobs_by_id: dict[JobId, CancelledJob]) -> Cancellation:
+def _signal_and_summarize(
+    job_ids: Iterable[JobId], jobs_by_id: dict[JobId, CancelledJob]
+) -> Cancellation:
     """Send ``jobs_cancelled`` for the jobs that have just ended, and build the result."""
-    cancelled = [job_id for job_id in jobs_by_id if jobs_by_id[job_id].status != JobStatus.RUNNING]
-    if ended := [job_id for job_id in cancelled if not jobs_by_id[job_id].had_ended]:
-        send_cancelled(ended)
+    requested = [pk for pk, job in jobs_by_id.items() if job.status == JobStatus.RUNNING]
+    cancelled = [pk for pk, job in jobs_by_id.items() if job.status != JobStatus.RUNNING]
+    # A job ``had_ended`` if it was already cancelled because of its parents.
+    if just_ended := [job_id for job_id in cancelled if not jobs_by_id[job_id].had_ended]:
+        send_cancelled(just_ended)
     return Cancellation(
         cancelled=cancelled,
-        requested=[
-            job_id for job_id in jobs_by_id if jobs_by_id[job_id].status == JobStatus.RUNNING
-        ],
+        requested=requested,
         skipped=[job_id for job_id in job_ids if job_id not in jobs_by_id],
     )
 
@@ -134,7 +136,7 @@ def send_cancelled(ids: list[JobId]) -> None:
     transaction.on_commit(send, using=get_connection().alias)
 
 
-def _cancel(
+def _cancel_unlocked(
     actor: Actor, causes: dict[JobId, Cause], text: str, reason: str
 ) -> list[CancelledJob]:
     """Cancel the jobs that aren't locked. Each try is one transaction, which frees its locks."""
@@ -161,7 +163,10 @@ def _cancel(
 
 
 def _spare_own_replacements(ids: list[JobId]) -> None:
-    """Let a handler that has replaced its own job cancel that job, and keep the new one."""
+    """Keep the new job if a handler replaces its own job, and then cancels the old one.
+
+    The new job counts as the old one's next run, so it would be cancelled too unless unlinked.
+    """
     if (caller := running_job()) is None:
         return
     if replaced := [job_id for job_id in ids if job_id in rerun_state(caller).replaced_ids]:
@@ -186,7 +191,8 @@ def cancel_next_runs(
         if previous_id in ids and next_id not in ids
     }
     if causes:
-        _report(causes, {job.id: job for job in _cancel(actor, causes, text, reason)})
+        jobs = _cancel_unlocked(actor, causes, text, reason)
+        _signal_and_summarize(causes, {job.id: job for job in jobs})
 
 
 def cancel_matching(actor: Actor, wanted: UnfinishedFilter, *, reason: str = "") -> Cancellation:
@@ -230,7 +236,7 @@ def cancel_with_children(actor: Actor, ids: Iterable[int], *, reason: str = "") 
             # Store the request to cancel all children before searching for them. Otherwise a child
             # that is enqueued after the search could start.
             request_cancellation(connection, workflows, token=token, tenants=tenants)
-            schedule_sweeps(connection, delay=_LAST_SWEEP)
+            schedule_sweeps(connection, delay=_LAST_SWEEP_AFTER)
             child_ids = sorted(set(list_children(connection, workflows)) - set(named_ids))
             result = _cancel_children(actor, within_reach(actor, child_ids), reason)
             schedule_sweeps(connection, cancellation.requested + result.requested)
@@ -240,14 +246,14 @@ def cancel_with_children(actor: Actor, ids: Iterable[int], *, reason: str = "") 
 
 
 def _cancel_children(actor: Actor, ids: list[JobId], reason: str) -> Cancellation:
-    """Cancel children, except those that another enqueue relies on."""
+    """Cancel children, except one that another enqueue relies on, as after a debounce into it."""
     connection = get_connection()
     reason = as_reason(reason)
     text = attribution("Cancelled", actor, reason)
 
-    def cancel_unlocked(missing: list[JobId]) -> list[CancelledJob]:
+    def lock_and_cancel(missing: list[JobId]) -> list[CancelledJob]:
         with transaction.atomic(using=connection.alias):
-            return _cancel(actor, lock_children(connection, missing), text, reason)
+            return _cancel_unlocked(actor, lock_children(connection, missing), text, reason)
 
     child_ids = list(check_children(connection, ids))
-    return _report(child_ids, retry_locked(child_ids, cancel_unlocked))
+    return _signal_and_summarize(child_ids, retry_locked(child_ids, lock_and_cancel))

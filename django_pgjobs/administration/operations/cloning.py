@@ -65,9 +65,9 @@ def clone(
         raise OperationError(f"The arguments of job {job_id} were erased. Pass new ones.")
     try:
         new_arguments = upcast_arguments(job) if arguments is None else arguments
-        # ``stored`` lets the enqueue recognize unedited arguments. The job's schema has already
-        # converted those, and must not convert them again.
-        stored = new_arguments if arguments is None else _converted_arguments(job)
+        # Pass the original's arguments too, so that the enqueue recognizes the unedited ones. The
+        # job's schema has already converted those, and must not convert them again.
+        converted = new_arguments if arguments is None else _converted_arguments(job)
         tenant = _tenant_of_copy(job, arguments)
         if not is_own(actor, tenant):
             raise OperationError(f"You don't have access to tenant {tenant}.")
@@ -76,7 +76,7 @@ def clone(
         with on_shard(shard), transaction.atomic(using=shard):
             # Use the job's language, not the operator's.
             with translation.override((job.meta or {}).get(LANGUAGE)):
-                handle = enqueue_copy(job.job_name, new_arguments, stored, **options)
+                handle = enqueue_copy(job.job_name, new_arguments, converted, **options)
             if handle.created:
                 record(
                     actor,
@@ -125,5 +125,6 @@ def options_of_copy(job: ActiveJob | CompletedJob) -> dict[str, Any]:
         # The group is derived from the arguments.
         del options["group"]
     if job.job_name in EVENT_JOBS and (age := (meta.get(DATA) or {}).get(MAX_AGE)):
+        # An outbox event keeps its maximum age, which counts from now for the copy.
         options["expires"] = age
     return options | {"tags": meta.get(TAGS, ()), "meta": decode_stored(meta.get(DATA))}

@@ -198,27 +198,9 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     # Other jobs lose only their tenant's key, if that is one of the texts.
     search.tenant_keys.erase_from_jobs()
     erasure.tenant_keys = search.tenant_keys.count_jobs(without=ids)
-    # Erase what is outside of jobs: schedules, audit log entries, limit overrides and results.
     with transaction.atomic(using=connection.alias):
         _delete_schedules(schedules, erasure)
-        # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
-        texts = [*search.texts.patterns.values()] if tenants is None else []
-        erasure.entries = sum(erase_text(connection, text) for text in texts)
-        if texts and may_override_keys(connection):
-            for text in texts:
-                erase_overrides(connection, text)
-        # Batches and dependents may keep an encrypted copy of a deleted job's result.
-        copies = search.find_encrypted_copies() if texts else ()
-        for copy in copies:
-            copy.update(result=ERASED_RESULT)
-        # These are Celery results whose job no longer exists.
-        results = search.find_other_results()
-        for start in range(0, len(results), BATCH):
-            search.tasks.erase_results(results[start : start + BATCH])
-        erasure.jobs += len(results)
-        if erasure.schedules or texts or results:
-            details = {"schedules": erasure.schedules, "entries": erasure.entries}
-            record(actor, "erase traces", tenants=tenants, reason=reason, details=details)
+        _erase_outside_jobs(actor, search, reason, erasure)
     # Delete the argument files, including those that an earlier erasure has left behind.
     for part in batched(sorted({*ids, *search.with_kept_files}), BATCH):
         erasure.kept_files += _delete_files(part, all_files=all_files)
@@ -229,6 +211,33 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     erasure.uncertain_records = search.find_doubtful_records([*ids, *erasure.running])
     erasure.unreached = find_unreached()
     return erasure
+
+
+def _erase_outside_jobs(actor: Actor, search: Search, reason: str, erasure: Erasure) -> None:
+    """Erase audit log entries, limit overrides and leftover results, and add to ``erasure``.
+
+    The audit log entry that this writes also covers the schedules that the caller has deleted.
+    """
+    connection = get_connection()
+    tenants = search.tenants
+    # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
+    patterns = [*search.texts.patterns.values()] if tenants is None else []
+    erasure.entries = sum(erase_text(connection, pattern) for pattern in patterns)
+    if patterns:
+        if may_override_keys(connection):
+            for pattern in patterns:
+                erase_overrides(connection, pattern)
+        # Batches and dependents may keep an encrypted copy of a deleted job's result.
+        for copy in search.find_encrypted_copies():
+            copy.update(result=ERASED_RESULT)
+    # These are Celery results whose job no longer exists.
+    results = search.find_other_results()
+    for start in range(0, len(results), BATCH):
+        search.tasks.erase_results(results[start : start + BATCH])
+    erasure.jobs += len(results)
+    if erasure.schedules or patterns or results:
+        details = {"schedules": erasure.schedules, "entries": erasure.entries}
+        record(actor, "erase traces", tenants=tenants, reason=reason, details=details)
 
 
 @on_all_shards
@@ -282,8 +291,9 @@ def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId],
         # Look for hooks only after noting which jobs are still running. A job that finishes in
         # between is then reported as running, so its hook is never missed.
         # ``scrub`` clears the meta of Celery's hooks, which are left to run.
-        ids = hooks = find_erasable_hooks(new_ids, scrub=True)
-        parents |= hooks
+        parent_by_hook = find_erasable_hooks(new_ids, scrub=True)
+        parents |= parent_by_hook
+        ids = parent_by_hook.keys()
     # Leave the running jobs for the next erasure, and the parents of running hooks too. A hook has
     # no tags, so the next erasure can find it only through its parent.
     postponed = running
@@ -332,7 +342,9 @@ def _delete_files(ids: list[JobId], *, all_files: bool) -> list[str]:
         except StorageUnavailable as error:
             raise OperationError(f"{error} Run the erasure again to delete it.") from error
         for job_id, meta in metas.items():
-            if foreign_files.isdisjoint(meta.pop(KEPT_FILES)):
+            # Remove the list from the job's meta only if all of its files are gone.
+            job_files = meta.pop(KEPT_FILES)
+            if foreign_files.isdisjoint(job_files):
                 jobs.filter(pk=job_id).update(meta=meta or None)
 
     transaction.on_commit(delete, using=get_connection().alias)

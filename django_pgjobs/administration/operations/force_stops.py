@@ -51,7 +51,7 @@ _RETRY_AFTER: Final = 0.1
 _TRIES_BEFORE_ENDING_SESSIONS: Final = 3
 
 #: Seconds that a handler gets to roll back after its query is cancelled, before its session ends.
-_ROLLS_BACK_WITHIN: Final = 0.25
+_ROLLBACK_GRACE: Final = 0.25
 
 
 def force_stop(actor: Actor, job_id: int, *, run_again: bool = False, reason: str = "") -> bool:
@@ -115,7 +115,8 @@ def _stop(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
         cancel_next_runs(
             actor, find_next_runs(get_connection(), [job_id]), cancelled, text, reason
         )
-        if job := find_running(None, job_id):
+        # A waiting job is now cancelled, but a running one has only been asked to stop.
+        if job := find_running(actor=None, job_id=job_id):
             _end_attempt(job, text)
             cancel_superseded(get_connection(), [job_id])
         record(
@@ -126,7 +127,10 @@ def _stop(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
 
 
 def _restart(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
-    """End the job's attempt and make it pending. Return False if it is locked."""
+    """End the job's attempt and make it pending.
+
+    Return False if the job or its key is locked, or the job has finished or was superseded.
+    """
     with suppress(KeyLocked), keys_unlocked():
         job = ActiveJob.objects.select_for_update(skip_locked=True).filter(pk=job_id).first()
         # If its attempt has ended meanwhile, it is already waiting to run again.
@@ -186,7 +190,7 @@ def _end_sessions(database: Any, job: Any) -> None:
     ):
         sessions = cancel_job_queries(database, job.pk, since=job.locked_at)
         if any(session.is_cancelled and session.is_in_transaction for session in sessions):
-            sleep(_ROLLS_BACK_WITHIN)
+            sleep(_ROLLBACK_GRACE)
         pids = [session.pid for session in sessions if session.is_in_transaction]
         if pids and not is_pgpool(database.connection):
             end_sessions(database, job.pk, pids)

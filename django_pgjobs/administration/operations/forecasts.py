@@ -3,8 +3,8 @@
 These functions use the actions' own rules, but only read. Running an action and rolling it back
 would lock its jobs, and workers and other operators' actions would skip them meanwhile.
 
-A ``foresee_…`` function returns the jobs that an action would skip, each with the reason. A
-``plan_…`` function also returns *notes*: warnings about the jobs that the action would change.
+Each action has a function that returns the jobs that it would skip, each with the reason. Those
+for a cancellation and a redrive also return *notes*: warnings about the jobs that would change.
 
 A job *comes back* when a redrive makes it unfinished again, either because it was selected or
 because it depends on a job that was. A *hook* is a job's ``on_failure`` job.
@@ -95,7 +95,7 @@ def plan_cancel(batches: Batches) -> tuple[Skips, Skips]:
     with_hook: list[JobId] = []
     names = names_with_hooks()
     for ids in batches:
-        finished = {pk for pk, why in _not_waiting(ids) if why == FINISHED}
+        finished = {pk for pk, why in _running_or_finished(ids) if why == FINISHED}
         # A job that was cancelled because of its parents can still be cancelled manually, which
         # keeps it from coming back when they are redriven. ``find_contended`` returns such jobs.
         too_late += sorted(finished - find_contended(get_connection(), finished).keys())
@@ -116,15 +116,19 @@ def names_with_hooks() -> list[str]:
 
 def foresee_purge(batches: Batches) -> Skips:
     """Yield the jobs that ``purge`` would skip."""
-    return ((pk, why) for ids in batches for pk, why in _not_waiting(ids) if why == RUNNING)
+    return (
+        (pk, why) for ids in batches for pk, why in _running_or_finished(ids) if why == RUNNING
+    )
 
 
 def foresee_reschedule(batches: Batches, at: datetime | str | None = None) -> Skips:
     """Yield the jobs that ``reschedule`` would skip. As text, ``at`` is in ISO 8601 format."""
     for ids in batches:
-        expiring = dict.fromkeys(find_expiring_jobs(get_connection(), ids, at=at), EXPIRING)
-        waiting = {JobId(wait.job_id): SUSPENDED for wait in current_waits(job_id__in=ids)}
-        yield from (expiring | waiting | dict(_not_waiting(ids))).items()
+        reasons = dict.fromkeys(find_expiring_jobs(get_connection(), ids, at=at), EXPIRING)
+        # If several reasons apply to a job, the last one counts.
+        reasons |= {JobId(wait.job_id): SUSPENDED for wait in current_waits(job_id__in=ids)}
+        reasons |= dict(_running_or_finished(ids))
+        yield from reasons.items()
 
 
 def foresee_move(batches: Batches, queue: str | None = None, job: str | None = None) -> Skips:
@@ -134,7 +138,7 @@ def foresee_move(batches: Batches, queue: str | None = None, job: str | None = N
     """
     taken_keys: set[tuple[int, str]] = set()
     for ids in batches:
-        yield from _not_waiting(ids)
+        yield from _running_or_finished(ids)
         if queue or job:
             target = check_destination(queue, job)
             jobs = list(movable(ids, target))
@@ -145,7 +149,8 @@ def foresee_move(batches: Batches, queue: str | None = None, job: str | None = N
 
 def foresee_redrive(batches: Batches) -> Skips:
     """Yield the jobs that ``redrive`` would not bring back, not even with a parent."""
-    return plan_redrive(batches)[0]
+    skips, _notes = plan_redrive(batches)
+    return skips
 
 
 def plan_redrive(batches: Batches) -> tuple[Skips, Skips]:
@@ -163,29 +168,33 @@ def plan_redrive(batches: Batches) -> tuple[Skips, Skips]:
             [pk for pk in ids if pk not in with_failed_parent], returning
         )
         returning |= redriven
-        # Add the dependents. If one can't come back, search again without it, because its own
-        # dependents can't come back either.
-        unrestorable: dict[JobId, str] = {}
-        while dependent_ids := find_dependents(
-            get_connection(),
-            [*redriven],
-            without={*unrestorable, *returning},
-            limit=MAX_DEPENDENTS,
-        ):
-            dependents, refused_dependents = _check_redrivable(dependent_ids, returning)
-            if not refused_dependents:
-                returning |= dependents
-                break
-            unrestorable |= refused_dependents
-        # If a selected job was also refused as a dependent, report that reason.
-        skipped |= {
-            pk: unrestorable.get(pk, why) for pk, why in (with_failed_parent | refused).items()
-        }
+        dependents, unrestorable = _check_dependents(list(redriven), returning)
+        returning |= dependents
+        for pk, why in (with_failed_parent | refused).items():
+            # If a selected job was also refused as a dependent, report that reason.
+            skipped[pk] = unrestorable.get(pk, why)
     skips = ((pk, why) for pk, why in skipped.items() if pk not in returning)
-    return skips, _notes(set(returning), selected)
+    return skips, _notes_on_redrive(set(returning), selected)
 
 
-def _notes(returning: set[JobId], selected: set[JobId]) -> Skips:
+def _check_dependents(
+    parent_ids: list[JobId], returning: dict[JobId, str | None]
+) -> tuple[dict[JobId, str | None], dict[JobId, str]]:
+    """Like ``_check_redrivable``, for the dependents of jobs that would come back."""
+    unrestorable: dict[JobId, str] = {}
+    # If a dependent can't come back, search again without it, because its own dependents can't
+    # come back either.
+    while dependent_ids := find_dependents(
+        get_connection(), parent_ids, without={*unrestorable, *returning}, limit=MAX_DEPENDENTS
+    ):
+        dependents, refused = _check_redrivable(dependent_ids, returning)
+        if not refused:
+            return dependents, unrestorable
+        unrestorable |= refused
+    return {}, unrestorable
+
+
+def _notes_on_redrive(returning: set[JobId], selected: set[JobId]) -> Skips:
     """Yield the warnings about the jobs that would come back. A job may have several."""
     runnable = set(returning)
     for ids in batched(sorted(returning), BATCH):
@@ -232,21 +241,35 @@ def was_interrupted(job: CompletedJob) -> bool:
 
 def find_started_fallbacks(jobs: list[CompletedJob]) -> dict[JobId, int]:
     """Map each job to a fallback that has started because the job or its batch failed."""
-    parents = [(job.pk, parent) for job in jobs for parent in (job.batch_id, job.pk) if parent]
-    failed = {parent for _, parent in parents}
+    # A fallback's parent is either the job or its batch. The job comes last, so that its own
+    # fallback wins if both have one.
+    job_and_parent_ids = []
+    for job in jobs:
+        if job.batch_id:
+            job_and_parent_ids.append((job.pk, job.batch_id))
+        job_and_parent_ids.append((job.pk, job.pk))
+    fallback_by_parent = _find_started_by_parent({parent for _, parent in job_and_parent_ids})
+    return {
+        JobId(job_id): fallback_by_parent[parent]
+        for job_id, parent in job_and_parent_ids
+        if parent in fallback_by_parent
+    }
+
+
+def _find_started_by_parent(parent_ids: set[int]) -> dict[int, int]:
+    """Map jobs and batches to a fallback of theirs that has started, even if it was deleted."""
     # Leave out ``on_failure`` hooks, whose dependency rows have a status.
     edges = JobDependency.objects.filter(wants="failure", status__isnull=True)
-    edges = edges.filter(parent_id__in=failed)
+    edges = edges.filter(parent_id__in=parent_ids)
     pairs = list(edges.values_list("parent_id", "job_id")[:MAX_DEPENDENTS])
+    fallback_ids = [fallback_id for _parent_id, fallback_id in pairs]
     started: set[int] = set()
     for model in (ActiveJob, CompletedJob):
-        started_jobs = model.objects.filter(
-            pk__in=[pk for _, pk in pairs], started_at__isnull=False
-        )
+        started_jobs = model.objects.filter(pk__in=fallback_ids, started_at__isnull=False)
         started.update(started_jobs.values_list("pk", flat=True))
-    fallbacks = list_deleted_fallbacks(get_connection(), failed)
-    fallbacks |= {parent: pk for parent, pk in pairs if pk in started}
-    return {JobId(pk): fallbacks[parent] for pk, parent in parents if parent in fallbacks}
+    fallbacks = list_deleted_fallbacks(get_connection(), parent_ids)
+    fallbacks |= {parent_id: pk for parent_id, pk in pairs if pk in started}
+    return fallbacks
 
 
 def _check_redrivable(
@@ -276,7 +299,7 @@ def _check_redrivable(
     return accepted, refused
 
 
-def _not_waiting(ids: list[JobId]) -> Skips:
+def _running_or_finished(ids: list[JobId]) -> Skips:
     """Yield the jobs that are running or finished, each with the sentence that says so."""
     statuses = dict(ActiveJob.objects.filter(pk__in=ids).values_list("pk", "status"))
     for job_id in ids:

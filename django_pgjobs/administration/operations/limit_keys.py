@@ -5,6 +5,9 @@ tenant, the values of the ``by`` arguments, or both, joined with commas. Jobs wa
 name ends in ``name/key``. An override is stored under such a gate name, and one for a tenant also
 applies to the longer keys that start with that tenant.
 
+For example, take a limit with ``per_tenant=True`` and ``by="host"``. An override for a tenant
+applies to each of that tenant's hosts, and one for a tenant and a host to that host alone.
+
 In this module, ``...`` stands for an argument that wasn't given.
 """
 
@@ -57,14 +60,14 @@ def stored_key(limit: Limit | str, *, tenant: Any = ..., key: Any = ...) -> str:
         suggestion = suggest(str(limit), limit_names)
         raise OperationError(f"No job in this process declares the limit {limit!r}. {suggestion}")
     for declared in declarations:
-        if not _mismatch(declared, tenant_id, key):
+        if not _explain_mismatch(declared, tenant_id, key):
             arguments = _encode_key(declared, key)
             return shared_key(arguments, list(arguments), tenant_id=tenant_id)
     first = declarations[0]
-    raise OperationError(f"The limit {first.name!r} {_mismatch(first, tenant_id, key)}")
+    raise OperationError(f"The limit {first.name!r} {_explain_mismatch(first, tenant_id, key)}")
 
 
-def _mismatch(limit: Limit, tenant_id: int | None, key: Any) -> str | None:
+def _explain_mismatch(limit: Limit, tenant_id: int | None, key: Any) -> str | None:
     """Explain why an override would apply to none of a limit's jobs."""
     if tenant_id is not None and not limit.per_tenant:
         return "is shared by all tenants. Declare it with per_tenant=True to override it for one."
@@ -104,7 +107,7 @@ def override_key(
     check_reason(reason)
     numbers = read_numbers(numbers)
     connection = get_connection()
-    _require_table(connection.alias)
+    _require_override_privilege(connection.alias)
     subject = f"{name}/{key}"
     gate = LIMIT + subject
     details = {option: str(number) for option, number in numbers.items()}
@@ -112,20 +115,21 @@ def override_key(
         store_declared(name)
         overrides = LimitOverride.objects.using(connection.alias)
         overrides.update_or_create(gate=gate, defaults=numbers)
+        # If neither number is overridden anymore, the row isn't needed.
         overrides.filter(gate=gate, concurrency=None, per_period=None).delete()
         if resume:
             # Delete the rows that record a LimitExhausted, for this key and the longer ones.
-            report = EXHAUSTED + subject
-            is_report = Q(gate=report) | Q(gate__startswith=f"{report},")
-            LimitUse.objects.using(connection.alias).filter(is_report).delete()
+            exhausted = EXHAUSTED + subject
+            is_exhaustion = Q(gate=exhausted) | Q(gate__startswith=f"{exhausted},")
+            LimitUse.objects.using(connection.alias).filter(is_exhaustion).delete()
             details["resume"] = "True"
         tenant_id, _arguments = split_key(key)
         tenants = None if tenant_id is None else [tenant_id]
         record(actor, "change limit", subject, tenants=tenants, reason=reason, details=details)
-        _wake(gate)
+        _unblock_key(gate)
 
 
-def _wake(gate: str) -> None:
+def _unblock_key(gate: str) -> None:
     """Unblock the jobs at a gate, and at the gates whose keys start with its key.
 
     This handles at most ``GATES_AT_MOST`` of those. The maintenance process finds any others.
@@ -135,7 +139,7 @@ def _wake(gate: str) -> None:
     unblock_after_commit([gate, *(other for other in following if other.startswith(prefix))])
 
 
-def _require_table(alias: str) -> None:
+def _require_override_privilege(alias: str) -> None:
     if not may_override_keys(connections[alias]):
         raise OperationError(
             f"This database role can't override a limit for one tenant or key on {alias!r}. That "
@@ -149,5 +153,6 @@ def copy_overrides(tenant_id: int, *, source: str, target: str) -> None:
     if not may_override_keys(connections[source]):
         return
     key = shared_key({}, (), tenant_id=tenant_id)
+    # After the limit's name and a slash, the gate has the tenant, alone or followed by arguments.
     for override in LimitOverride.objects.using(source).filter(gate__regex=f"^[^/]*/{key}(,|$)"):
         override.save(using=target)

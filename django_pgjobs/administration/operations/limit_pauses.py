@@ -26,11 +26,13 @@ from ...store.gates.overrides import may_override_keys
 def find_lifted_pauses(jobs: QuerySet[ActiveJob], target: str) -> list[str]:
     """Return each ``name`` or ``name/key`` that pauses one of the jobs, but not on ``target``."""
     target_pauses = _read_pauses(target)
-    return [
-        subject
-        for subject in sorted(_read_pauses(jobs.db) - target_pauses)
-        if subject.partition("/")[0] not in target_pauses and _holds_any(subject, jobs)
-    ]
+    missing = []
+    for subject in sorted(_read_pauses(jobs.db) - target_pauses):
+        # A paused key also stays paused if the target has paused its whole limit.
+        limit_name, _, _key = subject.partition("/")
+        if limit_name not in target_pauses and _blocks_any(subject, jobs):
+            missing.append(subject)
+    return missing
 
 
 def _read_pauses(alias: str) -> set[str]:
@@ -48,11 +50,14 @@ def _read_pauses(alias: str) -> set[str]:
     return subjects
 
 
-def _holds_any(subject: str, jobs: QuerySet[ActiveJob]) -> bool:
+def _blocks_any(subject: str, jobs: QuerySet[ActiveJob]) -> bool:
     """Return whether a paused limit or key blocks any of the jobs, or would once it is claimed."""
     name, _, key = subject.partition("/")
     gate = LIMIT + subject
-    is_blocked = Q(held_by=gate) if key else Q(held_by=gate) | Q(held_by__startswith=f"{gate}/")
+    is_blocked = Q(held_by=gate)
+    if not key:
+        # The whole limit is paused, so the gates of all its keys count too.
+        is_blocked |= Q(held_by__startswith=f"{gate}/")
     if jobs.filter(is_blocked).exists():
         return True
     # A job that no worker has claimed yet has no ``held_by``, so derive its gates from the code.
@@ -60,14 +65,14 @@ def _holds_any(subject: str, jobs: QuerySet[ActiveJob]) -> bool:
         definition = registry.load(job_name)
         if definition is None:
             continue
+        named = jobs.filter(job_name=job_name)
         for limit in definition.limits:
-            named = jobs.filter(job_name=job_name)
-            if limit.name == name and (not key or _has_gate(named, definition, limit, gate)):
+            if limit.name == name and (not key or _may_have_gate(named, definition, limit, gate)):
                 return True
     return False
 
 
-def _has_gate(
+def _may_have_gate(
     jobs: QuerySet[ActiveJob], definition: JobDefinition, limit: Limit, gate: str
 ) -> bool:
     """Return whether the arguments of any of the jobs may put it at this gate of the limit."""

@@ -54,8 +54,8 @@ def override_limit(
         details = {column: str(number) for column, number in values.items()}
         if resume:
             # Delete the rows that record a LimitExhausted, for the limit and all of its keys.
-            is_report = Q(gate=EXHAUSTED + name) | Q(gate__startswith=f"{EXHAUSTED}{name}/")
-            LimitUse.objects.using(limits.db).filter(is_report).delete()
+            is_exhaustion = Q(gate=EXHAUSTED + name) | Q(gate__startswith=f"{EXHAUSTED}{name}/")
+            LimitUse.objects.using(limits.db).filter(is_exhaustion).delete()
             details["resume"] = "True"
         record(actor, "change limit", name, reason=reason, details=details)
 

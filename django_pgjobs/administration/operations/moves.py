@@ -151,7 +151,8 @@ def plan_moves(
         rows, misfits = plan_renames(renamed, target, taken=taken, is_trial=is_trial)
         refused |= misfits
     changing_queue = {JobId(job.pk) for job in jobs if queue and job.queue_name != queue}
-    return (changing_queue - refused.keys()) | {row.id for row in rows}, rows, refused
+    ids_to_move = (changing_queue - refused.keys()) | {row.id for row in rows}
+    return ids_to_move, rows, refused
 
 
 def _move(
@@ -165,39 +166,52 @@ def _move(
             refused |= _rename(rows, target)
         moved = {JobId(job.pk): job for job in jobs if job.pk in planned and job.pk not in refused}
         if queue:
-            move_jobs(
-                get_connection(), [pk for pk in moved if moved[pk].queue_name != queue], queue
-            )
+            changing_queue = [pk for pk, job in moved.items() if job.queue_name != queue]
+            move_jobs(get_connection(), changing_queue, queue)
         if moved or refused:
-            details = {"queue": queue, "job": target and target.name}
             record(
                 actor,
                 "move jobs",
                 ids=sorted(moved),
                 tenants={job.tenant_id for job in jobs},
                 reason=reason,
-                details={name: value for name, value in details.items() if value}
-                | ({"refused": Counter(refused.values())} if refused else {}),
+                details=_audit_details(queue, target, refused),
             )
         _wake(moved.values(), queue)
         _end_postponements(moved.values())
         # Check the jobs' gates again after the commit. Unblocking skips locked rows, so it may
         # have missed these jobs while we had them locked.
-        unblock_after_commit(gate for job in jobs if (gate := _find_gate(job)))
+        unblock_after_commit(gate for job in jobs if (gate := _gate_to_recheck(job)))
     locked = [JobId(job.pk) for job in jobs]
     return [FoundForMove(pk, pk in moved, refused.get(pk, "")) for pk in locked]
 
 
+def _audit_details(
+    queue: str | None, target: JobDefinition | None, refused: dict[JobId, str]
+) -> dict[str, object]:
+    """Return the destination of a move, and the number of refused jobs for each reason."""
+    details: dict[str, object] = {}
+    if queue:
+        details["queue"] = queue
+    if target:
+        details["job"] = target.name
+    if refused:
+        details["refused"] = Counter(refused.values())
+    return details
+
+
 def _on_other_shard(jobs: Sequence[ActiveJob], queue: str | None) -> list[JobId]:
     """Return the jobs whose new queue is neither on this shard nor on their old queue's shard."""
+    if not queue:
+        return []
     find_shard = cache(shard_for)
-    return [
-        JobId(job.pk)
-        for job in jobs
-        if queue
-        and find_shard(tenant=job.tenant_id, queue=queue)
-        not in {get_connection().alias, find_shard(tenant=job.tenant_id, queue=job.queue_name)}
-    ]
+    ids = []
+    for job in jobs:
+        new_shard = find_shard(tenant=job.tenant_id, queue=queue)
+        old_shard = find_shard(tenant=job.tenant_id, queue=job.queue_name)
+        if new_shard not in {get_connection().alias, old_shard}:
+            ids.append(JobId(job.pk))
+    return ids
 
 
 def _rename(rows: Sequence[RenamedJob], target: JobDefinition) -> dict[JobId, str]:
@@ -243,6 +257,8 @@ def _end_postponements(moved: Iterable[ActiveJob]) -> None:
         wake_queues(get_connection(), Counter(job.queue_name for job in due if job.queue_name))
 
 
-def _find_gate(job: ActiveJob) -> str | None:
+def _gate_to_recheck(job: ActiveJob) -> str | None:
     """Return the gate at which a job is blocked, or else that of its group, if it has one."""
-    return job.held_by or (job.group_key and f"{GROUP}{job.tenant_id}/{job.group_key}")
+    if job.held_by:
+        return job.held_by
+    return f"{GROUP}{job.tenant_id}/{job.group_key}" if job.group_key else None

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, fields
-from typing import Any, Final, Self, overload
+from typing import Any, Final, NamedTuple, Self, overload
 
 from django.db import DatabaseError, transaction
 from psycopg.errors import LockNotAvailable, UniqueViolation
@@ -141,8 +141,8 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
         # Before the dependents come back, block the redriven jobs that have parents and have not
         # run. Those may never run, so they must not take a unique key that a dependent needs.
         gates = hold_jobs(get_connection(), [job.id for job in redriven if not job.has_run])
-        dependents, conflicting, unrestored_ids = _redrive_dependents([job.id for job in redriven])
-        restored_ids = [job.id for job in redriven + dependents]
+        dependents = _redrive_dependents([job.id for job in redriven])
+        restored_ids = [job.id for job in redriven + dependents.restored]
         # Put the jobs at the end of their groups.
         delete_positions(get_connection(), restored_ids)
         assign_positions(get_connection(), sorted(restored_ids))
@@ -152,23 +152,19 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
         gates += hold_jobs(get_connection(), restored_ids)
         # Undo the cancellation of the batches of the jobs that the caller selected. If a member
         # merely comes back with its parent, its batch stays cancelled.
-        selected_dependents = [job for job in dependents if job.id in with_failed_parent]
+        selected_dependents = [job for job in dependents.restored if job.id in with_failed_parent]
         resume_batches(redriven + selected_dependents)
         unblock_after_commit(gates)
         wake_queues(get_connection(), Counter(job.queue_name for job in redriven))
-        record_jobs(actor, "redrive jobs", redriven + dependents, reason)
-    conflicting += [job.id for job in results if not job.is_redriven]
+        record_jobs(actor, "redrive jobs", redriven + dependents.restored, reason)
+    conflicting = dependents.conflicting_ids + [job.id for job in results if not job.is_redriven]
     reported = {*restored_ids, *conflicting}
+    considered = dict.fromkeys([*job_ids, *dependents.unrestored_ids])
     return Redrive(
-        redriven=[job.id for job in redriven]
-        + [job.id for job in dependents if job.id in with_failed_parent],
-        dependents=[job.id for job in dependents if job.id not in with_failed_parent],
+        redriven=[job.id for job in redriven + selected_dependents],
+        dependents=[job.id for job in dependents.restored if job.id not in with_failed_parent],
         conflicting=sorted(set(conflicting)),
-        skipped=[
-            job_id
-            for job_id in dict.fromkeys([*job_ids, *unrestored_ids])
-            if job_id not in reported
-        ],
+        skipped=[job_id for job_id in considered if job_id not in reported],
     )
 
 
@@ -217,10 +213,20 @@ def _redrive_those_available(ids: list[JobId]) -> list[RedrivenJob]:
     return []
 
 
-def _redrive_dependents(ids: list[JobId]) -> tuple[list[RedrivenJob], list[JobId], list[JobId]]:
+class _Dependents(NamedTuple):
+    """What became of the dependents of redriven jobs."""
+
+    #: Those that came back.
+    restored: list[RedrivenJob]
+    #: Those whose idempotency key is taken.
+    conflicting_ids: list[JobId]
+    #: All that could not come back, including the conflicting ones.
+    unrestored_ids: list[JobId]
+
+
+def _redrive_dependents(ids: list[JobId]) -> _Dependents:
     """Bring back the dependents of redriven jobs.
 
-    Returns those that came back, those whose keys are taken, and all that could not come back.
     If one can't come back, this starts over without it, because its own dependents must not come
     back either.
     """
@@ -236,11 +242,11 @@ def _redrive_dependents(ids: list[JobId]) -> tuple[list[RedrivenJob], list[JobId
             ]
             not_redriven = set(dependent_ids) - {job.id for job in dependents if job.is_redriven}
             if not not_redriven:
-                return dependents, conflicting, sorted(unrestored_ids)
+                return _Dependents(dependents, conflicting, sorted(unrestored_ids))
             transaction.set_rollback(True, using=get_connection().alias)
         unrestored_ids |= not_redriven
         conflicting += [job.id for job in dependents if not job.is_redriven]
-    return [], conflicting, sorted(unrestored_ids)
+    return _Dependents([], conflicting, sorted(unrestored_ids))
 
 
 @overload
@@ -303,7 +309,13 @@ def iter_redrives(
     require(actor, REDRIVE_JOB)
     require_selection(wanted)
     rate = plain(rate)
-    size = batch_size or (BATCH if rate is None else max(1, round(rate)))
+    if batch_size:
+        size = batch_size
+    elif rate is None:
+        size = BATCH
+    else:
+        # A batch is one second's worth of jobs.
+        size = max(1, round(rate))
     parts = (
         redrive(actor, part, reason=reason) for part in find_batches(actor, wanted, size=size)
     )

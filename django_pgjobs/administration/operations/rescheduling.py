@@ -102,7 +102,10 @@ def replay_workflow(actor: Actor, job_id: int, *, reason: str = "") -> bool:
     (wanted,) = wanted_ids([job_id])
     with on_shard_of(wanted), transaction.atomic(using=get_connection().alias):
         wait = current_waits(job_id__in=within_reach(actor, [wanted])).first()
-        if wait is None or not (queues := resume_jobs(get_connection(), [(wanted, wait.name)])):
+        if wait is None:
+            return False
+        queues = resume_jobs(get_connection(), [(wanted, wait.name)])
+        if not queues:
             return False
         record(actor, "reschedule jobs", ids=[wanted], tenants=[wait.tenant_id], reason=reason)
         wake_queues(get_connection(), Counter(queues))

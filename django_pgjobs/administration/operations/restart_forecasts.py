@@ -73,13 +73,11 @@ def _find_causes(ids: set[int]) -> dict[int, int]:
             causes[job_id] = int(predecessor)
         if end_reason == EndReason.PARENT_FAILED:
             with_failed_parent.append(job_id)
-    # Where the cause is a batch, this names the member that failed.
-    failed_parents = (
-        find_unmet(get_connection(), with_failed_parent, manual=True) if with_failed_parent else {}
-    )
-    return causes | {
-        job_id: failed_id for job_id, failed_id in failed_parents.items() if failed_id
-    }
+    if with_failed_parent:
+        # Where the cause is a batch, replace it with the member that failed.
+        failed_parents = find_unmet(get_connection(), with_failed_parent, manual=True)
+        causes |= {job_id: failed_id for job_id, failed_id in failed_parents.items() if failed_id}
+    return causes
 
 
 def _find_live_successors(ids: set[int]) -> dict[int, int]:
@@ -109,11 +107,10 @@ def _list_successors(ids: Collection[int]) -> Iterable[tuple[int, str, int]]:
     # the predecessor, tells it from other fallbacks.
     edges = JobDependency.objects.filter(parent_id__in=ids, wants="failure")
     waiting_ids = list(edges.values_list("job_id", flat=True)[:MAX_DEPENDENTS])
-    return sorted(
-        (job_id, status, int(predecessor))
-        for model in (ActiveJob, CompletedJob)
-        for job_id, status, predecessor in model.objects.filter(pk__in=waiting_ids).values_list(
-            "pk", "status", _PREDECESSOR_FIELD
-        )
-        if predecessor and int(predecessor) in ids
-    )
+    successors = []
+    for model in (ActiveJob, CompletedJob):
+        jobs = model.objects.filter(pk__in=waiting_ids)
+        for job_id, status, predecessor in jobs.values_list("pk", "status", _PREDECESSOR_FIELD):
+            if predecessor and int(predecessor) in ids:
+                successors.append((job_id, status, int(predecessor)))
+    return sorted(successors)

@@ -15,8 +15,10 @@ class Result:
     def sum(cls, parts: Iterable[Self]) -> Self:
         """Combine the results of several batches."""
         parts = list(parts)
-        names = [field.name for field in fields(cls)]
-        return cls(*([job for part in parts for job in getattr(part, name)] for name in names))
+        lists = []
+        for field in fields(cls):
+            lists.append([job for part in parts for job in getattr(part, field.name)])
+        return cls(*lists)
 
 
 class IterableResult:

@@ -124,24 +124,14 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
     defaults = Defaults(queue=conf.default_queue, max_attempts=conf.default_max_attempts)
     with _locked(actor, schedule_id) as schedule:
         connection = get_connection()
-        last_job_id = schedule.last_job_id
-        if (
-            last_job_id is not None
-            and schedule.overlap != Overlap.ALLOW
-            # As in the scheduler: check after taking the lock, in a separate statement.
-            and list_unfinished_jobs(connection, [JobId(last_job_id)])
-        ):
-            raise OperationError(
-                f"Schedule {schedule.name!r} doesn't allow overlapping jobs, and its last job, "
-                f"#{last_job_id}, is unfinished. Wait for that job or cancel it."
-            )
+        _refuse_overlap(schedule)
         definition = registry.find(schedule.job_name)
         firing = build_firing(
             schedule.pk,
             schedule.name,
-            None,
-            definition,
-            defaults,
+            slot=None,
+            definition=definition,
+            defaults=defaults,
             payload=encode(schedule.payload),
             tenant_id=schedule.tenant_id,
             timezone=schedule.timezone,
@@ -175,6 +165,19 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
         wake_queues(connection, {fired.queue_name: 1})
         _record(actor, "run schedule", schedule, reason, ids=[fired.job_id])
     return fired.job_id
+
+
+def _refuse_overlap(schedule: CronSchedule) -> None:
+    """Raise OperationError if a locked schedule's last job is unfinished and may not overlap."""
+    last_job_id = schedule.last_job_id
+    if last_job_id is None or schedule.overlap == Overlap.ALLOW:
+        return
+    # As in the scheduler: check after taking the lock, in a separate statement.
+    if list_unfinished_jobs(get_connection(), [JobId(last_job_id)]):
+        raise OperationError(
+            f"Schedule {schedule.name!r} doesn't allow overlapping jobs, and its last job, "
+            f"#{last_job_id}, is unfinished. Wait for that job or cancel it."
+        )
 
 
 def put_schedule(
@@ -231,16 +234,18 @@ def put_schedule(
     key = {"name": schedule.name, "tenant_id": schedule.options.tenant}
     # ``columns`` keeps the plaintext, to compare with an existing row.
     encrypted = encrypted_columns(columns, schedule.options.tenant)
-    routing_values = (schedule.options.tenant, columns["queue_name"], columns["job_name"])
+    tenant = schedule.options.tenant
+    queue = columns["queue_name"]
+    job_name = columns["job_name"]
     with (
-        on_shard(route_schedule(schedule.name, *routing_values)),
+        on_shard(route_schedule(schedule.name, tenant, queue, job_name)),
         transaction.atomic(using=get_settings().database),
         bound_on_server(get_connection()),
     ):
         row, is_new = CronSchedule.objects.select_for_update().get_or_create(
             **key, defaults=encrypted
         )
-        if is_new and get_settings().database != shard_of_schedule(*routing_values):
+        if is_new and get_settings().database != shard_of_schedule(tenant, queue, job_name):
             raise OperationError(f"Schedule {name!r} was just moved to another shard. Try again.")
         if row.owner:
             raise OperationError(

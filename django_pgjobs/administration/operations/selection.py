@@ -1,4 +1,9 @@
-"""Select the jobs of an operation by id or by filter, pace its batches, and retry locked rows."""
+"""Select the jobs of an operation by id or by filter, pace its batches, and retry locked rows.
+
+An operation's statement skips the jobs whose rows another session has locked, such as a worker
+that is renewing their leases. ``retry_locked`` tries those jobs again at once, and
+``outlast_locks`` keeps trying for a short time.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +34,7 @@ from ..filters import JobFilter, search
 
 Id = TypeVar("Id", bound=int)
 #: What a statement returns for each job that it has found.
-Answer = TypeVar("Answer", CancelledJob, RescheduledJob, AffectedJob, FoundForMove)
+JobResult = TypeVar("JobResult", CancelledJob, RescheduledJob, AffectedJob, FoundForMove)
 
 #: The number of jobs per statement.
 BATCH: Final = 1_000
@@ -40,7 +45,7 @@ _TRIES: Final = 5
 #: Seconds that an operation waits for a locked job.
 LOCK_TIMEOUT: Final = 1.0
 #: Seconds between its tries.
-_PAUSE: Final = 0.05
+_RETRY_AFTER: Final = 0.05
 
 Part = TypeVar("Part")
 
@@ -111,8 +116,8 @@ def batched(ids: list[Id], size: int) -> Iterator[list[Id]]:
 
 
 def retry_locked(
-    ids: Sequence[JobId], change: Callable[[list[JobId]], Sequence[Answer]]
-) -> dict[JobId, Answer]:
+    ids: Sequence[JobId], change: Callable[[list[JobId]], Sequence[JobResult]]
+) -> dict[JobId, JobResult]:
     """Apply a change to jobs, and retry it for those whose rows another session has locked.
 
     Args:
@@ -121,7 +126,7 @@ def retry_locked(
     Returns:
         The results by job id. Jobs that don't exist or were locked on every try are missing.
     """
-    results: dict[JobId, Answer] = {}
+    results: dict[JobId, JobResult] = {}
     for _ in range(_TRIES):
         missing = [job_id for job_id in ids if job_id not in results]
         changed = change(missing) if missing else []
@@ -133,27 +138,28 @@ def retry_locked(
 
 def outlast_locks(
     ids: Sequence[JobId],
-    change: Callable[[list[JobId]], Sequence[Answer]],
+    change: Callable[[list[JobId]], Sequence[JobResult]],
     find_timeouts: Callable[[list[JobId]], Mapping[JobId, float]],
-) -> dict[JobId, Answer]:
+) -> dict[JobId, JobResult]:
     """Like ``retry_locked``, but wait for a brief lock, such as a claim's or a heartbeat's.
 
     This polls, because the caller's transaction may hold row locks and must not wait for more.
 
     Args:
-        find_timeouts: given the missed jobs, returns those that the change applies to, each with
-            the seconds to wait for it.
+        find_timeouts: takes the jobs that have no result yet. It returns those worth waiting for,
+            each with the seconds to wait, and leaves out any that the change doesn't apply to,
+            such as a finished job.
     """
     results = retry_locked(ids, change)
     started = time.monotonic()
     while missed := [job_id for job_id in ids if job_id not in results]:
-        # Retry only the missed jobs that are locked, and not those that don't qualify.
         timeouts = find_timeouts(missed)
         results |= retry_locked(list(timeouts), change)
         waited = time.monotonic() - started
-        if timeouts.keys() <= results.keys() or waited > max(timeouts.values()):
+        is_done = all(job_id in results for job_id in timeouts)
+        if is_done or waited > max(timeouts.values()):
             break
-        time.sleep(_PAUSE)
+        time.sleep(_RETRY_AFTER)
     return results
 
 
@@ -182,6 +188,7 @@ def throttled(
     for part in parts:
         yield part
         count += size(part)
-        ahead = count / rate - (clock() - started) if rate else 0.0
-        if ahead > 0:
-            wait(ahead)
+        if rate:
+            seconds_ahead = count / rate - (clock() - started)
+            if seconds_ahead > 0:
+                wait(seconds_ahead)

@@ -1,4 +1,8 @@
-"""Foresee what a redrive of workflows would repeat: calls, recorded failures, or undone work."""
+"""Warn an operator of what a plain redrive would do to workflows, which are jobs with steps.
+
+A *plain* redrive keeps a job's stored steps. So a step whose failure is recorded fails again, a
+finished step doesn't run again, and a step without a stored result is called again.
+"""
 
 from __future__ import annotations
 

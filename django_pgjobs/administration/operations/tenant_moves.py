@@ -60,7 +60,7 @@ PATIENCE: Final = timedelta(minutes=5)
 _LOCK_TIMEOUT: Final = "500ms"
 
 #: Seconds between tries.
-_PAUSE: Final = 0.2
+_RETRY_AFTER: Final = 0.2
 
 
 @dataclass(slots=True)
@@ -116,7 +116,8 @@ class TenantMove:
         object.__setattr__(self, "tenant", plain_tenant(self.tenant))
         if tenant_problems(self.tenant) or not is_own(self.actor, self.tenant):
             raise OperationError(f"Tenant {self.tenant!r} is invalid, or you can't access it.")
-        if len({self.source, self.target} & get_shards().keys()) != len(self._both_shards):
+        are_shards = self.source in get_shards() and self.target in get_shards()
+        if self.source == self.target or not are_shards:
             raise OperationError(
                 f"A move needs two different shards, not {self.source!r} and {self.target!r}. "
                 f"The shards are: {', '.join(get_shards())}."
@@ -142,11 +143,14 @@ class TenantMove:
         started = monotonic()
         # A claim that started before the hold ignores it, and its jobs don't show as running yet.
         # Likewise, a message that was sent before the hold may not have locked its job yet.
+        # So wait for those that are under way now, but not for any that start later.
         claimers = moves.list_claimers(connections[self.source])
         while claimers := claimers & moves.list_claimers(connections[self.source]):
-            self._pause(started, "A worker is still claiming jobs, or a message is uncommitted")
+            self._wait_or_give_up(
+                started, "A worker is still claiming jobs, or a message is uncommitted"
+            )
         while ids := list(running.values_list("pk", flat=True)[:1]):
-            self._pause(started, f"Job {ids[0]} is still running")
+            self._wait_or_give_up(started, f"Job {ids[0]} is still running")
 
     def run(self) -> Moved:
         """Hold the tenant, move all of its jobs atomically, and release the hold.
@@ -162,7 +166,9 @@ class TenantMove:
         self.hold()
         started = monotonic()
         while (moved := self._try_transfer()) is None:
-            self._pause(started, "Another transaction still locks one of the tenant's rows")
+            self._wait_or_give_up(
+                started, "Another transaction still locks one of the tenant's rows"
+            )
         self.release()
         return moved
 
@@ -182,7 +188,7 @@ class TenantMove:
         return self.source, self.target
 
     @property
-    def _prefix(self) -> str:
+    def _transaction_prefix(self) -> str:
         """The start of the name of each prepared transaction that moves this tenant.
 
         The target's alias and a random token follow, separated by a space.
@@ -232,14 +238,14 @@ class TenantMove:
                 f"{self.tenant} on {alias!r}. End it and try again, or release the tenant."
             ) from error
 
-    def _pause(self, started: float, cause: str) -> None:
+    def _wait_or_give_up(self, started: float, cause: str) -> None:
         """Sleep before the next try, or raise OperationError if ``patience`` has run out."""
         if monotonic() - started >= self.patience.total_seconds():
             raise OperationError(
                 f"{cause}, so tenant {self.tenant} was not moved. Its jobs are still on hold: "
                 "try again, or release the tenant."
             )
-        sleep(_PAUSE)
+        sleep(_RETRY_AFTER)
 
     def _recover_both_shards(self) -> None:
         """Finish the prepared transactions that an interrupted move of this tenant left."""
@@ -249,8 +255,9 @@ class TenantMove:
             with on_shard(alias):
                 require_all_rows()
         for alias in self._both_shards:
-            for name in moves.list_prepared(connections[alias], self._prefix):
-                _settle(name, alias, name.removeprefix(self._prefix).rpartition(" ")[0])
+            for name in moves.list_prepared(connections[alias], self._transaction_prefix):
+                target, _, _token = name.removeprefix(self._transaction_prefix).rpartition(" ")
+                _finish_prepared(name, source=alias, target=target)
 
     def _try_transfer(self) -> Moved | None:
         """Move the rows with two-phase commit. Return None if the caller should try again.
@@ -259,7 +266,7 @@ class TenantMove:
         """
         source = connections[self.source]
         target = connections[self.target]
-        name = f"{self._prefix}{self.target} {secrets.token_hex(8)}"
+        name = f"{self._transaction_prefix}{self.target} {secrets.token_hex(8)}"
         try:
             with on_shard(self.target), transaction.atomic(using=self.target):
                 # Only one move at a time may write to a shard.
@@ -340,7 +347,7 @@ class TenantMove:
         return sorted(reached - anchored), sorted(tenant_job_ids & anchored)
 
 
-def _settle(name: str, source: str, target: str) -> None:
+def _finish_prepared(name: str, source: str, target: str) -> None:
     """Commit the source's prepared transaction if the target committed, or else roll it back."""
     with transaction.atomic(using=target):
         # Wait for any move that is writing to the target. Otherwise the audit log entry might be

@@ -1,5 +1,8 @@
 """Which arguments of a stored row are to be encrypted, and why the others stay readable.
 
+``pgjobs_encrypt`` uses this to bring old rows in line with today's declarations. An argument is
+*readable* if anyone with access to the table can see its value.
+
 A *hook* is the ``on_failure`` job of another job, which is its *source*. A hook receives its
 source's arguments, so it must encrypt those that the source encrypts.
 
@@ -43,7 +46,7 @@ class Coverage:
 
     def __init__(self, job_name: str) -> None:
         self._job = registry.load(job_name)
-        self._sources = list(_with_sources(self._job)) if self._job else []
+        self._sources = list(_with_source_jobs(self._job)) if self._job else []
 
     def select(self, row: Any, names: Collection[str]) -> set[str]:
         """Return which of a row's arguments are to be encrypted. See also ``mark_hooks``."""
@@ -104,9 +107,10 @@ def _names_in_stored_keys(row: Any) -> set[str]:
     return {name for key in named for name in key.partition("=")[0].split(",")}
 
 
-def _with_sources(hook: JobDefinition) -> Iterator[JobDefinition]:
+def _with_source_jobs(hook: JobDefinition) -> Iterator[JobDefinition]:
     """Yield a job, and those whose arguments it gets as their ``on_failure`` hook."""
     yield hook
     for job in registry:
-        if job.on_failure and job.on_failure.name == hook.name != job.name:
-            yield from _with_sources(job)
+        has_this_hook = job.on_failure and job.on_failure.name == hook.name
+        if has_this_hook and job.name != hook.name:
+            yield from _with_source_jobs(job)

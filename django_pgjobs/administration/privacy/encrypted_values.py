@@ -1,9 +1,10 @@
 """Find the results, cursors, output and logs in stored rows, for key rotation and erasure.
 
-Each table stores these values in its own way. A ``Holder`` describes one table, and has a
-``_visit_…`` function that knows its format. That function passes each value in a row to a
-``visit`` callback, and returns the columns with the callback's return values in their place. Key
-rotation passes a callback that re-encrypts the value. Erasure passes one that only collects it.
+Each table stores these values in its own way. A ``Holder`` describes one table. Its ``rewrite``
+is one of the ``_visit_…`` functions, and knows the table's format. That function passes each value
+in a row to a ``visit`` callback, and returns the columns with the callback's return values in
+their place. Key rotation passes a callback that re-encrypts the value. Erasure passes one that
+only collects it, and ignores the returned columns.
 
 A *cursor* is the checkpoint that a handler has saved. A *typed result* is one that a handler
 returned as an object, such as a dataclass.
@@ -90,7 +91,8 @@ def _visit_cursor(row: Any, visit: Visit) -> dict[str, Any]:
 
 def _visit_output(row: Any, visit: Visit) -> dict[str, Any]:
     """Visit one piece of a job's output. Only an encrypted piece has a ``plain_length``."""
-    text = visit(Value(OUTPUT, row.job_id, json.loads(row.text) if row.plain_length else row.text))
+    stored = json.loads(row.text) if row.plain_length else row.text
+    text = visit(Value(OUTPUT, row.job_id, stored))
     if not is_ciphertext(text):
         return {}
     return {"text": json.dumps(text), "plain_length": row.plain_length or len(row.text)}
@@ -192,7 +194,8 @@ def _read_table(holder: Holder, ids: list[int]) -> Iterator[tuple[int, list[Any]
     # each job's pieces in order, as the statement search_output does for plain text.
     pieces = defaultdict[int, list[str]](list)
     for row in rows.exclude(plain_length=None).order_by("claim", "step", "-in_step", "number"):
-        if (values := _decrypt_values(holder, row)) is None:
+        values = _decrypt_values(holder, row)
+        if values is None:
             yield row.job_id, None
         pieces[row.job_id] += values or ()
     yield from ((job_id, ["".join(texts)]) for job_id, texts in pieces.items())
@@ -201,7 +204,8 @@ def _read_table(holder: Holder, ids: list[int]) -> Iterator[tuple[int, list[Any]
 def read_encrypted_copies() -> Iterator[tuple[QuerySet[Any], list[Any] | None]]:
     """Like ``read_encrypted``, for each row that keeps the result of a deleted job."""
     for holder in _COPIES:
-        for row in holder._replace(condition=Q(result__has_key="$encrypted")).read():
+        only_encrypted = holder._replace(condition=Q(result__has_key="$encrypted"))
+        for row in only_encrypted.read():
             yield holder.find(row), _decrypt_values(holder, row)
 
 

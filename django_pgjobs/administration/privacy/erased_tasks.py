@@ -4,6 +4,9 @@ A *hook* is an ``on_failure`` job. Every Celery task has the same one, named ``S
 tells Celery that the task was cancelled or is dead. It needs the task's message for that, but may
 run after the message has been erased. So an erasure doesn't cancel this hook, and the erased job
 keeps an *outline* for it: the ids and names of the tasks that wait, without any arguments.
+
+Celery's terms: a *signature* describes a task to send later, an *errback* is a signature to call
+after a failure, and a message's ``embed`` holds the task's chain, chord and errbacks.
 """
 
 from __future__ import annotations
@@ -35,9 +38,10 @@ _CANVASES: Final = {"chain": ("tasks",), "group": ("tasks",), "chord": ("header"
 
 
 def find_erasable_hooks(ids: Iterable[JobId], *, scrub: bool = False) -> dict[JobId, JobId]:
-    """Return the parent of each ``on_failure`` job of these jobs, except for Celery tasks' hooks.
+    """Map the id of each ``on_failure`` job of these jobs to the id of the job that it is for.
 
-    Those have no arguments, only a copy of the task's meta, which ``scrub`` removes.
+    The hooks of Celery tasks are left out, because they must still run. They have no arguments to
+    erase, only a copy of the task's meta. With ``scrub``, this also clears that meta.
     """
     hooks = find_hook_jobs(get_connection(), ids)
     # Read the unfinished jobs first, so that a hook that finishes between the two queries is found
@@ -68,8 +72,9 @@ def find_task_ids(ids: list[JobId]) -> list[str]:
 
 @contextmanager
 def keeping_outlines(ids: list[JobId], texts: Texts) -> Iterator[None]:
-    """Leave an outline on those jobs that the block erases before their hook has finished.
+    """Wrap the erasure of these jobs, and keep the outline of each whose hook is unfinished.
 
+    The outlines are read before the block, and written to the erased jobs' meta after it.
     An outline that contains one of the erased ``texts``, as in a task's id, is not kept.
     """
     hooks = find_hook_jobs(get_connection(), ids)
@@ -93,7 +98,9 @@ def task_outline(
 ) -> dict[str, Any] | None:
     """Return what Celery needs of a task's request to end it; only the id if it can't be read.
 
-    For ``with_custom``, see ``read_message``.
+    Args:
+        with_custom: also read a message that needs one of the project's own serializers.
+        with_errback_arguments: keep the errbacks unchanged, including their arguments.
     """
     meta = job.meta or {}
     if TASK_ID not in meta:
@@ -103,7 +110,8 @@ def task_outline(
         # The project's Celery app may register serializers.
         registry.discover()
     with suppress(PgJobsError, AttributeError, LookupError, TypeError, ValueError):
-        headers, (_, _, embed) = read_message(stored_arguments(job), with_custom=with_custom)
+        headers, body = read_message(stored_arguments(job), with_custom=with_custom)
+        _args, _kwargs, embed = body
         outline |= {name: headers.get(name) for name in ("group", "group_index")}
         for name in ("chord", "chain"):
             outline[name] = _outline(embed.get(name), with_errback_arguments)
@@ -119,7 +127,7 @@ def _errbacks(stored: Any, with_arguments: bool) -> list[Any]:
     # An outline has no arguments. Skip an errback that has some, because it can't be called
     # without them.
     return [
-        _outline(errback, False)
+        _outline(errback, with_errback_arguments=False)
         for errback in errbacks
         if not (errback.get("args") or errback.get("kwargs"))
     ]

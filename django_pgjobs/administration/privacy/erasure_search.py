@@ -1,7 +1,7 @@
 """The search of an erasure: find the rows that contain a person's data.
 
 It decrypts encrypted arguments and reads argument files. A rough SQL condition selects candidate
-rows, and Python then checks each exactly.
+rows, and Python then checks each exactly. Start at ``Search.find_all`` and ``Search._scan``.
 
 Each match is noted under its *subject*, a pair of a kind and an id, such as ``("job", 7)``. A
 *doubtful* match may be someone else's data, so it is reported but not erased. A *record* is a row
@@ -102,9 +102,11 @@ class Search:
         # The ids of jobs with argument files that an earlier erasure has not deleted.
         self.with_kept_files: set[Any] = set()
         # These conditions only find candidates. ``Texts.search`` decides whether one matches.
-        self._has_spelling = _any(Q(_text__icontains=spelling) for spelling in self.texts.patterns)
+        self._may_have_text = _any_of(
+            Q(_text__icontains=spelling) for spelling in self.texts.patterns
+        )
         for pattern in self.texts.non_ascii:
-            self._has_spelling |= Q(_text__iregex=pattern)
+            self._may_have_text |= Q(_text__iregex=pattern)
         # Matches by tag, argument or Celery message. ``self.texts`` keeps those by text.
         self._found: set[Subject] = set()
         self._doubtful: set[Subject] = set()
@@ -132,7 +134,8 @@ class Search:
         for number, (row, values) in enumerate(read_encrypted_copies()):
             if values is None:
                 self.unreadable.add("the result of a deleted job")
-            self.texts.search(walk(values), subject := ("saved result", number + 1))
+            subject = ("saved result", number + 1)
+            self.texts.search(walk(values), subject)
             if subject in self.texts.matches:
                 yield row
 
@@ -183,7 +186,7 @@ class Search:
 
     def _search_records(self, place: Place, known_jobs: set[int]) -> None:
         """Search one table of records for the texts, except rows copied from ``known_jobs``."""
-        rows = _with_text(place.model.objects.all()).filter(self._has_spelling)
+        rows = _with_text(place.model.objects.all()).filter(self._may_have_text)
         # Read only the needed columns, because a newer one is missing before ``migrate``.
         fields = place.model._meta.concrete_fields
         ids = [field.attname for field in fields if field.attname in _ID_COLUMNS]
@@ -209,10 +212,9 @@ class Search:
             for ids in page_keys(table, _WINDOW, step=step):
                 rows = _with_text(table.filter(pk__range=(ids[0], ids[-1])))
                 self._last_ids[model] = ids[-1]
-                matching = chain(
-                    _ids(rows.filter(self._conditions(model))), self._find_values(rows)
-                )
-                self._found.update((kind, pk) for pk in matching)
+                exact_matches = _ids(rows.filter(self._has_tag_or_exact_argument(model)))
+                self._found.update((kind, pk) for pk in exact_matches)
+                self._found.update((kind, pk) for pk in self._find_by_argument(rows))
                 if self.arguments or self.texts:
                     self._search_rows(rows, kind)
                 if model is not CronSchedule:
@@ -249,15 +251,15 @@ class Search:
                     self._found.add(subject)
 
     def _has_tag(self, meta_key: str) -> Q:
-        return _any(Q(meta__contains={meta_key: [tag]}) for tag in self.tags)
+        return _any_of(Q(meta__contains={meta_key: [tag]}) for tag in self.tags)
 
-    def _conditions(self, model: type[Any]) -> Q:
+    def _has_tag_or_exact_argument(self, model: type[Any]) -> Q:
         """Return the condition for rows with one of the tags, or an argument spelled as given."""
         values = [{name: stored} for name, value in self.arguments for stored in value.stored]
         in_tasks: list[Any] = [{KWARGS: arguments} for arguments in values]
         # These are already encoded. Value() keeps the payload's lookup from encoding them again.
         forms = (Value(arguments, models.JSONField()) for arguments in values + in_tasks)
-        condition = _any(Q(payload__contains=form) for form in forms)
+        condition = _any_of(Q(payload__contains=form) for form in forms)
         return condition if model is CronSchedule else condition | self._has_tag(TAGS)
 
     def _search_related_rows(self, jobs: models.QuerySet[Any]) -> None:
@@ -273,7 +275,8 @@ class Search:
         """Yield a job's id and values, for the candidates among its attempts, steps and so on."""
         for model in {place.model for place in places_by_kind(ATTEMPT, PART)} - {OutputPiece}:
             parts = _with_text(model.objects.filter(job_id__in=_ids(jobs)))
-            for row in parts.filter(self._has_spelling).values_list("job_id", *_columns(model)):
+            candidates = parts.filter(self._may_have_text)
+            for row in candidates.values_list("job_id", *_searched_columns(model)):
                 yield row[0], row[1:]
         # Output is stored in pieces, and a text may be split between two. So join them in order.
         pieces = OutputPiece.objects.order_by("claim", "step", "-in_step", "number")
@@ -283,7 +286,7 @@ class Search:
             job_pieces = pieces.filter(job_id=job_id, plain_length=None)
             yield job_id, "".join(job_pieces.values_list("text", flat=True))
 
-    def _find_values(self, rows: models.QuerySet[Any]) -> Iterator[Any]:
+    def _find_by_argument(self, rows: models.QuerySet[Any]) -> Iterator[Any]:
         """Yield the ids of the rows that have one of the arguments, in any spelling."""
         # Arguments are at the top of the payload, in a task's kwargs, or in an event's data.
         argument_sources = (
@@ -305,13 +308,13 @@ class Search:
         """
         # MARK occurs in every encrypted payload, and FILE_MARK in each that refers to a file. Only
         # a Celery task has a TASK_ID.
-        is_candidate = self._has_spelling | Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK)
+        is_candidate = self._may_have_text | Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK)
         if rows.model is not CronSchedule:
             is_candidate |= Q(meta__has_key=TASK_ID)
         if self.arguments:
             is_candidate |= Q(_text__contains=TYPED) | Q(_text__regex=_HAS_POSITIONAL)
         for row in page_window(rows.filter(is_candidate), PAGE):
-            values = {name: getattr(row, name) for name in _columns(rows.model)}
+            values = {name: getattr(row, name) for name in _searched_columns(rows.model)}
             subject = (kind, row.pk)
             meta = values.get("meta") or {}
             del values["payload"]
@@ -319,7 +322,7 @@ class Search:
                 # Remove the string that the tenant id stands for from meta. It may be one of the
                 # texts, but that doesn't make the job the person's.
                 self.tenant_keys.take_from(row.pk, meta)
-            self.texts.search(walk([*values.values()]), subject, meta)
+            self.texts.search(walk([*values.values()]), subject, names=meta)
             if TASK_ID in meta:
                 self._jobs_of_results[RESULT, str(meta[TASK_ID])] = subject
                 if str(meta[TASK_ID]) in self.tasks.results:
@@ -343,8 +346,8 @@ class Search:
         argument_dicts.append(self._name_positional(payload, row.job_name, subject))
         # ``is_in_message`` searches a readable Celery message for the texts itself.
         if not (message and message.headers):
-            # The last argument is the keys that aren't searched: the names of the arguments.
-            self.texts.search(walk(payload), subject, {*chain(*argument_dicts)})
+            argument_names = {name for arguments in argument_dicts for name in arguments}
+            self.texts.search(walk(payload), subject, names=argument_names)
         is_in_message = message and self.tasks.is_in_message(message, subject)
         if is_in_message or any(
             self._has_argument(arguments, subject) for arguments in argument_dicts
@@ -380,7 +383,7 @@ class Search:
     def _match_fields(self, objects: list[Any]) -> set[str]:
         """Return the names of the fields that have one of the arguments' values."""
         return {
-            _fold(name)
+            _normalize_field_name(name)
             for name, spellings in self.arguments
             if any(map(spellings.matches, _read_fields(objects, name)))
         }
@@ -414,10 +417,12 @@ def _read_fields(objects: list[Any], name: str) -> Iterator[Any]:
     """Yield the value of each field with this name, at any depth of the encoded objects."""
     for part in walk(objects):
         if isinstance(part, dict):
-            yield from (value for field, value in part.items() if _fold(field) == _fold(name))
+            for field, value in part.items():
+                if _normalize_field_name(field) == _normalize_field_name(name):
+                    yield value
 
 
-def _fold(name: str) -> str:
+def _normalize_field_name(name: str) -> str:
     """Give a field the same spelling as the alias that it is stored under, such as customerId."""
     return name.replace("_", "").replace("-", "").lower()
 
@@ -443,7 +448,7 @@ def _read_encrypted(jobs: models.QuerySet[Any]) -> Iterator[tuple[int, list[Any]
                 yield job_id, None
 
 
-def _any(conditions: Iterable[Q]) -> Q:
+def _any_of(conditions: Iterable[Q]) -> Q:
     """Join conditions with OR. Unlike an empty Q, the result matches nothing if there are none."""
     return Q(Q(pk__in=[]), *conditions, _connector=Q.OR)
 
@@ -452,7 +457,7 @@ def _ids(rows: models.QuerySet[Any]) -> Any:
     return rows.values_list("pk", flat=True)
 
 
-def _columns(model: type[Any]) -> list[str]:
+def _searched_columns(model: type[Any]) -> list[str]:
     return [
         name for name in place_for_table(model._meta.db_table).columns if name != _NOT_SEARCHED
     ]
@@ -461,7 +466,7 @@ def _columns(model: type[Any]) -> list[str]:
 def _with_text(rows: models.QuerySet[Any]) -> Any:
     """Annotate rows with ``_text``, the joined columns that may hold personal data."""
     text_field: Any = models.TextField()
-    columns = [Cast(name, text_field) for name in _columns(rows.model)]
+    columns = [Cast(name, text_field) for name in _searched_columns(rows.model)]
     return rows.alias(
         _text=Func(Value(" "), *columns, function="concat_ws", output_field=text_field)
     )

@@ -16,7 +16,8 @@ def page_keys(rows: QuerySet[Any], size: int, key: str = "pk", step: str = "") -
     ``step`` labels the progress.
     """
     last = rows.model.objects.using(rows.db).order_by(key).values_list(key).last()
-    keys = (rows.filter(**{f"{key}__lte": last[0]}) if last else rows.none()).order_by(key)
+    existing = rows.filter(**{f"{key}__lte": last[0]}) if last else rows.none()
+    keys = existing.order_by(key)
     remaining = keys
     count = 0
     total = count_for_progress(keys.count) if step else None
@@ -27,7 +28,9 @@ def page_keys(rows: QuerySet[Any], size: int, key: str = "pk", step: str = "") -
             note_progress(step, count, total)
         # Stop at a short page: new rows with random keys, such as Celery's, also arrive below the
         # highest key.
-        remaining = keys.filter(**{f"{key}__gt": page[-1]}) if len(page) == size else keys.none()
+        if len(page) != size:
+            return
+        remaining = keys.filter(**{f"{key}__gt": page[-1]})
 
 
 def page_rows(rows: QuerySet[Any], size: int, key: str = "pk") -> Iterator[Any]:

@@ -30,7 +30,7 @@ from ...store.gates.hooks import find_hook_jobs
 from .erased_tasks import task_outline
 
 
-class _Hook(JobDefinition):
+class _HookDefinition(JobDefinition):
     """A stand-in for the hook's definition, which is only used to enqueue it."""
 
     __slots__ = ()
@@ -49,18 +49,18 @@ def prepare_purge(ids: list[JobId]) -> list[JobId]:
     Return the jobs that the caller must purge in this transaction: all except the tasks that are
     running or locked, or whose hook is running or locked.
     """
+    # A task is unsettled if it is unfinished, or if its hook is.
     tasks = ActiveJob.objects.filter(pk__in=ids, meta__has_key=TASK_ID)
     unsettled = _read_ids(tasks)
     locked = _lock(tasks) if unsettled else []
-    parents = find_hook_jobs(get_connection(), ids)
-    hooks = ActiveJob.objects.filter(pk__in=list(parents), job_name=SETTLE)
-    unsettled |= {parents[hook_id] for hook_id in _read_ids(hooks)}
+    task_id_by_hook = find_hook_jobs(get_connection(), ids)
+    hooks = ActiveJob.objects.filter(pk__in=list(task_id_by_hook), job_name=SETTLE)
+    unsettled |= {task_id_by_hook[hook_id] for hook_id in _read_ids(hooks)}
     # Lock the hooks that are already enqueued, and their finished tasks. A locked hook can't start
     # before the commit, and then finds no task and does nothing. So only the new hook tells
     # Celery.
-    locked += _lock(
-        CompletedJob.objects.filter(pk__in=[parents[hook.pk] for hook in _lock(hooks)])
-    )
+    finished_ids = [task_id_by_hook[hook.pk] for hook in _lock(hooks)]
+    locked += _lock(CompletedJob.objects.filter(pk__in=finished_ids))
     if locked:
         _enqueue_hooks(locked)
     busy = unsettled - {job.pk for job in locked}
@@ -77,7 +77,7 @@ def _lock(jobs: QuerySet[Any]) -> list[Any]:
 
 
 def _enqueue_hooks(tasks: list[ActiveJob | CompletedJob]) -> None:
-    hook = _Hook(name=SETTLE, function=_never_called, queue=SETTLE_QUEUE)
+    hook = _HookDefinition(name=SETTLE, function=_never_called, queue=SETTLE_QUEUE)
     jobs = [
         new_job(
             hook, EnqueueOptions(tenant=without_key(task.tenant_id)), {"outline": _encode(task)}

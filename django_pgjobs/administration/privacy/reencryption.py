@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import cache, partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from django.db import models
 
@@ -127,12 +127,12 @@ def reencrypt() -> Reencryption:
         if not current_pass.outdated:
             break
     return Reencryption(
-        changed,
-        len(current_pass.unreadable),
-        current_pass.outdated,
-        sorted(current_pass.lost_files),
-        current_pass.list_readable(),
-        current_pass.list_missing_keys(),
+        changed=changed,
+        unreadable=len(current_pass.unreadable),
+        busy=current_pass.outdated,
+        lost_files=sorted(current_pass.lost_files),
+        readable=current_pass.list_readable(),
+        missing_keys=current_pass.list_missing_keys(),
     )
 
 
@@ -146,7 +146,7 @@ def survey_encryption() -> EncryptionSurvey:
     _visit_tables(current_pass)
     return EncryptionSurvey(
         outdated=current_pass.outdated,
-        plain=dict(sorted(current_pass.plain.items())),
+        plain=dict(sorted(current_pass.newly_encrypted.items())),
         readable=current_pass.list_readable(),
         keys=list_key_ids(),
         keys_in_use=sorted(current_pass.key_ids),
@@ -159,7 +159,15 @@ def survey_encryption() -> EncryptionSurvey:
 def encrypt_steps(ids: list[int]) -> None:
     """Encrypt the step results and messages of unfinished jobs, if their job names require it."""
     jobs = ActiveJob.objects.filter(pk__in=ids).values_list("pk", "job_name")
-    _reencrypt_steps(ids, _Pass(private={pk for pk, name in jobs if is_encrypted(name)}))
+    jobs_to_encrypt = {pk for pk, name in jobs if is_encrypted(name)}
+    _reencrypt_steps(ids, _Pass(jobs_to_encrypt=jobs_to_encrypt))
+
+
+class _RowId(NamedTuple):
+    """Identifies a job, a schedule or a Celery result. A job and a schedule may share an id."""
+
+    key: Any
+    is_schedule: bool = False
 
 
 @dataclass(slots=True)
@@ -167,27 +175,27 @@ class _Pass:
     """The counts of one pass over the tables.
 
     Attributes:
-        unreadable: for each row that can't be decrypted, whether it is a schedule, and its id.
-        private: the ids of the jobs that encrypt arguments. Their steps, messages, results and
-            logs are to be encrypted too.
         outdated: the rows that needed a change. ``changed`` counts those that were written.
-        plain: plaintext that this pass encrypts: the number of rows, by job name.
-        readable: plaintext that stays unencrypted: the number of rows, by job name, argument and
-            reason. It is only reported, and is not the opposite of ``unreadable``.
+        unreadable: the rows that can't be decrypted.
+        jobs_to_encrypt: the ids of the jobs that encrypt arguments. Their steps, messages, results
+            and logs are to be encrypted too.
+        newly_encrypted: the number of rows whose plaintext this pass encrypts, by job name.
+        left_unencrypted: the number of rows with an argument that stays in plain text, by job
+            name, argument and reason. It is only reported.
         key_ids: the encryption keys that the stored values use.
-        get_coverage: returns a job name's policy on which arguments to encrypt, cached.
+        get_policy: returns a job name's policy on which arguments to encrypt, cached.
     """
 
     changed: int = 0
-    unreadable: set[tuple[bool, Any]] = field(default_factory=set)
-    private: set[int] = field(default_factory=set)
+    unreadable: set[_RowId] = field(default_factory=set)
+    jobs_to_encrypt: set[int] = field(default_factory=set)
     outdated: int = 0
     lost_files: set[str] = field(default_factory=set)
     is_dry_run: bool = False
-    plain: Counter[str] = field(default_factory=Counter)
-    readable: Counter[tuple[str, str, str]] = field(default_factory=Counter)
+    newly_encrypted: Counter[str] = field(default_factory=Counter)
+    left_unencrypted: Counter[tuple[str, str, str]] = field(default_factory=Counter)
     key_ids: set[str] = field(default_factory=set)
-    get_coverage: Callable[[str], Coverage] = field(default_factory=lambda: cache(Coverage))
+    get_policy: Callable[[str], Coverage] = field(default_factory=lambda: cache(Coverage))
 
     def write(self, changes: Iterable[Change], index_column: str) -> None:
         """Store the changes of one table. Each is prepared before any row is locked."""
@@ -198,7 +206,10 @@ class _Pass:
 
     def list_readable(self) -> list[ReadableArgument]:
         """Return the arguments that stay in plain text, by job name."""
-        return [ReadableArgument(*what, rows) for what, rows in sorted(self.readable.items())]
+        return [
+            ReadableArgument(job_name, argument, reason, rows)
+            for (job_name, argument, reason), rows in sorted(self.left_unencrypted.items())
+        ]
 
     def list_missing_keys(self) -> list[str]:
         """Return the ids of the keys that were needed, but aren't in the settings."""
@@ -213,9 +224,9 @@ def _visit_tables(current_pass: _Pass) -> None:
         _visit_jobs(model, current_pass)
     if not current_pass.is_dry_run:
         # Read the unfinished jobs again, but don't count their unencrypted arguments twice.
-        counted_once = current_pass.readable.copy()
+        counted_once = current_pass.left_unencrypted.copy()
         _visit_jobs(ActiveJob, current_pass)
-        current_pass.readable = counted_once
+        current_pass.left_unencrypted = counted_once
     # Of the tables that may hold personal data (PLACES), visit those with other encrypted values.
     for model in (table.model for table in PLACES if table.encrypted):
         if model not in _ONLY_ARGUMENTS:
@@ -247,16 +258,16 @@ def _payload_changes(model: type[Any], ids: list[int], current_pass: _Pass) -> I
         rows = mark_hooks(model.objects.filter(pk__in=ids).only(*columns, *KEY_COLUMNS))
     for row in rows:
         if not is_schedule and is_encrypted(row.job_name):
-            current_pass.private.add(row.pk)
+            current_pass.jobs_to_encrypt.add(row.pk)
         try:
             payload = _encrypted_payload(row, current_pass)
         except StorageUnavailable as error:
             raise OperationError(f"{error} Keep the old keys, and run this again.") from error
         except UNREADABLE:
-            current_pass.unreadable.add((is_schedule, row.pk))
+            current_pass.unreadable.add(_RowId(row.pk, is_schedule=is_schedule))
             continue
         if payload is not None:
-            yield Change(row, _columns(row, payload))
+            yield Change(row, _columns_for_payload(row, payload))
 
 
 def _reencrypt_steps(ids: list[int], current_pass: _Pass) -> None:
@@ -272,7 +283,7 @@ def _step_changes(rows: Iterable[Any], column: str, current_pass: _Pass) -> Iter
         try:
             value = _encrypted_step_value(row, getattr(row, column), current_pass)
         except UNREADABLE:
-            current_pass.unreadable.add((False, row.job_id))
+            current_pass.unreadable.add(_RowId(row.job_id))
             continue
         if value is not None:
             yield Change(row, {column: value})
@@ -289,7 +300,7 @@ def _encrypted_step_value(row: Any, stored: str, current_pass: _Pass) -> str | N
     if encrypted_names(value):
         is_outdated = needs_new_key(value)
     else:
-        is_outdated = row.job_id in current_pass.private
+        is_outdated = row.job_id in current_pass.jobs_to_encrypt
     if not is_outdated:
         return None
     owner = Owner(row.job_id, row.tenant_id)
@@ -306,7 +317,7 @@ def _result_and_log_changes(table: Holder, current_pass: _Pass) -> Iterator[Chan
         try:
             columns = table.rewrite(row, visit)
         except UNREADABLE:
-            current_pass.unreadable.add((False, getattr(row, table.key)))
+            current_pass.unreadable.add(_RowId(getattr(row, table.key)))
             continue
         if changed := {name: new for name, new in columns.items() if new != getattr(row, name)}:
             yield Change(row, changed)
@@ -319,7 +330,10 @@ def _reencrypted_result_or_log(current_pass: _Pass, value: Value) -> Any:
     # Skip an empty value, a note on why a result wasn't stored, and a value that is up to date.
     if stored is None or unkept_reason(stored) is not None or has_first_key(stored):
         return stored
-    encrypts_arguments = job_id in current_pass.private or (job_name and is_encrypted(job_name))
+    # A copy of a result may outlive its job, and then only the job's name tells.
+    encrypts_arguments = job_id in current_pass.jobs_to_encrypt
+    if job_name and not encrypts_arguments:
+        encrypts_arguments = is_encrypted(job_name)
     if is_ciphertext(stored) or (encrypts_arguments and encrypts_results()):
         return cipher.encrypt(job_id, cipher.decrypt(job_id, stored))
     return stored
@@ -347,7 +361,9 @@ _HOLDERS_BY_MODEL: Final = {table.model: table for table in (*HOLDERS, *_CELERY_
 _ONLY_ARGUMENTS: Final = (CronSchedule, ActiveJob, JobMessage)
 
 
-def _columns(row: ActiveJob | CompletedJob | CronSchedule, payload: Any) -> dict[str, Any]:
+def _columns_for_payload(
+    row: ActiveJob | CompletedJob | CronSchedule, payload: Any
+) -> dict[str, Any]:
     """Return the columns to update for a new payload.
 
     ``meta`` may record the order of the dict keys in the payload, which jsonb doesn't keep. That
@@ -370,17 +386,16 @@ def _encrypted_payload(
     # load the large arguments that are stored in files.
     payload, file_problems = read_remaining_files(unguard_payload(stored))
     current_pass.lost_files.update(f"Job {row.pk}: {problem}" for problem in file_problems)
-    policy = current_pass.get_coverage(row.job_name)
+    policy = current_pass.get_policy(row.job_name)
     # An argument that is already encrypted stays so, even if the job no longer declares that.
     names_to_encrypt = encrypted_names(payload) | policy.select(row, payload)
-    current_pass.readable.update(
-        (row.job_name, *why) for why in policy.explain(row, payload, names_to_encrypt)
-    )
+    for argument, reason in policy.explain(row, payload, names_to_encrypt):
+        current_pass.left_unencrypted[row.job_name, argument, reason] += 1
     current_pass.key_ids |= key_ids_in(payload)
     if names_to_encrypt and list_key_ids() and not isinstance(row, CronSchedule):
-        current_pass.private.add(row.pk)
+        current_pass.jobs_to_encrypt.add(row.pk)
     if names_to_encrypt != encrypted_names(payload):
-        current_pass.plain[row.job_name] += 1
+        current_pass.newly_encrypted[row.job_name] += 1
     elif not needs_new_key(payload):
         return None
     if current_pass.is_dry_run:
@@ -392,4 +407,5 @@ def _encrypted_payload(
     )
     # Write the arguments that came from files to files again.
     # The reference to a lost file stays, so that the file can be restored.
-    return {**stored, **write_files(encrypted, referenced_files(stored).keys() & payload.keys())}
+    names_from_files = referenced_files(stored).keys() & payload.keys()
+    return {**stored, **write_files(encrypted, names_from_files)}

@@ -14,8 +14,8 @@ from ...store.connections.hidden_values import bound_on_server
 
 #: A batch ends at this many rows or characters. It is kept small because its rows are locked
 #: while it is written, which delays the renewal of their leases.
-_ROWS: Final = 100
-_CHARACTERS: Final = 2**22
+_MAX_ROWS: Final = 100
+_MAX_CHARACTERS: Final = 2**22
 
 
 class Change(NamedTuple):
@@ -32,7 +32,7 @@ def in_batches(changes: Iterable[Change]) -> Iterator[list[Change]]:
     for change in changes:
         batch.append(change)
         size += len(str(change.columns))
-        if len(batch) >= _ROWS or size >= _CHARACTERS:
+        if len(batch) >= _MAX_ROWS or size >= _MAX_CHARACTERS:
             yield batch
             batch = []
             size = 0
@@ -49,16 +49,16 @@ def write_changes(changes: list[Change], key: str) -> int:
     model = type(changes[0].row)
     names = sorted({name for change in changes for name in change.columns})
     with transaction.atomic(using=connection.alias), bound_on_server(connection):
-        # A handler's transaction may lock its cursor for hours.
+        # Skip locked rows: a handler's transaction may lock its saved cursor for hours.
         locked = _select(changes, key).only(key, *names).select_for_update(skip_locked=True)
         current = {_identify(row, key): row for row in locked}
         valid = [
             change
             for change in changes
-            if _is_current(change, current.get(_identify(change.row, key)))
+            if _is_unchanged(change, current.get(_identify(change.row, key)))
         ]
         if valid:
-            values = {name: _by_row(valid, key, model._meta.get_field(name)) for name in names}
+            values = {name: _new_values(valid, key, model._meta.get_field(name)) for name in names}
             _select(valid, key).update(**values)
     return len(valid)
 
@@ -74,14 +74,14 @@ def _select(changes: list[Change], key: str) -> Any:
     return indexed.filter(pk__in=[row.pk for row in rows])
 
 
-def _is_current(change: Change, stored: Any) -> bool:
+def _is_unchanged(change: Change, stored: Any) -> bool:
     """Return whether the row was locked, and its columns are as they were first read."""
     return stored is not None and all(
         getattr(stored, name) == getattr(change.row, name) for name in change.columns
     )
 
 
-def _by_row(changes: list[Change], key: str, field: Any) -> Case:
+def _new_values(changes: list[Change], key: str, field: Any) -> Case:
     """Return a CASE expression with each row's new value of a field, for a single UPDATE."""
     cases = [
         When(

@@ -30,7 +30,7 @@ _UUID: Final = re.compile(rf"(?<![0-9a-z])(?:{_HEX})(?![0-9a-z])", re.I)
 _WHOLE_UUID: Final = re.compile(rf"(?:urn:uuid:|uuid\(.|[{{(])?({_HEX})['\"]?[)}}]?", re.I)
 _EMAIL: Final = re.compile(r"[^\s@]+@[^\s@]+\.[^\s@]+")
 
-_CONSTANTS: Final = {"true": True, "false": False}
+_BOOLEANS: Final = {"true": True, "false": False}
 
 
 class Spellings:
@@ -105,8 +105,8 @@ def _interpret(text: str) -> Iterator[Any]:
         # 0815 is a code and 4,2 may be a list. Neither should erase the data of number 815 or 4.2.
         if not re.match(r"0\d|.*,", clean_text(text)):
             yield parse_decimal(text)
-    if text.lower() in _CONSTANTS:
-        yield _CONSTANTS[text.lower()]
+    if text.lower() in _BOOLEANS:
+        yield _BOOLEANS[text.lower()]
     for read in (parse_date, parse_datetime, parse_time, parse_duration):
         with suppress(ValueError):
             yield read(text)
@@ -116,7 +116,9 @@ def _comparison_key(value: Any) -> tuple[str, Any]:
     """Return a key that all spellings of a value share, and that no other value has."""
     if isinstance(value, str):
         text = value.strip()
-        return "other", _read_uuid(text) or (text.lower() if _EMAIL.fullmatch(text) else text)
+        if uuid := _read_uuid(text):
+            return "other", uuid
+        return "other", text.lower() if _EMAIL.fullmatch(text) else text
     if isinstance(value, datetime):
         with suppress(ValueError):
             return "datetime", parse_datetime(value).timestamp()

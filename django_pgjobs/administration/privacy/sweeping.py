@@ -22,7 +22,7 @@ from ...terminal import note_progress
 from ..access.visibility import require_all_rows
 
 #: A newer file may belong to a job that isn't committed yet.
-_GRACE: Final = timedelta(days=1)
+_MIN_FILE_AGE: Final = timedelta(days=1)
 
 #: Jobs per statement. A long-running statement would hold back vacuum.
 _WINDOW: Final = 10_000
@@ -55,7 +55,7 @@ def sweep(*, dry_run: bool = False, all_files: bool = False) -> Sweep:
         OperationError: the storage failed, or some jobs couldn't be read and nothing was deleted.
     """
     try:
-        old = list_files(before=(datetime.now(UTC) - _GRACE).date())
+        old = list_files(before=(datetime.now(UTC) - _MIN_FILE_AGE).date())
         unused = set(old)
         for alias in list(connections) * _PASSES:
             if unused:

@@ -49,7 +49,11 @@ class TaskSearch:
     def is_in_message(self, message: Message, subject: Subject) -> bool:
         """Return whether a task, or one that it will send, has the person's data."""
         body = message.body
-        args, kwargs, embed = ((), {}, body) if isinstance(body, bytes) else body
+        if isinstance(body, bytes):
+            # The body couldn't be decoded, so search its raw bytes.
+            args, kwargs, embed = (), {}, body
+        else:
+            args, kwargs, embed = body
         call = _Call(message.headers.get("task"), args, kwargs)
         return self._has_person_data([call, embed, *message.headers.values()], subject)
 
@@ -75,12 +79,12 @@ class TaskSearch:
         }
         stored = self._scan(results.filter(pk__in=list(keys)), "key")
         # Keep a result that says only that its task was revoked, unless it matched the search.
-        private = [
+        keys_to_delete = [
             key
             for key, value in stored
             if keys[key] in matching_ids or not _says_only_revoked(value)
         ]
-        results.filter(pk__in=private).delete()
+        results.filter(pk__in=keys_to_delete).delete()
         # Blank the results of chord members instead of deleting their rows. Otherwise the chord's
         # body would run with a result missing.
         _chord_parts().filter(task_id__in=task_ids).update(result=b"", is_success=False)
@@ -93,7 +97,7 @@ class TaskSearch:
         for key, value in self._scan(results, "key"):
             prefix, _, task_id = key.partition(_TASK_KEY)
             self._prefixes.add(prefix)
-            yield task_id, [task_id, _private_part(value)]
+            yield task_id, [task_id, _searchable_parts(value)]
         yield from self._scan(_chord_parts(), "task_id")
 
     def _scan(self, rows: QuerySet[Any], column: str) -> Iterator[tuple[str, Any]]:
@@ -125,17 +129,21 @@ class TaskSearch:
             return True
         if not self.arguments:
             return False
+        return self._has_argument(parts, subject)
+
+    def _has_argument(self, parts: list[Any], subject: Subject) -> bool:
+        """Return whether a call among the parts has one of the arguments, and note any doubt."""
         # The names of the matching parameters. None stands for one whose name is unknown.
-        matching = {
-            parameter
-            for part in parts
-            for parameter, argument in _read_arguments(part)
-            for name, spellings in self.arguments
-            if parameter in (name, None) and spellings.is_spelled_by(argument)
-        }
+        matching = set()
+        for part in parts:
+            for parameter, argument in _read_arguments(part):
+                for name, spellings in self.arguments:
+                    if parameter in (name, None) and spellings.is_spelled_by(argument):
+                        matching.add(parameter)
         if matching == {None}:
             self.doubtful.add(subject)
-        return bool(matching - {None})
+            return False
+        return bool(matching)
 
 
 @dataclass
@@ -179,7 +187,7 @@ def _call_fields(value: Any) -> dict[str, Any]:
     return fields if isinstance(fields, dict) and isinstance(fields.get("kwargs"), dict) else {}
 
 
-def _private_part(result: Any) -> Any:
+def _searchable_parts(result: Any) -> Any:
     """Leave out Celery's own keys, ids and times, which a short text could match by chance."""
     if not isinstance(result, dict):
         return result

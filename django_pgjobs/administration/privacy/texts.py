@@ -47,8 +47,8 @@ _ESCAPES: Final = (
 )
 _EXTENSION: Final = r"\.(?:csv|docx?|eml|html?|jpe?g|jsonl?|log|pdf|png|tar|txt|xlsx?|xml|zip)"
 #: The boundaries of an email address. A file extension may follow it, but no more of a domain.
-_START: Final = rf"(?:^|[^{_LETTERS}_.+'\\-]|\\(?![bfnrt])|{_ESCAPES})[_.+'-]*"
-_END: Final = rf"(?:{_EXTENSION}|(?!(?:-[{_LETTERS}-]*)?\.[{_LETTERS}]))(?![{_LETTERS}])"
+_ADDRESS_START: Final = rf"(?:^|[^{_LETTERS}_.+'\\-]|\\(?![bfnrt])|{_ESCAPES})[_.+'-]*"
+_ADDRESS_END: Final = rf"(?:{_EXTENSION}|(?!(?:-[{_LETTERS}-]*)?\.[{_LETTERS}]))(?![{_LETTERS}])"
 
 #: A full name is any text with a space. A hyphen continues it: "Ann Lee" is only a part of
 #: "Mary-Ann Lee" and "Ann Lee-Smith".
@@ -65,15 +65,15 @@ _SHORT_NUMBER: Final = re.compile(r"[0-9]{1,5}")
 
 #: Around an address, these capture the longer address that it is a part of, with whatever
 #: punctuation joins to its start and to its end.
-_BEFORE: Final = rf"(?<![{_LETTERS}_.+'-])[_.+'-]*((?:[{_LETTERS}_.+'-]*[_.+'-])?"
-_AFTER: Final = rf"(?:[.-][{_LETTERS}-]+)*)(?![{_LETTERS}])"
+_LONGER_ADDRESS_START: Final = rf"(?<![{_LETTERS}_.+'-])[_.+'-]*((?:[{_LETTERS}_.+'-]*[_.+'-])?"
+_LONGER_ADDRESS_END: Final = rf"(?:[.-][{_LETTERS}-]+)*)(?![{_LETTERS}])"
 
 #: Countries with domains such as "com.au". Any other two letters may be a file extension.
 _COUNTRY: Final = "ar|au|br|cn|co|eg|hk|id|il|in|jp|kr|mx|my|ng|nz|ph|pk|sg|th|tr|tw|ua|uk|vn|za"
 
 #: If a whole value is the address plus a part such as "mary." or ".au", it is someone else's real
 #: address. A part that is joined with "-" or "_" may come from a program instead.
-_REAL_PART: Final = re.compile(rf"[^-_]*[.+']|\.(?:{_COUNTRY})")
+_OTHER_PERSONS_PART: Final = re.compile(rf"[^-_]*[.+']|\.(?:{_COUNTRY})")
 
 _FIELD_IN_REPR: Final = re.compile(rf"[{{,] ?'({FIELD_NAME})':")
 
@@ -100,7 +100,7 @@ class Texts:
         self._longer_addresses = defaultdict[str, set[Subject]](set)
         self._doubtful: set[Subject] = set()
         # The longer addresses that are known to be someone else's.
-        self._real_addresses: set[str] = set()
+        self._others_addresses: set[str] = set()
         for text in texts:
             composed = normalize("NFC", text)
             start, end = _boundary_patterns(composed)
@@ -127,9 +127,9 @@ class Texts:
                 is_match = value == spelling if is_field else re.search(pattern, value, re.I)
                 if is_match:
                     self.matches[subject] |= self._texts[spelling]
-                elif pattern.endswith(_END):
+                elif pattern.endswith(_ADDRESS_END):
                     # The text is an email address, and the value has it inside a longer one.
-                    self._note_longer(spelling.lower(), value.lower(), subject)
+                    self._note_longer_addresses(spelling.lower(), value.lower(), subject)
                 elif not (is_field or _is_in_other_number(spelling, value)):
                     self._doubtful.add(subject)
 
@@ -140,19 +140,20 @@ class Texts:
 
     def find_doubtful(self) -> set[Subject]:
         """Return the subjects with a longer text that isn't known to be someone else's."""
-        real = tuple(self._real_addresses)
+        others_addresses = tuple(self._others_addresses)
         doubtful = set(self._doubtful)
         for address, subjects in self._longer_addresses.items():
-            if not address.endswith(real):
+            if not address.endswith(others_addresses):
                 doubtful |= subjects
         return doubtful
 
-    def _note_longer(self, address: str, value: str, subject: Subject) -> None:
+    def _note_longer_addresses(self, address: str, value: str, subject: Subject) -> None:
         """Record each longer address in a value, and whether it is plainly someone else's."""
-        for longer in re.findall(_BEFORE + re.escape(address) + _AFTER, value):
+        pattern = _LONGER_ADDRESS_START + re.escape(address) + _LONGER_ADDRESS_END
+        for longer in re.findall(pattern, value):
             self._longer_addresses[longer].add(subject)
-            if longer == value and _REAL_PART.fullmatch(longer.replace(address, "")):
-                self._real_addresses.add(longer)
+            if longer == value and _OTHER_PERSONS_PART.fullmatch(longer.replace(address, "")):
+                self._others_addresses.add(longer)
 
 
 def _in_any_case(text: str) -> str:
@@ -170,7 +171,7 @@ def _in_any_case(text: str) -> str:
 def _boundary_patterns(text: str) -> tuple[str, str]:
     """Return the patterns for what may come before and after a text."""
     if ADDRESS.fullmatch(text):
-        return _START, _END
+        return _ADDRESS_START, _ADDRESS_END
     is_name = re.fullmatch(r"\w.* .*\w", text)
     before = _NAME_START if is_name else ""
     after = _NAME_END if is_name else ""

@@ -19,8 +19,11 @@ def find_unreached() -> list[str]:
     """Return this shard's archived partitions, and Celery's result backend unless it is ours."""
     tables = filter(_ARCHIVE.fullmatch, get_connection().introspection.table_names())
     registry.discover()
-    # Other handlers lack the attribute. For them this calls str(), which returns "".
-    backends = {getattr(job.function, RESULT_BACKEND, str)() for job in registry}
+    backends = set()
+    for job in registry:
+        # Only the handlers of Celery tasks have the attribute.
+        if read_backend := getattr(job.function, RESULT_BACKEND, None):
+            backends.add(read_backend())
     # Report only the scheme of a backend's URL, because the rest may have a password.
     kinds = {str(backend).partition("://")[0] for backend in backends if backend} - {"disabled"}
     return [
