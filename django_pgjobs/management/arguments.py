@@ -38,14 +38,17 @@ class Tenants(Many):
     def _split(self, text: str) -> list[str]:
         """Split a list of tenants at its commas, unless the whole text is one tenant's name."""
         parts = super()._split(text)
-        # There is only one part, or every part is an id or a UUID.
-        if parts == [text] or None not in map(tenant_in, parts):
+        if parts == [text]:
+            return parts
+        if all(tenant_in(part) is not None for part in parts):
+            # Every part is an id or a UUID.
             return parts
         if text.startswith(TEXT_PREFIX):
             # Always split a list of string keys. As a whole, "text:a,text:b" would be read as the
             # key of one new tenant.
             return parts
         try:
+            # If the whole text names a tenant, pass on its id, written as in "#42".
             return [f"#{read_tenant(text)}"]
         except AmbiguousName:
             raise
@@ -105,7 +108,7 @@ def check_period(options: dict[str, Any]) -> None:
 
 
 @contextmanager
-def _keeping_message(requirement: str = "") -> Iterator[None]:
+def _as_argument_error(requirement: str = "") -> Iterator[None]:
     """Report why a value can't be read. For a ValueError, argparse says only "invalid value"."""
     try:
         yield
@@ -119,13 +122,13 @@ def tenant(value: object) -> int:
     # Refuse the "042" that is left when "1,042" is split at its comma.
     if re.fullmatch(r"0\d\d", text):
         raise ArgumentTypeError(f"{text!r} is no tenant id. Leave out thousands separators.")
-    with _keeping_message():
+    with _as_argument_error():
         return read_tenant(text)
 
 
 def integer(text: str) -> int:
     """Parse an integer."""
-    with _keeping_message():
+    with _as_argument_error():
         return parse_integer(text)
 
 
@@ -141,13 +144,13 @@ def positive(text: str) -> int:
 
 def byte_size(text: str) -> int:
     """Parse a positive number of bytes, or a size with a unit."""
-    with _keeping_message():
+    with _as_argument_error():
         return positive(str(parse_size(text)))
 
 
 def above_zero(text: str) -> float:
     """Parse a number greater than zero."""
-    with _keeping_message("It must be above 0."):
+    with _as_argument_error("It must be above 0."):
         number = float(parse_decimal(text))
     if not 0 < number < inf:
         raise ArgumentTypeError(f"must be a number above 0, not {text!r}")
@@ -156,7 +159,7 @@ def above_zero(text: str) -> float:
 
 def zero_or_more(text: str) -> float:
     """Parse a non-negative number."""
-    with _keeping_message("It must be at least 0."):
+    with _as_argument_error("It must be at least 0."):
         number = float(parse_decimal(text))
     if not 0 <= number < inf:
         raise ArgumentTypeError(f"must be a number of at least 0, not {text!r}")
@@ -165,7 +168,7 @@ def zero_or_more(text: str) -> float:
 
 def in_seconds(text: str) -> float:
     """Parse a positive duration into seconds."""
-    with _keeping_message():
+    with _as_argument_error():
         duration = parse_duration(text)
     if duration <= timedelta(0):
         raise ArgumentTypeError(f"must be a duration above 0, not {text!r}")
@@ -174,11 +177,11 @@ def in_seconds(text: str) -> float:
 
 def past(text: str) -> datetime:
     """Parse a date and time, or a duration before now."""
-    with _keeping_message():
+    with _as_argument_error():
         return parse_datetime(text, direction="past")
 
 
 def future(text: str) -> datetime:
     """Parse a date and time, or a duration after now."""
-    with _keeping_message():
+    with _as_argument_error():
         return parse_datetime(text, direction="future")

@@ -37,7 +37,7 @@ _TRIAL: Final = "DJANGO_PGJOBS_TRIAL"
 _TRIAL_TIMEOUT: Final = timedelta(minutes=1)
 
 #: How many lines of a failed trial run to log. A traceback ends with the location and the error.
-_LINES: Final = 4
+_LOGGED_LINES: Final = 4
 
 
 def is_trial() -> bool:
@@ -90,8 +90,11 @@ def _unimported_files(app: AppConfig) -> Iterator[Path]:
         if f"{app.name}.{name}" not in sys.modules:
             folder = Path(app.path).resolve()
             paths = [folder / f"{name}.py", folder / name / "__init__.py"]
-            # If the module exists, its import failed, and the mistake may be in another file.
-            yield from folder.rglob("*.py") if any(map(Path.exists, paths)) else paths
+            if any(path.exists() for path in paths):
+                # The module exists, so its import failed. The mistake may be in another file.
+                yield from folder.rglob("*.py")
+            else:
+                yield from paths
 
 
 class Reloader:
@@ -101,7 +104,7 @@ class Reloader:
         self._stop = stop
         self._changes = Watch().changes()
         # Whether the worker was stopped for a reload, and so should restart.
-        self._is_due = False
+        self._should_restart = False
         # The command may have relative paths, and a handler may change the working directory.
         self._folder = Path.cwd()
 
@@ -117,10 +120,11 @@ class Reloader:
         The process id, environment and terminal are kept; threads end abruptly. Returns without
         restarting as soon as ``is_stopped`` is true.
         """
-        if not self._is_due:
+        if not self._should_restart:
             return
         # Another file may have changed while the worker drained.
-        while not is_stopped() and not self._loads():
+        while not is_stopped() and not self._new_code_loads():
+            # Wait for the next change. The iterator yields an empty list every second until then.
             while not is_stopped() and not next(self._changes):
                 pass
         reset_stop_signals()
@@ -139,12 +143,12 @@ class Reloader:
                 return
             if changed:
                 logger.info("code changed: files=%s first=%s", len(changed), changed[0])
-                if self._loads():
-                    self._is_due = True
+                if self._new_code_loads():
+                    self._should_restart = True
                     self._stop()
                     return
 
-    def _loads(self) -> bool:
+    def _new_code_loads(self) -> bool:
         """Return whether this command could start with the current code; if not, log why."""
         try:
             trial = subprocess.run(
@@ -177,4 +181,4 @@ def _command() -> list[str]:
 
 def _last_lines(output: bytes) -> str:
     lines = output.decode(errors="replace").splitlines()
-    return "\n".join([line for line in lines if line.strip()][-_LINES:])
+    return "\n".join([line for line in lines if line.strip()][-_LOGGED_LINES:])

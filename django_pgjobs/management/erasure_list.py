@@ -62,9 +62,12 @@ def parse_erasure_list(
     confirmed: Collection[int] = (),
     may_be_empty: bool = False,
 ) -> ErasureList:
-    """Parse the lines. With ``is_typed``, they come from a terminal and have no title.
+    """Sort the lines into texts to erase, titles, and headings or placeholders.
 
-    The operator confirms a typed list at the terminal.
+    Args:
+        is_typed: the operator has typed the lines at a terminal, so none of them is a title.
+        confirmed: the line numbers given with ``--confirm-line``.
+        may_be_empty: accept a list without any text. One with nothing but titles is still refused.
 
     Raises:
         CommandError: the list is empty, has several columns, has an invalid text, or lacks a
@@ -85,7 +88,6 @@ def parse_erasure_list(
         # An unconfirmed line above the first heading is a title, unless it has an email address.
         above = [number for number in persons if number < headings[0]]
         titles = [number for number in above if number in unconfirmed and "@" not in texts[number]]
-    # ``may_be_empty`` allows a list without any text, but not one with nothing but titles.
     has_no_entries = len(persons) == len(titles)
     if has_no_entries and (titles or not may_be_empty):
         raise CommandError("Standard input has no text to erase.")

@@ -51,7 +51,7 @@ class ListReview:
         self._listed = listed
         self._others = others
         self._aliases = aliases
-        self.matches = self._match(listed.persons)
+        self.matches = self._find_matches_by_line(listed.persons)
         self.unmatched = [number for number in listed.entries if not self.matches[number]]
 
     def check_titles(self) -> None:
@@ -60,7 +60,7 @@ class ListReview:
         for number in self._listed.titles:
             if extra := self.matches[number] - selected:
                 problem = f"is above the heading, but only it matches {len(extra):,} jobs"
-                raise _refuse({number: problem})
+                raise _refusal({number: problem})
 
     def check_columns(self) -> None:
         """Refuse a line that matches nothing only because it has more than an address."""
@@ -70,25 +70,25 @@ class ListReview:
             text = self._listed.persons[number].text or ""
             if (address := ADDRESS.search(text)) and address[0] != text:
                 addresses[number] = Person(text=address[0])
-        for number, matches in self._match(addresses).items():
+        for number, matches in self._find_matches_by_line(addresses).items():
             if matches:
                 raise refuse_columns(number)
 
     def check_entries(self) -> None:
         """Refuse the lines that are unlike the others, and may select other people's jobs."""
         problems = {}
-        for number, extra in self._find_extra(_find_non_ids(self._listed)).items():
+        for number, extra in self._find_added_matches(_find_non_ids(self._listed)).items():
             problems[number] = f"is unlike the other lines, and adds {len(extra):,} matches"
-        for number, extra in self._find_extra(_find_non_addresses(self._listed)).items():
+        for number, extra in self._find_added_matches(_find_non_addresses(self._listed)).items():
             if self._has_several_addressees(extra):
                 problems[number] = (
                     f"is not an address, and adds {len(extra):,} matches with several addresses "
                     "that are not on the list"
                 )
         if problems:
-            raise _refuse(problems)
+            raise _refusal(problems)
 
-    def _find_extra(self, numbers: list[int]) -> dict[int, set[Match]]:
+    def _find_added_matches(self, numbers: list[int]) -> dict[int, set[Match]]:
         """Return what each of these lines adds to the rest of the erasure, if anything."""
         # Compare with the ordinary lines only. Two suspicious lines, such as a title and a
         # heading, may match the same jobs, and would then hide each other.
@@ -96,8 +96,11 @@ class ListReview:
         added = {}
         for number in numbers:
             extra = self.matches[number] - ordinary_matches
-            if extra and not extra <= self._selected_by_options:
-                added[number] = extra - self._selected_by_options
+            # Check this first, because ``_selected_by_options`` takes another search.
+            if not extra:
+                continue
+            if only_from_line := extra - self._selected_by_options:
+                added[number] = only_from_line
         return added
 
     @cached_property
@@ -125,7 +128,7 @@ class ListReview:
     def _combined_matches(self, numbers: Iterable[int]) -> set[Match]:
         return {match for number in numbers for match in self.matches[number]}
 
-    def _match(self, persons: dict[int, Person]) -> dict[int, set[Match]]:
+    def _find_matches_by_line(self, persons: dict[int, Person]) -> dict[int, set[Match]]:
         """Search all shards, and return what each line matches, by line number."""
         matches: dict[int, set[Match]] = {number: set() for number in persons}
         if not persons:
@@ -164,7 +167,7 @@ def _find_non_ids(listed: ErasureList) -> list[int]:
 
 
 def _find_unlike(listed: ErasureList, is_usual: Callable[[str], bool]) -> list[int]:
-    """Return the unconfirmed lines that fail a test, provided that any line passes it."""
+    """Return the unconfirmed lines that aren't usual. If no line is usual, none stands out."""
     entries = listed.entries
     unlike = [number for number, person in entries.items() if not is_usual(person.text or "")]
     if len(unlike) == len(entries):
@@ -184,7 +187,7 @@ def _is_long_id(text: str) -> bool:
     return _is_id(text) and sum(map(str.isdigit, text)) >= _DIGITS_OF_LONG_ID
 
 
-def _refuse(problems: dict[int, str]) -> CommandError:
+def _refusal(problems: dict[int, str]) -> CommandError:
     numbers = sorted(problems)
     sentences = " ".join(f"Line {number} {problems[number]}." for number in numbers)
     return CommandError(

@@ -49,18 +49,23 @@ class _ProgressBar:
         self.text = ""
 
     def update(self, step: str, done: int | None, total: int | None) -> None:
-        count = "" if done is None else f": {done:,}" + (f" of {total:,}" if total else "")
-        self.text = step + count
+        self.text = step
         bar = ""
-        if total and done is not None:
-            share = min(done / total, 1)
-            bar = f"[{'#' * int(share * _BAR_WIDTH):-<{_BAR_WIDTH}}] {share:4.0%} "
+        if done is not None:
+            self.text += f": {done:,}"
+            if total:
+                self.text += f" of {total:,}"
+                share = min(done / total, 1)
+                filled = "#" * int(share * _BAR_WIDTH)
+                bar = f"[{filled.ljust(_BAR_WIDTH, '-')}] {share:4.0%} "
         self.draw(bar + self.text)
 
     def draw(self, line: str) -> None:
         if self._out.isatty():
             # A line that wraps can't be overwritten.
-            self._out.write(f"\r{line[: get_terminal_size().columns - 1]}\x1b[K", str, ending="")
+            line = line[: get_terminal_size().columns - 1]
+            # Return to the start of the line, write it without color, and clear the rest.
+            self._out.write(f"\r{line}\x1b[K", style_func=str, ending="")
             self._out.flush()
 
 

@@ -135,16 +135,14 @@ class MatchingCommand(ShardCommand, Generic[Result]):
 
     def _make_filters(self, options: dict[str, Any]) -> list[JobFilter]:
         """Return a filter for each combination of the listed values. No job matches two."""
-        values_by_name = {
-            name: value if isinstance(value := options[name], list) else [value]
-            for name in dict.fromkeys([*self.filters, "status"])
-            if options.get(name)
-        }
-        combinations = (
-            dict(zip(values_by_name, combination, strict=True))
+        values_by_name = {}
+        for name in [*self.filters, "status"]:
+            if value := options.get(name):
+                values_by_name[name] = value if isinstance(value, list) else [value]
+        return [
+            self.make_filter(dict(zip(values_by_name, combination, strict=True)))
             for combination in product(*values_by_name.values())
-        )
-        return [self.make_filter(values) for values in combinations]
+        ]
 
     def _apply_to_ids(self, options: dict[str, Any]) -> None:
         unknown_ids = find_unknown_ids(options["id"])
@@ -163,7 +161,8 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         total = sum(totals.values())
         rate = options.get("rate")
         subject = "; ".join(describe(job_filter) for job_filter in totals)
-        if total > min(rate or BATCH, BATCH):
+        batch_size = min(rate or BATCH, BATCH)
+        if total > batch_size:
             # The audit log gets one entry for the whole action, and each batch is part of it.
             entry = record(
                 self.actor, f"{self.verb} jobs", subject, count=total, reason=options["reason"]
@@ -172,8 +171,9 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         results: list[Result] = []
         try:
             with showing_progress(self.stderr, "Run the command again for the rest."):
-                # Each item is already the size of a batch, so ``int`` just returns it.
-                for _ in throttled(self._run_batches(totals, results, options), rate, size=int):
+                # Iterating runs the batches, and ``throttled`` sleeps between them.
+                job_counts = self._run_batches(totals, results, options)
+                for _ in throttled(job_counts, rate, size=lambda job_count: job_count):
                     pass
         except KeyboardInterrupt:
             if self.actor.entry_id:
@@ -220,8 +220,10 @@ class MatchingCommand(ShardCommand, Generic[Result]):
             *list_reasons("would refuse", skips),
             *list_reasons("note", notes),
         ]
-        data = {"matching": total} | self.summarize_skips(skips)
-        self.write(data | ({"notes": notes} if notes else {}), lines, options)
+        data: dict[str, Any] = {"matching": total} | self.summarize_skips(skips)
+        if notes:
+            data["notes"] = notes
+        self.write(data, lines, options)
 
     def _request_bulk_actions(self, totals: dict[JobFilter, int], options: dict[str, Any]) -> None:
         """Ask the maintenance process to do the work, with one bulk action for each filter."""
@@ -229,7 +231,8 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         matching = {job_filter: count for job_filter, count in totals.items() if count}
         totals = matching or dict([totals.popitem()])
         # The actions run side by side, so they share the rate.
-        pace = Pace(rate=options.get("rate") and options["rate"] / len(totals))
+        rate = options.get("rate")
+        pace = Pace(rate=rate / len(totals) if rate else rate)
         entries = [
             ask(
                 self.actor,
@@ -263,8 +266,11 @@ class MatchingCommand(ShardCommand, Generic[Result]):
     def make_filter(self, values: dict[str, Any]) -> JobFilter:
         """Return the filter with these values."""
         is_final = values.get("status") in FINAL
-        by_status = UnsuccessfulFilter if is_final else UnfinishedFilter
-        return (KINDS[self.verb].filter or by_status)(**values)
+        filter_class = KINDS[self.verb].filter
+        if filter_class is None:
+            # The action takes either kind of filter, so the status decides.
+            filter_class = UnsuccessfulFilter if is_final else UnfinishedFilter
+        return filter_class(**values)
 
     def apply(self, ids: list[JobId], options: dict[str, Any]) -> Result:
         """Apply the action to the jobs with these ids."""

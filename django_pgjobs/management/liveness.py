@@ -1,9 +1,12 @@
 """Liveness probe: show an outside observer that this process is still running Python code.
 
-A worker exits by itself when one of its own threads dies or hangs. It can't notice when none of
-its threads run at all, because C code never releases the GIL or the process is suspended. This
-module also detects a hang in a maintenance loop or in the worker's watchdog, which stops making
-progress once it has found a hung thread.
+A worker's watchdog exits the process when one of the worker's threads dies or hangs. It can't
+notice when no thread runs at all, because C code never releases the GIL or the process is
+suspended. So a thread here touches a file or notifies systemd every second, and the process
+manager restarts the process when that stops.
+
+The same mechanism catches a hang in a maintenance loop or in the watchdog itself, which stops
+making progress once it has found a hung thread.
 
 Each loop to watch has a ``StallDetector`` in ``vital_loops``. While any of them has stalled, the
 process stops reporting liveness, so that its process manager restarts it.
@@ -128,4 +131,6 @@ def _watchdog_address() -> str | None:
         return None
     address = os.environ.get("NOTIFY_SOCKET")
     # systemd writes the leading zero byte of an abstract socket address as "@".
-    return address.replace("@", "\0", 1) if address and address.startswith("@") else address
+    if address and address.startswith("@"):
+        return address.replace("@", "\0", 1)
+    return address

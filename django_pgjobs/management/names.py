@@ -1,4 +1,9 @@
-"""Check the job names, queue names and job ids that a command was given."""
+"""Check the job names, queue names and job ids that a command was given.
+
+A misspelled name would silently select no jobs. So each name is looked up in the code and in the
+tables, and an unknown one gets an error or a warning that suggests a similar name. A job may be
+named by the end of its dotted name, such as ``send_invoice`` for ``shop.jobs.send_invoice``.
+"""
 
 from __future__ import annotations
 
@@ -101,7 +106,8 @@ class _Names:
 def resolve_job(name: str) -> str:
     """Return the full name of a job, or raise CommandError if it is unknown or ambiguous."""
     names = _Names("job_name", registry.names)
-    name = name if name in names else name.strip(", ")
+    if name not in names:
+        name = name.strip(", ")
     full_name = _find_job(name, names)
     if full_name is None and names.is_complete:
         raise CommandError(_explain_job(name, names.known))
@@ -109,7 +115,7 @@ def resolve_job(name: str) -> str:
 
 
 def resolve_jobs(texts: Iterable[str], warn: Callable[[str], None]) -> list[str]:
-    """Return the full names of jobs. See ``_report`` for the names that match nothing.
+    """Return the full names of jobs. See ``_refuse_or_warn`` for the names that match nothing.
 
     Raises:
         CommandError: a short name is ambiguous, or a name is misspelled.
@@ -117,13 +123,20 @@ def resolve_jobs(texts: Iterable[str], warn: Callable[[str], None]) -> list[str]
     names = _Names("job_name", registry.names)
     full_names = []
     for text in texts:
-        for name in [text] if text in names else parse_list(text) or [text]:
+        for name in _split_job_names(text, names):
             full_name = _find_job(name, names)
             if full_name is None and names.is_complete:
                 close = _nearest_job(name, names.known)
-                _report(name, close, _explain_job(name, names.known), warn)
+                _refuse_or_warn(name, close, _explain_job(name, names.known), warn)
             full_names.append(full_name or name)
     return list(dict.fromkeys(full_names))
+
+
+def _split_job_names(text: str, names: _Names) -> list[str]:
+    """Split a list at its commas, unless the whole text is a job name with a comma in it."""
+    if text in names:
+        return [text]
+    return parse_list(text) or [text]
 
 
 def _find_job(name: str, names: _Names) -> str | None:
@@ -134,7 +147,8 @@ def _find_job(name: str, names: _Names) -> str | None:
     for fold in (str, str.lower):
         matches = [known for known in names.known if fold(f".{known}").endswith(fold(f".{name}"))]
         # A job's former name and its current one may both match, which isn't ambiguous.
-        if len(matches) > 1 and len({id(registry.find(match) or match) for match in matches}) == 1:
+        distinct_jobs = {id(registry.find(match) or match) for match in matches}
+        if len(matches) > 1 and len(distinct_jobs) == 1:
             return registry.get(matches[0]).name
         if len(matches) > 1:
             raise CommandError(
@@ -150,9 +164,9 @@ def _nearest_job(name: str, known_names: Collection[str]) -> str | None:
     # Compare only the last part of each name, or any two jobs of one module would look alike.
     short_name = name.rpartition(".")[2]
     full_names = {full_name.rpartition(".")[2]: full_name for full_name in known_names}
-    close = nearest(short_name, full_names) or next(
-        (candidate for candidate in full_names if short_name in candidate), None
-    )
+    close = nearest(short_name, full_names)
+    if not close:
+        close = next((candidate for candidate in full_names if short_name in candidate), None)
     return full_names.get(close or "")
 
 
@@ -163,9 +177,9 @@ def _explain_job(name: str, known_names: Collection[str]) -> str:
 
 
 def check_queues(queues: Collection[str], warn: Callable[[str], None]) -> None:
-    """Check the queue names of a filter. See ``_report`` for those that match nothing."""
+    """Check the queue names of a filter. See ``_refuse_or_warn`` for those that match nothing."""
     for name, known_queues in find_unknown_queues(queues).items():
-        _report(name, nearest(name, known_queues), explain_queue(name, known_queues), warn)
+        _refuse_or_warn(name, nearest(name, known_queues), explain_queue(name, known_queues), warn)
 
 
 def find_unknown_queues(queues: Collection[str]) -> dict[str, list[str]]:
@@ -180,6 +194,7 @@ def find_unknown_queues(queues: Collection[str]) -> dict[str, list[str]]:
     for name in unknown:
         if problem := next(iter(queue_problems(name)), None):
             raise CommandError(problem)
+    # If a shard couldn't be read, any of the names may exist there.
     return {name: names.known for name in unknown if names.is_complete}
 
 
@@ -188,7 +203,9 @@ def explain_queue(name: str, known_queues: Collection[str]) -> str:
     return f"No job declares the queue {name!r}, and it has no jobs. {suggest(name, known_queues)}"
 
 
-def _report(name: str, close: str | None, message: str, warn: Callable[[str], None]) -> None:
+def _refuse_or_warn(
+    name: str, close: str | None, message: str, warn: Callable[[str], None]
+) -> None:
     """Refuse a misspelled name, and warn of any other.
 
     A script may name a queue or job whose last row is gone, such as ``import-7`` next to
@@ -221,6 +238,5 @@ def refuse_unknown_ids(unknown: list[int]) -> None:
 
 def list_ids(ids: Collection[int]) -> str:
     """Return the first ids, separated by commas."""
-    return ", ".join(map(str, list(ids)[:_MAX_LISTED_IDS])) + (
-        ", …" if len(ids) > _MAX_LISTED_IDS else ""
-    )
+    listed = ", ".join(map(str, list(ids)[:_MAX_LISTED_IDS]))
+    return f"{listed}, …" if len(ids) > _MAX_LISTED_IDS else listed

@@ -1,4 +1,7 @@
-"""Argparse actions that lose no value: a list collects all, and a single value can't repeat.
+"""Argparse actions that never drop a value silently.
+
+By default, argparse keeps only "b" of ``--queue a --queue b``, so a command would miss jobs that
+the operator has selected. ``Many`` collects both values, and ``Single`` refuses the second.
 
 ``call_command`` passes keyword arguments to a command without parsing them. ``read_keywords``
 makes up for that, so that a command gets the same values from Python as from a shell.
@@ -29,7 +32,7 @@ from ..producer.jobs import Job
 #: from defaults and from the keyword arguments of ``call_command``.
 _PARSED: Final = "_parsed"
 
-_INVALID: Final = (ArgumentTypeError, TypeError, ValueError)
+_VALUE_ERRORS: Final = (ArgumentTypeError, TypeError, ValueError)
 
 
 class Single(Action):
@@ -38,7 +41,8 @@ class Single(Action):
     def __call__(
         self, parser: ArgumentParser, namespace: Namespace, values: Any, _flag: str | None = None
     ) -> None:
-        if vars(namespace).get(_PARSED, {}).get(self.dest, values) != values:
+        parsed = vars(namespace).get(_PARSED, {})
+        if self.dest in parsed and parsed[self.dest] != values:
             self._on_second_value()
         _store(namespace, self.dest, values)
 
@@ -98,7 +102,8 @@ class Many(Action):
         self._may_be_blank = may_be_blank
         # Otherwise Python 3.11 makes call_command fail on the keyword, as in id=[7, 8].
         self.required = self.required and self.nargs != "*"
-        self.choices = self.choices and _ItemChoices(self.choices)
+        if self.choices:
+            self.choices = _ItemChoices(self.choices)
 
     def __call__(
         self, parser: ArgumentParser, namespace: Namespace, values: Any, _flag: str | None = None
@@ -106,11 +111,10 @@ class Many(Action):
         earlier = vars(namespace).get(_PARSED, {}).get(self.dest, [])
         try:
             new_values = self.read(values)
-        except _INVALID as error:
+        except _VALUE_ERRORS as error:
             raise ArgumentError(self, str(error)) from None
-        _store(
-            namespace, self.dest, earlier + [value for value in new_values if value not in earlier]
-        )
+        added = [value for value in new_values if value not in earlier]
+        _store(namespace, self.dest, earlier + added)
 
     def read(self, value: Any) -> list[Any]:
         """Read text, a Python value, or several of them."""
@@ -125,14 +129,19 @@ class Many(Action):
                 values += map(self._read_text, self._split(element))
         if not (values or self._may_be_empty):
             raise ArgumentTypeError(f"needs a value, not {short_repr(value)}")
+        # Remove duplicates without a set, because a value may be a dict.
         return [parsed for index, parsed in enumerate(values) if parsed not in values[:index]]
 
     def _split(self, text: str) -> list[str]:
         return parse_list(text) if self._splits else [text]
 
     def _read_text(self, text: str) -> Any:
-        if self.choices and (text := text.lower()) not in list(self.choices):
-            raise ArgumentTypeError(f"{text!r} is unknown. {suggest(text, list(self.choices))}")
+        if self.choices:
+            text = text.lower()
+            # Convert them to a list, because ``_ItemChoices`` claims to contain everything.
+            choices = list(self.choices)
+            if text not in choices:
+                raise ArgumentTypeError(f"{text!r} is unknown. {suggest(text, choices)}")
         return self._read_item(text) if self._read_item else text
 
 
@@ -194,7 +203,7 @@ def read_keywords(parser: ArgumentParser, options: dict[str, Any]) -> dict[str, 
                 # Leave a value alone if argparse has already converted it, or it is the default.
                 is_read = value is parsed.get(action.dest) or value is action.default
                 converted[action.dest] = value if is_read else action.read(value)
-        except _INVALID as error:
+        except _VALUE_ERRORS as error:
             raise CommandError(f"Error: {ArgumentError(action, str(error))}") from None
     return options | converted
 

@@ -21,9 +21,13 @@ def as_json(data: Any) -> str:
 
 def printable(value: object, *, keep: str = "\n\t") -> str:
     """Escape terminal control characters, because an error may quote untrusted input."""
-    return _CONTROLS.sub(
-        lambda match: match[0] if match[0] in keep else ascii(match[0])[1:-1], str(value)
-    )
+
+    def escape(match: re.Match[str]) -> str:
+        character = match[0]
+        # ascii() returns the escape sequence in quotes.
+        return character if character in keep else ascii(character)[1:-1]
+
+    return _CONTROLS.sub(escape, str(value))
 
 
 def one_line(value: object) -> str:
@@ -35,10 +39,9 @@ def write_table(
     out: OutputWrapper, titles: Sequence[str], rows: Iterable[Iterable[object]]
 ) -> None:
     """Print columns that are as wide as their longest value. None is printed as a dash."""
-    lines = [
-        list(titles),
-        *(["-" if value is None else one_line(value) for value in row] for row in rows),
-    ]
+    lines = [list(titles)]
+    for row in rows:
+        lines.append(["-" if value is None else one_line(value) for value in row])
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:
         padded = (value.ljust(width) for value, width in zip(line, widths, strict=True))

@@ -55,6 +55,7 @@ def wait_for_schema(
     pause = _FIRST_PAUSE
     while not is_stopped():
         try:
+            # ``TIMEOUTS.problem`` is set if the installed version of psycopg is unsupported.
             problem = TIMEOUTS.problem or _find_problem(alias, is_stopped, is_worker=is_worker)
         except OperationalError as error:
             logger.warning("The database cannot be reached, will retry: %s", first_line(error))
@@ -84,11 +85,13 @@ def wait_for_schemas(
     Raises:
         CommandError: also if no shard was reached within ``timeout`` seconds.
     """
-    is_over = Event()
+    stop_checks = Event()
     deadline = monotonic() + timeout
     delayed_at = monotonic() + _DELAYED_AFTER
     wait_for = partial(
-        wait_for_schema, is_stopped=lambda: is_over.is_set() or is_stopped(), is_worker=is_worker
+        wait_for_schema,
+        is_stopped=lambda: stop_checks.is_set() or is_stopped(),
+        is_worker=is_worker,
     )
     with ThreadPoolExecutor(len(shards), "pgjobs-preflight") as executor:
         checks = {executor.submit(wait_for, settings.database): settings for settings in shards}
@@ -97,11 +100,11 @@ def wait_for_schemas(
             if monotonic() > delayed_at:
                 on_delay()
             if monotonic() > deadline:
-                is_over.set()
+                stop_checks.set()
                 raise CommandError(f"The database could not be reached for {timeout:g} seconds.")
         # One shard has answered. Give the others a little longer, and then end their checks.
         reached = wait(checks, _LONGEST_PAUSE).done
-        is_over.set()
+        stop_checks.set()
     # Raise any error that a check has found.
     for check in checks:
         check.result()
@@ -120,7 +123,8 @@ def _find_problem(alias: str, is_stopped: Callable[[], bool], *, is_worker: bool
         try:
             with outages_as_operational():
                 problem = explain_unusable(alias)
-                problem = problem or (explain_required_grants(alias) if is_worker else None)
+                if not problem:
+                    problem = explain_required_grants(alias) if is_worker else None
             answer.set_result(problem)
         except Exception as error:
             answer.set_exception(error)

@@ -60,12 +60,14 @@ def role_script(
     owner = read_schema_owner(connection)
     if owner is None:
         raise CommandError("The table jobs_active is missing, or not in the search_path.")
-    lists = {
+    names_by_role = {
         role: [role_names] if isinstance(role_names, str) else role_names
         for role, role_names in names.items()
     }
-    _check_names(lists, owner, has_row_security=has_row_security)
-    quoted = {role: ", ".join(map(quote, role_names)) for role, role_names in lists.items()}
+    _check_names(names_by_role, owner, has_row_security=has_row_security)
+    quoted = {
+        role: ", ".join(map(quote, role_names)) for role, role_names in names_by_role.items()
+    }
     # Our schema comes first. Workers also read django_migrations, which may be in another one.
     schema_names = dict.fromkeys([owner.schema, owner.migrations_schema or owner.schema])
     schemas = ", ".join(map(quote, schema_names))

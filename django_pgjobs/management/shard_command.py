@@ -197,9 +197,16 @@ class ShardCommand(PrintingCommand):
     def divide_names(
         self, options: dict[str, Any], argument: str, find: Callable[[str], object]
     ) -> dict[str, dict[str, Any]]:
-        """Give each shard the names in ``argument`` for which ``find`` succeeds there."""
+        """Give each shard those names in ``options[argument]`` that exist on it.
+
+        ``find`` looks up a name on the current shard, and raises CommandError if it is unknown.
+        That error is passed on only if no shard knows the name.
+        """
         aliases = chosen_shards(options)
-        parts: dict[str, list[str]] = {} if options[argument] else {alias: [] for alias in aliases}
+        if not options[argument]:
+            # Without names, the command runs on every shard.
+            return {alias: options | {argument: []} for alias in aliases}
+        parts: dict[str, list[str]] = {}
         for name in options[argument]:
             errors = []
             for alias in aliases:

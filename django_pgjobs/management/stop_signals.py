@@ -71,14 +71,15 @@ def handle_stop_signals(
             "This command needs a POSIX system, such as Linux or macOS, to shut down gracefully. "
             "On Windows, run it in WSL or in a container."
         )
-    signals = count()
+    signal_counter = count()
     first_at = inf
+    # Heroku sets DYNO.
     may_repeat = {signal.SIGTERM} if os.environ.get("DYNO") else set()
 
     def handle(number: int, frame: object) -> None:
         # next() is atomic, which matters because another signal may interrupt this function.
         nonlocal first_at
-        if next(signals) == 0:
+        if next(signal_counter) == 0:
             first_at = monotonic()
             stop(number)
         elif number not in may_repeat and monotonic() - first_at >= DUPLICATE_WINDOW:
@@ -89,8 +90,9 @@ def handle_stop_signals(
     # At exit, ignore the stop signals. The interpreter shuts down without our handlers, and a late
     # signal must not change the exit code of a process that has stopped gracefully. atexit runs
     # functions in reverse order, so this one runs after those that are registered later.
-    atexit.register(ignore := partial(_set_handlers, signal.SIG_IGN))
-    undo_with(atexit.unregister, ignore)
+    ignore_signals = partial(_set_handlers, signal.SIG_IGN)
+    atexit.register(ignore_signals)
+    undo_with(atexit.unregister, ignore_signals)
 
 
 @contextmanager
@@ -153,7 +155,7 @@ class Exit:
     def exit_process(self) -> NoReturn:
         """Exit even if the project's threads or atexit functions hang."""
         # Start the timer before flushing, because a job's handler may hold the lock of a stream.
-        _limit_exit(self.code)
+        _start_exit_timer(self.code)
         for stream in (sys.stdout, sys.stderr):
             # A stream may be closed, or None.
             with suppress(AttributeError, OSError, ValueError):
@@ -165,7 +167,7 @@ class Exit:
         sys.exit(self.code)
 
     def report_to_caller(self) -> None:
-        """Return, or raise SystemExit after a failure, so that a script exits with the code."""
+        """End a ``call_command()``: return, or raise SystemExit with the code after a failure."""
         if self.has_unfinished_handlers or self.needs_restart:
             # Limit how long the caller's own exit may take, because Python may then wait forever
             # for a handler's threads. Only threading's private exit hook runs before that wait. A
@@ -173,12 +175,12 @@ class Exit:
             exiting = threading.Event()
             with suppress(RuntimeError):
                 threading._register_atexit(exiting.set)  # type: ignore[attr-defined]
-            _limit_exit(self.code or SHUTDOWN_HUNG, after=exiting)
+            _start_exit_timer(self.code or SHUTDOWN_HUNG, after=exiting)
         if self.code:
             sys.exit(self.code)
 
 
-def _limit_exit(code: int, *, after: threading.Event | None = None) -> None:
+def _start_exit_timer(code: int, *, after: threading.Event | None = None) -> None:
     """End the process when ``_EXIT_TIMEOUT`` has passed, from now or from an event."""
 
     def run() -> None:
@@ -194,8 +196,9 @@ def _limit_exit(code: int, *, after: threading.Event | None = None) -> None:
 def _set_handlers(handler: Callable[[int, object], None] | signal.Handlers) -> None:
     """Set the handler of all stop signals. An ignored SIGHUP, as under nohup, stays ignored."""
     for number in STOP_SIGNALS:
-        if number is not signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN:
-            _set_handler(number, handler)
+        if number is signal.SIGHUP and signal.getsignal(number) is signal.SIG_IGN:
+            continue
+        _set_handler(number, handler)
 
 
 def _set_handler(number: int, handler: Callable[..., object] | int) -> None:

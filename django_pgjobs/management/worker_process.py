@@ -142,21 +142,22 @@ def run_worker(
         )
         if stopper.is_stopped:
             return Exit()
+        # Only a development worker may write the declared schedules to the database. One that a
+        # supervisor or a timer has started is in production, whatever DEBUG says.
+        is_started_by_hand = lifeline is None and not options.until_empty
         checks = StartupChecks(
             worker_id=worker.worker_id,
             options=options,
             maintains=maintains,
             sends_alerts=bool(create_watchers(reached)),
-            # Only a development worker may write the declared schedules to the database. One that
-            # a supervisor or a timer has started is in production, whatever DEBUG says.
-            may_sync=reloads or (maintains and lifeline is None and not options.until_empty),
+            may_sync=reloads or (maintains and is_started_by_hand),
         )
         checks.run(reached)
         # Run maintenance once before an --until-empty worker starts. It may exit before the
         # maintenance thread's reaper has waited out its grace period.
-        is_maintained = _maintain_once(
-            reached if maintains and options.until_empty else [], stopper
-        )
+        maintenance_succeeded = True
+        if maintains and options.until_empty:
+            maintenance_succeeded = _maintain_once(reached, stopper)
         if owns_process:
             # Everything loaded so far lives until exit, so the garbage collector needn't scan it.
             gc.freeze()
@@ -171,9 +172,10 @@ def run_worker(
             )
     if reloader and reason is ExitReason.ASKED:
         reloader.restart(is_stopped=lambda: stopper.is_stopped)
+    # The worker's exit code comes first. Otherwise report a maintenance error that would recur.
+    maintenance_code = 0 if maintenance_succeeded else 1
     return Exit(
-        # The worker's exit code, or else 1 if maintenance had an error that would recur.
-        reason.value or int(not is_maintained),
+        code=reason.value or maintenance_code,
         has_unfinished_handlers=worker.has_unfinished_handlers,
         needs_restart=reason not in {ExitReason.ASKED, ExitReason.JOBS_DIED},
     )
@@ -240,10 +242,10 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
     )
     # Read the SQL files now, because a deploy may delete them before the first alert.
     read_statements()
-    received: list[int] = []
+    received_signals: list[int] = []
 
     def stop(number: int) -> None:
-        received.append(number)
+        received_signals.append(number)
         supervisor.stop(number)
 
     handle_stop_signals(stop, force=stop)
@@ -252,23 +254,22 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
     with alerts_on_demand(options.served, maintains=maintains) as start_alerts:
         wait_for_schemas(
             options.served,
-            is_stopped=lambda: bool(received),
+            is_stopped=lambda: bool(received_signals),
             on_delay=start_alerts,
             is_worker=True,
         )
         for connection in connections.all(initialized_only=True):
             if not connection.in_atomic_block:
                 connection.close()
-        if received:
+        if received_signals:
             return Exit()
-        return Exit(
-            run_in_thread(
-                supervisor.run,
-                is_stopping=lambda: bool(received),
-                # The supervisor kills the workers before this timeout.
-                stop_timeout=options.settings.shutdown_timeout + 2 * SLACK,
-            )
+        exit_code = run_in_thread(
+            supervisor.run,
+            is_stopping=lambda: bool(received_signals),
+            # The supervisor kills the workers before this timeout.
+            stop_timeout=options.settings.shutdown_timeout + 2 * SLACK,
         )
+        return Exit(exit_code)
 
 
 def _require_threads() -> None:

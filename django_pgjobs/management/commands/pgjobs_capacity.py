@@ -31,7 +31,7 @@ class Cost:
 _JOB: Final = Cost(rows=4, wal=1_800, history=400)
 _BYTE_OF_ARGUMENTS: Final = Cost(rows=0, wal=2.5, history=1.25)
 _RETRY: Final = Cost(rows=4, wal=2_500, history=1_200)
-_RENEWAL: Final = Cost(rows=1, wal=200, history=0)
+_LEASE_RENEWAL: Final = Cost(rows=1, wal=200, history=0)
 
 #: The target fraction of busy worker slots. If all were busy, a backlog would never shrink.
 _UTILIZATION: Final = 0.8
@@ -61,20 +61,20 @@ def estimate(*, rate: float, seconds: float, size: int, retries: float) -> Estim
         retries: the mean number of retries per job.
     """
     settings = get_settings()
-    # Little's law.
+    # Little's law: the attempts running at once are their rate times their duration.
     running = rate * (1 + retries) * seconds
-    per_second = {
+    costs_and_rates = {
         _JOB: rate,
         _BYTE_OF_ARGUMENTS: rate * size,
         _RETRY: rate * retries,
-        _RENEWAL: running / settings.heartbeat_interval.total_seconds(),
+        _LEASE_RENEWAL: running / settings.heartbeat_interval.total_seconds(),
     }.items()
-    history = sum(cost.history * count for cost, count in per_second)
+    history = sum(cost.history * count for cost, count in costs_and_rates)
     retention = settings.history_retention
     slots = ceil(running / _UTILIZATION)
     return Estimate(
-        rows_per_second=sum(cost.rows * count for cost, count in per_second),
-        wal_bytes_per_second=sum(cost.wal * count for cost, count in per_second),
+        rows_per_second=sum(cost.rows * count for cost, count in costs_and_rates),
+        wal_bytes_per_second=sum(cost.wal * count for cost, count in costs_and_rates),
         history_bytes_per_day=history * _DAY,
         # A partition is dropped when its last row is old enough.
         history_bytes=None if retention is None else history * (retention.total_seconds() + _DAY),
@@ -88,19 +88,24 @@ class Command(PrintingCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("rate", type=above_zero, help="Throughput in jobs per second.")
-        for flag, kind, default, text in (
-            (
-                "--seconds",
-                in_seconds,
-                1.0,
-                "Mean duration of an attempt, in seconds or with a unit",
-            ),
-            ("--size", byte_size, 100, "Size of a job's arguments, in bytes or with a unit"),
-            ("--retries", zero_or_more, 0.0, "Mean number of retries per job, such as 0.02"),
-        ):
-            parser.add_argument(
-                flag, type=kind, default=default, help=f"{text}. Defaults to {default:g}."
-            )
+        parser.add_argument(
+            "--seconds",
+            type=in_seconds,
+            default=1.0,
+            help="Mean duration of an attempt, in seconds or with a unit. Defaults to 1.",
+        )
+        parser.add_argument(
+            "--size",
+            type=byte_size,
+            default=100,
+            help="Size of a job's arguments, in bytes or with a unit. Defaults to 100.",
+        )
+        parser.add_argument(
+            "--retries",
+            type=zero_or_more,
+            default=0.0,
+            help="Mean number of retries per job, such as 0.02. Defaults to 0.",
+        )
 
     def handle(self, *args: Any, **options: Any) -> None:
         load = {name: options[name] for name in ("rate", "seconds", "size", "retries")}

@@ -57,7 +57,8 @@ class Command(ShardCommand):
         state = "claiming" if options["undo"] else "draining"
         ids_by_state: dict[str, list[str]] = {state: [], "ended": []}
         for worker_id in dict.fromkeys(ids):
-            ids_by_state[state if _apply(worker_id, options) else "ended"].append(worker_id)
+            is_applied = _apply(worker_id, options)
+            ids_by_state[state if is_applied else "ended"].append(worker_id)
         if not options["json"]:
             self._print(ids_by_state)
         if options["wait"]:
@@ -95,14 +96,15 @@ def _apply(worker_id: str, options: dict[str, Any]) -> bool:
 
 def _wait_for(ids: list[str]) -> None:
     """Wait until each worker has exited, or has noticed the drain and is idle."""
-    # A worker learns of the drain at its next heartbeat, so it counts as busy until that changes.
     first_heartbeats = {worker.worker_id: worker.heartbeat_at for worker in _workers()}
     watched = first_heartbeats.keys() & ids
-    while busy := sum(
-        bool(worker.running) or worker.heartbeat_at == first_heartbeats[worker.worker_id]
-        for worker in _workers()
-        if worker.worker_id in watched
-    ):
+
+    def is_busy(worker: WorkerRow) -> bool:
+        # A worker learns of the drain at its next heartbeat. Until then it may claim more jobs.
+        has_noticed = worker.heartbeat_at != first_heartbeats[worker.worker_id]
+        return bool(worker.running) or not has_noticed
+
+    while busy := sum(is_busy(worker) for worker in _workers() if worker.worker_id in watched):
         note_progress("Workers drained", len(watched) - busy, len(watched))
         sleep(_POLL_EVERY)
 

@@ -49,7 +49,7 @@ class Command(ShardCommand):
         self.write(survey, _describe(survey), options)
         for problem in survey.lost_files:
             self.warn(problem)
-        _check_readable(survey.unreadable, survey.missing_keys)
+        _require_decryptable(survey.unreadable, survey.missing_keys)
 
     def _encrypt(self, options: dict[str, Any]) -> None:
         settings = get_settings()
@@ -69,7 +69,7 @@ class Command(ShardCommand):
         if result.readable:
             jobs = {argument.job for argument in result.readable}
             self.warn(f"{len(jobs)} job name(s) have readable arguments. --dry-run lists them.")
-        _check_readable(result.unreadable, result.missing_keys)
+        _require_decryptable(result.unreadable, result.missing_keys)
         if result.busy:
             raise CommandError(
                 f"Other keys are still needed: {result.busy} jobs and schedules were locked or "
@@ -77,7 +77,7 @@ class Command(ShardCommand):
             )
 
 
-def _check_readable(unreadable: int, missing_keys: list[str]) -> None:
+def _require_decryptable(unreadable: int, missing_keys: list[str]) -> None:
     if not unreadable:
         return
     problem = f"{unreadable} jobs and schedules can't be decrypted with the configured keys."

@@ -1,4 +1,8 @@
-"""``manage.py pgjobs_enqueue``: enqueue a job from the shell."""
+"""``manage.py pgjobs_enqueue``: enqueue a job from the shell.
+
+The job's arguments are given as *entries*. Each is ``name=value``, a JSON object, or a dict from
+``call_command()``. A value is parsed by the annotation of the handler's parameter.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +72,11 @@ class Command(DatabaseCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         definition = load_job(resolve_job(options["job"]))
-        entries = [entry for argument in options["arguments"] for entry in _expand(argument)]
+        entries = [
+            entry
+            for argument in options["arguments"]
+            for entry in _expand_standard_input(argument)
+        ]
         arguments = _read_all(definition, entries)
         _check_task_call(definition, arguments)
         queues = [] if options["queue"] is None else [options["queue"]]
@@ -102,7 +110,7 @@ def _tenant_with_key(value: object) -> int:
     return with_entered_key(tenant(value), str(value))
 
 
-def _expand(argument: Any) -> list[Any]:
+def _expand_standard_input(argument: Any) -> list[Any]:
     """Replace ``-`` with standard input: a JSON object, or one ``name=value`` per line."""
     if argument != "-":
         return [argument]
@@ -110,7 +118,9 @@ def _expand(argument: Any) -> list[Any]:
     text = "\n".join(lines)
     if not text.strip():
         raise CommandError("Standard input has no arguments.")
-    return [text] if text.lstrip().startswith("{") else list(filter(str.strip, lines))
+    if text.lstrip().startswith("{"):
+        return [text]
+    return [line for line in lines if line.strip()]
 
 
 def _read_value(function: Callable[..., Any], name: str, text: str) -> Any:
@@ -127,7 +137,7 @@ def _read_all(definition: JobDefinition, entries: list[Any]) -> dict[str, Any]:
     arguments: dict[str, Any] = {}
     for entry in entries:
         try:
-            parsed = definition.from_person(_read(definition, entry), {})
+            parsed = definition.from_person(_read_entry(definition, entry), {})
         except (InvalidPayload, ParseError, UndecodablePayload) as error:
             raise CommandError(f"Invalid arguments for {definition.name}: {error}") from None
         if repeated := parsed.keys() & arguments.keys():
@@ -150,13 +160,15 @@ def _check_task_call(definition: JobDefinition, arguments: dict[str, Any]) -> No
         raise CommandError(str(error))
 
 
-def _read(definition: JobDefinition, entry: Any) -> dict[str, Any]:
+def _read_entry(definition: JobDefinition, entry: Any) -> dict[str, Any]:
     """Read ``name=value``, a JSON object, or the dict that ``call_command`` was given."""
     if isinstance(entry, str) and (pair := _PAIR.fullmatch(entry)):
+        name, text = pair.groups()
         try:
-            return {pair[1]: _read_value(definition.receiver_of(pair[1]), *pair.groups())}
+            # The receiver is the callable whose annotation says how to read this argument.
+            return {name: _read_value(definition.receiver_of(name), name, text)}
         except ParseError as error:
-            raise CommandError(f"Invalid argument {pair[1]}: {error}") from None
+            raise CommandError(f"Invalid argument {name}: {error}") from None
     if isinstance(entry, str) and entry.lstrip().startswith("{"):
         entry = decode_stored(read_json(entry))
     if not isinstance(entry, dict):

@@ -133,7 +133,9 @@ class Command(ShardCommand):
         for number in sorted(erasure_list.skipped + erasure_list.titles):
             self.warn(f"Line {number} is a title, a heading or a placeholder, and is skipped.")
         for number in persons:
-            self.stderr.write(f"Matches of line {number}: {len(review.matches[number]):,}", str)
+            self.stderr.write(
+                f"Matches of line {number}: {len(review.matches[number]):,}", style_func=str
+            )
         review.check_columns()
         review.check_entries()
         if review.unmatched:
@@ -146,13 +148,15 @@ class Command(ShardCommand):
         persons = options["persons"]
         if options["dry_run"] or self.is_interactive(options):
             with showing_progress(self.stderr, "Nothing was changed."):
-                forecast = preview(*persons)
-            self._warn_of_preview(forecast)
+                previewed = preview(*persons)
+            self._warn_of_preview(previewed)
             if options["dry_run"]:
-                self.write({"matching": forecast.jobs}, [f"would erase: {forecast.jobs}"], options)
+                self.write(
+                    {"matching": previewed.jobs}, [f"would erase: {previewed.jobs}"], options
+                )
                 return
             self.ask(
-                f"Matching jobs and schedules: {forecast.jobs:,}. Permanently erase the data?"
+                f"Matching jobs and schedules: {previewed.jobs:,}. Permanently erase the data?"
             )
         with showing_progress(self.stderr, "The erasure is incomplete. Run the command again."):
             erasure = erase(
@@ -167,14 +171,14 @@ class Command(ShardCommand):
         self._warn_of_leftovers(erasure)
         self._require_complete(erasure)
 
-    def _warn_of_preview(self, forecast: Erasure) -> None:
+    def _warn_of_preview(self, previewed: Erasure) -> None:
         # A tenant's key is the string, such as an email address, that its id stands for.
-        if forecast.tenant_keys:
-            self.warn(f"Jobs that would lose only their tenant's key: {forecast.tenant_keys:,}.")
+        if previewed.tenant_keys:
+            self.warn(f"Jobs that would lose only their tenant's key: {previewed.tenant_keys:,}.")
         # An uncertain match may be someone else's data, so it is reported but not erased.
-        if doubts := forecast.uncertain + forecast.uncertain_records:
+        if doubts := previewed.uncertain + previewed.uncertain_records:
             self.warn(_describe_doubts(doubts))
-        elif not (forecast.jobs or forecast.tenant_keys):
+        elif not (previewed.jobs or previewed.tenant_keys):
             self.warn(_NOTHING_MATCHED)
 
     def _warn_of_leftovers(self, result: Erasure) -> None:
@@ -282,13 +286,20 @@ def _find_misspellings(persons: list[Person]) -> Iterator[str]:
             # or another object that is passed as an argument.
             if (suggestion := nearest(name, parameters)) and not preview(person).jobs:
                 yield f"No job declares the argument {name!r}. Did you mean {suggestion!r}?"
-        if (tag := person.tag) and tag != tag.lower() and not preview(person).jobs:
-            kind, colon, value = tag.partition(":")
-            spellings = dict.fromkeys([kind.lower() + colon + value, tag.lower()])
-            if suggestion := next(
-                (spelling for spelling in spellings if preview(Person(tag=spelling)).jobs), None
-            ):
-                yield f"No job has the tag {tag!r}. Did you mean {suggestion!r}?"
+        tag = person.tag
+        if not tag or tag == tag.lower() or preview(person).jobs:
+            continue
+        if suggestion := _find_lowercase_tag(tag):
+            yield f"No job has the tag {tag!r}. Did you mean {suggestion!r}?"
+
+
+def _find_lowercase_tag(tag: str) -> str | None:
+    """Return a tag that jobs have, such as "user:Ann" or "user:ann" for "User:Ann"."""
+    kind, colon, value = tag.partition(":")
+    for spelling in dict.fromkeys([kind.lower() + colon + value, tag.lower()]):
+        if preview(Person(tag=spelling)).jobs:
+            return spelling
+    return None
 
 
 def _split_at_commas(persons: list[Person]) -> list[Person]:
@@ -316,7 +327,10 @@ def _split_at_commas(persons: list[Person]) -> list[Person]:
 
 
 def _split_person(person: Person) -> list[Person]:
-    """Return a person for each comma-separated part of the only attribute, if it has several."""
+    """Split a person's value at its commas, and return a person for each part.
+
+    Each of this command's persons has a single value: a tag, one argument or a text.
+    """
     if person.arguments:
         ((name, value),) = person.arguments.items()
     else:
@@ -331,9 +345,8 @@ def _split_person(person: Person) -> list[Person]:
         with suppress(OperationError):
             if name:
                 # A piece may have its own name, as in "id=1,other_id=2".
-                parts.append(
-                    Person(arguments=argument(part if part.find("=") > 0 else f"{name}={part}"))
-                )
+                has_name = part.find("=") > 0
+                parts.append(Person(arguments=argument(part if has_name else f"{name}={part}")))
             elif not person.tag:
                 parts.append(Person(text=part))
             elif not is_blank_tag(part, is_typed=True):

@@ -31,6 +31,7 @@ class Command(PrintingCommand):
         health = report_health(chosen_shards(options))
         if options["text"] or (self.stdout.isatty() and not options["json"]):
             self._print_problems(health["problems"])
+            # Without shards, the report itself describes the only database.
             for alias, shard in health.get("shards", {"": health}).items():
                 if "vitals" in shard:
                     self.stdout.write(f"\n-- {alias}" if alias else "")

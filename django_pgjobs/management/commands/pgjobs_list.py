@@ -83,28 +83,32 @@ def _job_row(job: ActiveJob | CompletedJob, error: str | None, names: dict[int, 
 
 
 def _read_newest_jobs(options: dict[str, Any]) -> list[ActiveJob | CompletedJob]:
-    filters = {
-        f"{column}__in": options[name] for name, column in _FILTERS.items() if options[name]
-    }
     statuses = options["status"] or list(JobStatus)
+    # Query a table only if it can have one of the statuses.
     querysets = []
-    for model, time_column in ((ActiveJob, "created_at"), (CompletedJob, "completed_at")):
-        # Query a table only if it can have one of the statuses.
-        if any((status in FINAL) == (model is CompletedJob) for status in statuses):
-            period = {
-                f"{time_column}__gte": options["since"],
-                f"{time_column}__lt": options["until"],
-            }
-            jobs = model.objects.filter(
-                **filters, **{lookup: bound for lookup, bound in period.items() if bound}
-            )
-            if task_ids := options["task_id"]:
-                jobs = jobs.filter(In(KT(f"meta__{TASK_ID}"), task_ids))
-            large = (field.name for field in model._meta.fields if field.name in LARGE)
-            querysets.append(jobs.defer(*large).order_by("-pk")[: options["limit"]])
+    if any(status not in FINAL for status in statuses):
+        querysets.append(_select_newest(ActiveJob, "created_at", options))
+    if any(status in FINAL for status in statuses):
+        querysets.append(_select_newest(CompletedJob, "completed_at", options))
     newest = merge(*querysets, key=lambda job: job.pk, reverse=True)
     # A job that finished between the two queries is in both. The later row wins.
     return list(islice({job.pk: job for job in newest}.values(), options["limit"]))
+
+
+def _select_newest(model: type[Any], time_column: str, options: dict[str, Any]) -> Any:
+    """Return a queryset of the newest jobs in one table that match the options."""
+    filters = {
+        f"{column}__in": options[name] for name, column in _FILTERS.items() if options[name]
+    }
+    if options["since"]:
+        filters[f"{time_column}__gte"] = options["since"]
+    if options["until"]:
+        filters[f"{time_column}__lt"] = options["until"]
+    jobs = model.objects.filter(**filters)
+    if task_ids := options["task_id"]:
+        jobs = jobs.filter(In(KT(f"meta__{TASK_ID}"), task_ids))
+    large = (field.name for field in model._meta.fields if field.name in LARGE)
+    return jobs.defer(*large).order_by("-pk")[: options["limit"]]
 
 
 def _read_errors(jobs: list[ActiveJob | CompletedJob]) -> dict[int, str | None]:

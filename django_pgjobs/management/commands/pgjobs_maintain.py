@@ -75,9 +75,10 @@ def _run_once(settings: PgJobsSettings) -> None:
 
 def _run_until_stopped(shards: list[PgJobsSettings]) -> None:
     maintainers = [Maintainer.from_settings(settings, registry) for settings in shards]
+    # They are all stopped together, so the first one says whether the process is stopping.
     first = maintainers[0]
 
-    def stop(_cause: object) -> None:
+    def stop() -> None:
         for maintainer in maintainers:
             maintainer.stop()
 
@@ -86,11 +87,12 @@ def _run_until_stopped(shards: list[PgJobsSettings]) -> None:
             pairs = zip(maintainers, shards, strict=True)
             loops = [executor.submit(run_maintenance, *pair) for pair in pairs]
             # If one loop dies, exit, so that the process manager starts a new process.
-            stop(wait(loops, return_when=FIRST_COMPLETED))
+            wait(loops, return_when=FIRST_COMPLETED)
+            stop()
         for loop in loops:
             loop.result()
 
-    handle_stop_signals(stop)
+    handle_stop_signals(lambda _number: stop())
     with alerts_on_demand(shards, maintains=True) as start_alerts:
         reached = wait_for_schemas(
             shards, is_stopped=lambda: first.is_stopping, on_delay=start_alerts

@@ -1,4 +1,8 @@
-"""``manage.py pgjobs_schedules``: list, pause, resume, run or synchronize schedules."""
+"""``manage.py pgjobs_schedules``: list, pause, resume, run or synchronize schedules.
+
+A schedule's *facts* are a dict of its fields and next times. ``--json`` prints that dict, and the
+text output is formatted from it.
+"""
 
 from __future__ import annotations
 
@@ -55,7 +59,7 @@ class Command(ShardCommand):
             "--tenant", action=Tenants, type=tenant, help="Only these tenants' schedules."
         )
         parser.add_argument(
-            "--next", type=_count, default=1, help="How many upcoming times to show."
+            "--next", type=_zero_or_positive, default=1, help="How many upcoming times to show."
         )
         parser.add_argument("--timezone", help="For --cron. Defaults to TIME_ZONE.")
         parser.add_argument("--start-at", help="For --cron: leave out earlier times.")
@@ -104,7 +108,8 @@ class Command(ShardCommand):
             # The command reports the shard that is down when it gets there.
             answers = outage.answers
         rows = list(chain.from_iterable(answers.values()))
-        if len(rows) > len({name for name, _, _ in rows}):
+        distinct_names = {name for name, _tenant, _enabled in rows}
+        if len(rows) > len(distinct_names):
             tenants = len({tenant for _, tenant, _ in rows})
             paused = sum(not enabled for _, _, enabled in rows)
             self.ask(
@@ -129,17 +134,25 @@ class Command(ShardCommand):
     def _handle(self, options: dict[str, Any]) -> None:
         self._warn_of_unused(options)
         if options["cron"] is not None:
-            times = _preview(options)
-            for warning in warn_of_past_end(_read_end(options)):
-                self.warn(warning)
-            warnings = _format_warnings(find_mistakes(options["cron"]))
-            self.write(times, chain(warnings, _format_times(times)), options)
+            self._print_preview(options)
             return
         require_schema()
         if options["sync"] or options["diff"]:
             changes = synchronize(registry) if options["sync"] else compare(registry)
             self.write(changes, [str(changes)], options)
-            return
+        else:
+            self._apply_and_list(options)
+
+    def _print_preview(self, options: dict[str, Any]) -> None:
+        """Print the next times of the expression given with ``--cron``."""
+        times = _preview(options)
+        for warning in warn_of_past_end(_read_end(options)):
+            self.warn(warning)
+        warnings = _format_warnings(find_mistakes(options["cron"]))
+        self.write(times, chain(warnings, _format_times(times)), options)
+
+    def _apply_and_list(self, options: dict[str, Any]) -> None:
+        """Pause, resume or run the selected schedules if an option says so, and list them."""
         actions = [action for name, action in _ACTIONS.items() if options[name]]
         if actions and not options["name"]:
             raise CommandError("--pause, --resume and --run require at least one schedule name.")
@@ -196,14 +209,16 @@ def _with_full_names(options: dict[str, Any]) -> dict[str, Any]:
     except ShardUnavailable:
         # The shard that is down may have a better match, so only exact names are safe.
         return options
-    return options | {"name": _resolve(options["name"], set().union(*names_by_shard.values()))}
+    return options | {
+        "name": _resolve_names(options["name"], set().union(*names_by_shard.values()))
+    }
 
 
-def _count(text: str) -> int:
+def _zero_or_positive(text: str) -> int:
     return 0 if text == "0" else positive(text)
 
 
-def _resolve(texts: list[str], known_names: set[str]) -> list[str]:
+def _resolve_names(texts: list[str], known_names: set[str]) -> list[str]:
     """Return the full name for each typed one, which may differ in case or omit the module."""
     names = []
     problems = []
@@ -217,20 +232,25 @@ def _resolve(texts: list[str], known_names: set[str]) -> list[str]:
             for full_name in known_names
             if f".{full_name}".lower().endswith(f".{name}".lower())
         )
-        if name in known_names or len(close) == 1:
-            names.append(name if name in known_names else close[0])
+        if name in known_names:
+            names.append(name)
+        elif len(close) == 1:
+            names.append(close[0])
         elif close:
             problems.append(f"{name!r} matches several schedules: {', '.join(close)}.")
         else:
-            guess = nearest(
-                name, known_names | {full_name.rpartition(".")[2] for full_name in known_names}
-            )
-            problems.append(
-                f"No such schedule: {name!r}." + (f" Did you mean {guess!r}?" if guess else "")
-            )
+            problems.append(_explain_unknown(name, known_names))
     if problems or not names:
         raise CommandError(" ".join(problems) or "The schedule name is empty.")
     return names
+
+
+def _explain_unknown(name: str, known_names: set[str]) -> str:
+    short_names = {full_name.rpartition(".")[2] for full_name in known_names}
+    problem = f"No such schedule: {name!r}."
+    if guess := nearest(name, known_names | short_names):
+        return f"{problem} Did you mean {guess!r}?"
+    return problem
 
 
 def _schedule_facts(schedule: CronSchedule, count: int) -> dict[str, Any]:
@@ -281,7 +301,8 @@ def _preview(options: dict[str, Any]) -> list[dict[str, Any]]:
 
 def _read_end(options: dict[str, Any]) -> datetime | None:
     """Return ``--end-at`` in UTC, read in the time zone of the previewed schedule."""
-    zone = read_timing(options["cron"], options["timezone"])[1] or settings.TIME_ZONE
+    _expression, named_zone = read_timing(options["cron"], options["timezone"])
+    zone = named_zone or settings.TIME_ZONE
     return in_utc(read_date("end_at", options["end_at"], zone), zone)
 
 

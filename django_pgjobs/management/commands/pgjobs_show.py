@@ -79,7 +79,8 @@ class Command(ShardCommand):
     def _print_fields(self, facts: dict[str, Any]) -> None:
         for name, value in facts.items():
             # A Celery task's arguments are the readable part of its payload.
-            if value is not None and not (name == "payload" and "arguments" in facts):
+            is_redundant = name == "payload" and "arguments" in facts
+            if value is not None and not is_redundant:
                 text = shown_status(value) if name == "status" else _format_value(value)
                 self.stdout.write(f"{name}: {printable(text)}")
 
@@ -97,6 +98,7 @@ class Command(ShardCommand):
         output = facts.pop("output", None)
         self._print_fields(facts)
         self._print_table(steps)
+        # Logs and tracebacks are too long for the table. Take them out, and print them below it.
         logs = {f"log of claim {attempt['claim']}": attempt.pop("log") for attempt in attempts}
         tracebacks = [text for attempt in attempts if (text := attempt.pop("traceback"))]
         self._print_table(attempts)

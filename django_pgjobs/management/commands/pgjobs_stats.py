@@ -36,30 +36,42 @@ class Command(ShardCommand):
         rows = []
         for queue in queues:
             history = histories.get(queue.queue_name)
-            age = queue.oldest_pending_age
-            has_more = queue.pending >= COUNT_AT_MOST
-            paused_text = "yes" if queue.is_paused else ""
-            rows.append(
-                {
-                    "queue": queue.queue_name,
-                    "pending": queue.pending,
-                    "running": queue.running,
-                    "blocked": blocked.get(queue.queue_name, 0),
-                    "oldest": age and (age.total_seconds() if options["json"] else duration(age)),
-                    "workers": queue.workers,
-                    "slots": queue.slots,
-                    "wanted_slots": slots_wanted[queue.queue_name],
-                    "per_minute": history.completed_per_minute if history else 0.0,
-                    "dead_this_hour": sum(history.dead) if history else 0,
-                    "paused": queue.is_paused if options["json"] else paused_text,
-                }
-            )
-            if options["json"]:
-                rows[-1]["has_more_pending"] = has_more
-            else:
-                rows[-1]["pending"] = str(queue.pending) + ("+" if has_more else "")
+            row = {
+                "queue": queue.queue_name,
+                "pending": queue.pending,
+                "running": queue.running,
+                "blocked": blocked.get(queue.queue_name, 0),
+                "oldest": queue.oldest_pending_age,
+                "workers": queue.workers,
+                "slots": queue.slots,
+                "wanted_slots": slots_wanted[queue.queue_name],
+                "per_minute": history.completed_per_minute if history else 0.0,
+                "dead_this_hour": sum(history.dead) if history else 0,
+                "paused": queue.is_paused,
+            }
+            rows.append(row | (_json_values(queue) if options["json"] else _text_values(queue)))
         if options["json"]:
             self.stdout.write(as_json(rows))
         elif rows:
             titles = [name.upper().replace("_", " ") for name in rows[0]]
             write_table(self.stdout, titles, (row.values() for row in rows))
+
+
+def _json_values(queue: QueueState) -> dict[str, Any]:
+    """Return the values that ``--json`` replaces in a queue's row, or adds to it."""
+    age = queue.oldest_pending_age
+    return {
+        "oldest": age.total_seconds() if age else age,
+        "has_more_pending": queue.pending >= COUNT_AT_MOST,
+    }
+
+
+def _text_values(queue: QueueState) -> dict[str, Any]:
+    """Return the values that the table replaces in a queue's row."""
+    age = queue.oldest_pending_age
+    has_more = queue.pending >= COUNT_AT_MOST
+    return {
+        "pending": str(queue.pending) + ("+" if has_more else ""),
+        "oldest": duration(age) if age else age,
+        "paused": "yes" if queue.is_paused else "",
+    }

@@ -63,11 +63,11 @@ class Command(PrintingCommand):
         # The channels that can report a problem. If there are any, the heartbeat URL is requested
         # only after a channel has delivered the alert.
         problem_channels = reporters_among(channels)
-        reaches_anyone = not problem_channels
+        may_send_heartbeat = not problem_channels
         for name, channel in channels.items():
             with _noting_failure(name, failures):
                 is_delivered, has_enqueued = _send(channel, alert)
-                reaches_anyone = reaches_anyone or is_delivered
+                may_send_heartbeat = may_send_heartbeat or is_delivered
                 result = _email_result(has_enqueued=has_enqueued) if name == "email" else "sent"
                 if name in problem_channels and not is_delivered:
                     result = "not delivered, because every receiver raised an exception."
@@ -75,7 +75,7 @@ class Command(PrintingCommand):
         if heartbeat_url:
             with _noting_failure("heartbeat", failures):
                 result = _send_heartbeat(
-                    heartbeat_url, settings.database, reaches_anyone=reaches_anyone
+                    heartbeat_url, settings.database, may_send_heartbeat=may_send_heartbeat
                 )
                 self.stdout.write(f"heartbeat: {result}")
         if failures:
@@ -95,7 +95,7 @@ def _send(channel: Channel, alert: Alert) -> tuple[bool, bool]:
     results: list[bool] = []
     enqueues: list[str] = []
 
-    def note(execute: Callable[..., Any], sql: Any, *args: Any) -> Any:
+    def watch_for_enqueue(execute: Callable[..., Any], sql: Any, *args: Any) -> Any:
         """Watch the channel's SQL for an enqueue, which means that the alert needs a worker."""
         if "enqueue" in str(sql):
             enqueues.append(sql)
@@ -104,16 +104,16 @@ def _send(channel: Channel, alert: Alert) -> tuple[bool, bool]:
     def send() -> None:
         with ExitStack() as stack:
             for alias in get_shards():
-                stack.enter_context(connections[alias].execute_wrapper(note))
+                stack.enter_context(connections[alias].execute_wrapper(watch_for_enqueue))
             results.append(channel(alert))
 
     start_call(send, alert.database).result(DEADLINE)
     return any(results), bool(enqueues)
 
 
-def _send_heartbeat(url: str, database: str, *, reaches_anyone: bool) -> str:
+def _send_heartbeat(url: str, database: str, *, may_send_heartbeat: bool) -> str:
     """Request the heartbeat URL unless alerts reach no one, as in production. Return a status."""
-    if not reaches_anyone:
+    if not may_send_heartbeat:
         return (
             "not requested, because no channel has delivered the alert. "
             "The monitor would show a recovery while alerts reach no one."
