@@ -84,10 +84,9 @@ def _read(rows: QuerySet[Any, Any]) -> list[Any]:
     return result
 
 
-def _name_some(labels: Sequence[str]) -> str:
-    return ", ".join(labels[:_MAX_NAMED_ROWS]) + (
-        " and more" if len(labels) > _MAX_NAMED_ROWS else ""
-    )
+def _list_first(labels: Sequence[str]) -> str:
+    listed = ", ".join(labels[:_MAX_NAMED_ROWS])
+    return f"{listed} and more" if len(labels) > _MAX_NAMED_ROWS else listed
 
 
 # A new tenant_by.
@@ -115,9 +114,10 @@ def _warn_of_tenants(alias: str) -> Iterator[str]:
             f"#{held_key.job.id} ({held_key.key!r} in tenant {held_key.tenant_id})"
             for held_key in held_keys
         ]
+        examples = _list_first(labels)
         yield (
             f"{name} has tenant_by={definitions[name].tenant_by!r}, but stored jobs hold their "
-            f"key or group in another tenant: {_name_some(labels)}. New jobs don't find, replace "
+            f"key or group in another tenant: {examples}. New jobs don't find, replace "
             "or wait for them, so work can be done twice. Unless you chose that tenant on "
             "purpose, see 'Adding tenant_by to a job' in the django-pgjobs documentation."
         )
@@ -133,7 +133,7 @@ def _new_tenant(definition: JobDefinition, held_key: _HeldKey) -> int | None:
         return held_key.tenant_id or None
 
 
-def _oldest(rows: QuerySet[Any, Any], order: str) -> QuerySet[Any, Any]:
+def _oldest_per_name(rows: QuerySet[Any, Any], order: str) -> QuerySet[Any, Any]:
     """Keep the oldest rows of each name, because those are the ones from before a deploy."""
     # Rank the rows with a tenant and those without one separately.
     partition: list[Any] = [F("job_name"), Q(tenant_id=0)]
@@ -150,7 +150,7 @@ def _list_unfinished(alias: str, names: Sequence[str]) -> Iterator[_HeldKey]:
         Q(idempotency_key__isnull=False) | Q(group_key__isnull=False) | Q(meta__has_key=KEY_GATE),
         job_name__in=names,
     )
-    ids = _read(_oldest(keyed, "id").values_list("id", flat=True))
+    ids = _read(_oldest_per_name(keyed, "id").values_list("id", flat=True))
     for job in _read(jobs.filter(id__in=ids).order_by("id")):
         # A key that several jobs may share is in meta instead of the column.
         key = (job.meta or {}).get(SHARED_KEY) or job.idempotency_key or job.group_key
@@ -174,7 +174,7 @@ def _list_unique_for_keys_in_old_tenant(
     uncopied = keys.filter(~Exists(copies)).exclude(
         idempotency_key__regex=_REPLACE_OR_DEBOUNCE_KEY
     )
-    stored_keys = _read(_oldest(uncopied, "job_id"))
+    stored_keys = _read(_oldest_per_name(uncopied, "job_id"))
     completed = CompletedJob.objects.using(alias).filter(
         id__in=[stored_key.job_id for stored_key in stored_keys], status=JobStatus.COMPLETED
     )
@@ -208,7 +208,7 @@ def _warn_of_changed_rate_periods(alias: str) -> Iterator[str]:
             yield (
                 f"limit {stored.name!r} now counts per {duration(period)} instead of per "
                 f"{duration(stored.period)}. Once a worker starts, its overrides allow this much "
-                f"per {duration(period)}: {_name_some(labels)}. If those are the rates that you "
+                f"per {duration(period)}: {_list_first(labels)}. If those are the rates that you "
                 "want, do nothing: this warning repeats until then. Otherwise, use "
                 "change_limit(), or Limits in the admin."
             )

@@ -1,4 +1,9 @@
-"""The doctor checks the database itself; the health check asks whether jobs are running."""
+"""Collect the checks of the *doctor*, which ``pgjobs_doctor`` runs.
+
+The doctor checks the database itself, while the health check asks whether jobs are running. Most
+checks evaluate a ``DatabaseState``: facts that the doctor has just read, or that the maintenance
+process has recorded. The *live* checks need a connection instead.
+"""
 
 from __future__ import annotations
 

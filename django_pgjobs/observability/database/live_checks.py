@@ -29,7 +29,7 @@ from .findings import Check, Finding, Step
 #: A notification normally arrives within milliseconds.
 LONGEST_WAIT: Final = timedelta(seconds=5)
 
-_MOST_SKEW: Final = timedelta(seconds=5)
+_MAX_CLOCK_SKEW: Final = timedelta(seconds=5)
 
 
 def check_live(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> list[Check]:
@@ -98,7 +98,7 @@ def _check_clock(connection: psycopg.Connection[Any]) -> Check:
         _("Clock skew"),
         duration(skew),
         _("over 5 s from the database server"),
-        (finding,) if skew > _MOST_SKEW else (),
+        (finding,) if skew > _MAX_CLOCK_SKEW else (),
     )
 
 
@@ -111,10 +111,10 @@ def _check_schema(connection: psycopg.Connection[Any]) -> Check:
         reason = _("not checked: this role cannot create schemas")
         return Check("schema", name, reason, rule)
     now = _("differences: %(count)d") % {"count": len(drifts)} if drifts else _("no differences")
-    return Check("schema", name, now, rule, tuple(map(_difference, drifts)))
+    return Check("schema", name, now, rule, tuple(map(_describe_drift, drifts)))
 
 
-def _difference(drift: Drift) -> Finding:
+def _describe_drift(drift: Drift) -> Finding:
     """Describe a schema object that is missing, or that differs from the migrations."""
     values = {"kind": drift.wanted.kind, "name": drift.wanted.name}
     text = (
@@ -124,11 +124,13 @@ def _difference(drift: Drift) -> Finding:
     )
     expected = _("Expected: %(wanted)s") % {"wanted": drift.wanted.definition}
     actual = _("Found: %(found)s") % {"found": drift.found} if drift.found else ""
-    steps = tuple(_correction(drift))
-    return Finding(text % values, "" if steps else f"{expected} {actual}".rstrip(), steps)
+    steps = tuple(_steps_to_restore(drift))
+    # If there is SQL that restores the object, that already shows what is expected.
+    detail = "" if steps else f"{expected} {actual}".rstrip()
+    return Finding(text % values, detail, steps)
 
 
-def _correction(drift: Drift) -> list[Step]:
+def _steps_to_restore(drift: Drift) -> list[Step]:
     """Return the step that restores a schema object, if it can be done without blocking."""
     expected = drift.wanted
     title = _("Restore it")

@@ -1,6 +1,7 @@
 """Query plan check: find statements that read or sort a whole table.
 
-The test suite checks the same, but custom planner settings or a dropped index can still cause it.
+``pgjobs_explain`` runs this on a project's database. Our test suite checks the same plans, but
+custom planner settings or a dropped index can still make them bad there.
 """
 
 from __future__ import annotations
@@ -91,13 +92,11 @@ def judge_statements(connection: psycopg.Connection[Any], *, queue: str) -> list
         # Default partitions are normally empty, and are scanned only to look for stray rows.
         if table.pages > SMALL_PAGES and not table.name.endswith("_default")
     }
-    return [
-        Verdict(
-            name,
-            list(dict.fromkeys(_find_plan_problems(explain(connection, name, values), large))),
-        )
-        for name in routine_statements()
-    ]
+    verdicts = []
+    for name in routine_statements():
+        problems = _find_plan_problems(explain(connection, name, values), large)
+        verdicts.append(Verdict(name, list(dict.fromkeys(problems))))
+    return verdicts
 
 
 def _find_plan_problems(plan: Plan, large: Mapping[str, int]) -> Iterator[str]:

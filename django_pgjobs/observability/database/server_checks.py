@@ -1,6 +1,11 @@
 """Checks of the server: transactions, locks, replication, connections, transaction ids.
 
 These are pure functions of the state that the maintenance process or the doctor recorded.
+``state.age`` is how long ago that was.
+
+``state.open`` has whatever may hold back vacuum. Despite its class, ``OpenTransaction``, that may
+also be a prepared transaction, a replication slot or a standby, as its ``kind`` says. Its
+``transactions`` is how many transactions it is behind, and a session's ``name`` is its process id.
 """
 
 from __future__ import annotations
@@ -27,11 +32,11 @@ LONGEST_BLOCK: Final = timedelta(seconds=10)
 
 LONGEST_IDLE: Final = timedelta(minutes=10)
 MOST_WAL: Final = 2**30
-_MOST_CONNECTIONS: Final = 0.8
+_MAX_CONNECTION_SHARE: Final = 0.8
 _LONGEST_LAG: Final = timedelta(minutes=1)
 _TRANSACTION_IDS: Final = 2**31
-_FEWEST_IDS: Final = 1_000_000_000
-_MOST_NOTIFICATIONS: Final = 0.5
+_MIN_TRANSACTION_IDS_LEFT: Final = 1_000_000_000
+_MAX_NOTIFY_QUEUE_SHARE: Final = 0.5
 
 #: The maintenance process checks the database once a minute.
 STALE_AFTER: Final = timedelta(minutes=3)
@@ -42,10 +47,10 @@ def check_server(state: ServerState, *, names_all_locks: bool = False) -> list[C
     return [
         _check_vacuum(state),
         check_locks(state, names_all=names_all_locks),
-        _check_slots(state),
+        _check_replication_slots(state),
         _check_replication(state),
         _check_connections(state),
-        _check_ids(state),
+        _check_transaction_ids(state),
         _check_notifications(state),
         _check_maintenance(state),
     ]
@@ -83,15 +88,17 @@ def _vacuum_finding(transaction: OpenTransaction) -> Finding:
     }
     text, detail = _vacuum_messages(transaction)
     effect = _("Vacuum cannot remove rows that the last %(count)s transactions deleted.")
+    effect %= {"count": format_number(transaction.transactions)}
     return Finding(
         text % values,
-        f"{detail % values} {effect % {'count': format_number(transaction.transactions)}}".strip(),
+        f"{detail % values} {effect}".strip(),
         tuple(_vacuum_steps(transaction)),
         transaction.query,
     )
 
 
 def _vacuum_messages(transaction: OpenTransaction) -> tuple[str, str]:
+    """Return the templates of a finding's summary and its detail."""
     session = _("%(application)s (role %(owner)s, from %(client)s, pid %(name)s).")
     match transaction.kind:
         case "prepared":
@@ -178,13 +185,12 @@ def _lock_finding(blocker: Blocker, age: timedelta) -> Finding:
         "client": blocker.client or _("the database host"),
         "waiting": format_number(blocker.waiting),
     }
-    text = (
-        _("Table %(table)s has been locked for %(time)s.")
-        if blocker.table_name
-        else _("A session has been blocking other sessions for %(time)s.")
-    )
-    if blocker.table_name and age < LONGEST_BLOCK:
+    if not blocker.table_name:
+        text = _("A session has been blocking other sessions for %(time)s.")
+    elif age < LONGEST_BLOCK:
         text = _("Table %(table)s is locked.")
+    else:
+        text = _("Table %(table)s has been locked for %(time)s.")
     detail = _("%(application)s (role %(owner)s, from %(client)s, pid %(name)s).")
     others = ngettext(
         "It is blocking %(waiting)s session.",
@@ -196,7 +202,7 @@ def _lock_finding(blocker: Blocker, age: timedelta) -> Finding:
     return Finding(text % values, f"{detail % values} {waiting}".rstrip(), steps, blocker.query)
 
 
-def _check_slots(state: ServerState) -> Check:
+def _check_replication_slots(state: ServerState) -> Check:
     keep = configure_server(
         _("Prevent this in the future"),
         _("PostgreSQL will invalidate a slot that falls further behind than this."),
@@ -268,11 +274,11 @@ def _check_connections(state: ServerState) -> Check:
         _("Connections"),
         _("%(used)d of %(allowed)d in use, %(workers)d by workers") % values,
         _("over 80 %"),
-        (finding,) if used > allowed * _MOST_CONNECTIONS else (),
+        (finding,) if used > allowed * _MAX_CONNECTION_SHARE else (),
     )
 
 
-def _check_ids(state: ServerState) -> Check:
+def _check_transaction_ids(state: ServerState) -> Check:
     values = {"left": format_number(_TRANSACTION_IDS - state.oldest_id)}
     finding = Finding(
         _("Only %(left)s transaction IDs are left before wraparound.") % values,
@@ -295,7 +301,7 @@ def _check_ids(state: ServerState) -> Check:
         _("Transaction IDs left"),
         values["left"],
         _("under 1,000,000,000"),
-        (finding,) if _TRANSACTION_IDS - state.oldest_id < _FEWEST_IDS else (),
+        (finding,) if _TRANSACTION_IDS - state.oldest_id < _MIN_TRANSACTION_IDS_LEFT else (),
     )
 
 
@@ -321,7 +327,7 @@ def _check_notifications(state: ServerState) -> Check:
         _("NOTIFY queue"),
         _("%(share)d %%") % share,
         _("over 50 %"),
-        (finding,) if state.notifications > _MOST_NOTIFICATIONS else (),
+        (finding,) if state.notifications > _MAX_NOTIFY_QUEUE_SHARE else (),
     )
 
 

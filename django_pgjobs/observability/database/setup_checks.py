@@ -17,10 +17,10 @@ from ...translation import gettext as _
 from .findings import Check, Finding, Step, configure_server, format_number
 
 #: Larger values are stored out of line, in the TOAST table.
-_MOST_PAYLOAD: Final = 2_000
+_MAX_PAYLOAD_BYTES: Final = 2_000
 
 #: PostgreSQL's default maintenance_work_mem, and what vacuum needs at most to note a dead row.
-_LEAST_MEMORY: Final = 64 * 2**20
+_MIN_VACUUM_MEMORY: Final = 64 * 2**20
 _BYTES_PER_DEAD_ROW: Final = 6
 
 
@@ -31,7 +31,7 @@ def check_setup(state: DatabaseState) -> list[Check]:
         _check_timeouts(state),
         _check_autovacuum(state),
         _check_memory(state),
-        _check_defaults(state),
+        _check_default_partitions(state),
         _check_row_security(state),
         _check_indexes(state),
         _check_payloads(state),
@@ -61,7 +61,8 @@ def _check_sessions(state: DatabaseState) -> Check:
 
 def _check_timeouts(state: DatabaseState) -> Check:
     """Check Django's connections. Workers and the maintenance process set their own timeouts."""
-    harm = {
+    # For each setting, what can happen without it, and the value to suggest.
+    advice = {
         "statement_timeout": (
             _("A runaway query keeps its locks and holds back vacuum."),
             "5min",
@@ -71,26 +72,23 @@ def _check_timeouts(state: DatabaseState) -> Check:
             "10min",
         ),
     }
-    missing = [name for name in harm if not state.timeouts[name]]
+    missing = [name for name in advice if not state.timeouts[name]]
+    findings = []
+    for name in missing:
+        harm, suggested = advice[name]
+        step = Step(
+            _("Set it"),
+            _("This applies to the role's new connections."),
+            f"ALTER ROLE {state.role} SET {name} = '{suggested}';",
+        )
+        text = _("Role %(role)s has no %(name)s.") % {"role": state.role, "name": name}
+        findings.append(Finding(text, harm, (step,)))
     return Check(
         "timeouts",
         _("Timeouts on Django's connections"),
         _("%(names)s not set") % {"names": ", ".join(missing)} if missing else _("set"),
         _("statement_timeout or idle_in_transaction_session_timeout is not set"),
-        tuple(
-            Finding(
-                _("Role %(role)s has no %(name)s.") % {"role": state.role, "name": name},
-                harm[name][0],
-                (
-                    Step(
-                        _("Set it"),
-                        _("This applies to the role's new connections."),
-                        f"ALTER ROLE {state.role} SET {name} = '{harm[name][1]}';",
-                    ),
-                ),
-            )
-            for name in missing
-        ),
+        tuple(findings),
     )
 
 
@@ -111,8 +109,9 @@ def _check_autovacuum(state: DatabaseState) -> Check:
 
 def _check_memory(state: DatabaseState) -> Check:
     # autovacuum_work_mem is -1 unless it overrides maintenance_work_mem.
+    # Both settings are in kilobytes.
     sizes = {name: 1024 * size for name, size in sorted(state.memory.items()) if size > 0}
-    needed = max(_LEAST_MEMORY, _BYTES_PER_DEAD_ROW * state.jobs.dead)
+    needed = max(_MIN_VACUUM_MEMORY, _BYTES_PER_DEAD_ROW * state.jobs.dead)
     advised = f"'{max(256, 2 * needed // 2**20)}MB'"
     summary = ", ".join(f"{name}: {filesizeformat(size)}" for name, size in sizes.items())
     return Check(
@@ -138,7 +137,7 @@ def _check_memory(state: DatabaseState) -> Check:
     )
 
 
-def _check_defaults(state: DatabaseState) -> Check:
+def _check_default_partitions(state: DatabaseState) -> Check:
     missing = ", ".join(state.without_default)
     return Check(
         "defaults",
@@ -217,7 +216,7 @@ def _check_payloads(state: DatabaseState) -> Check:
         _("Argument size"),
         _("95th percentile: %(size)s") % size,
         _("the 95th percentile is over 2 kB"),
-        (finding,) if state.payload_bytes > _MOST_PAYLOAD else (),
+        (finding,) if state.payload_bytes > _MAX_PAYLOAD_BYTES else (),
     )
 
 

@@ -15,7 +15,7 @@ from .findings import Check, Finding, Step, format_number
 #: jobs_active is bloated if its dead rows exceed both this total and this number per live row.
 MOST_DEAD_ROWS: Final = 1_000_000
 _DEAD_FOR_EACH: Final = 5
-_FEWEST_DAYS: Final = 2
+_MIN_DAYS_AHEAD: Final = 2
 
 
 def check_tables(state: DatabaseState) -> list[Check]:
@@ -67,7 +67,7 @@ def _check_partitions(state: DatabaseState) -> Check:
         else _("The job history runs out of partitions within two days."),
         advice_on_partitions(),
     )
-    is_short = state.days_ahead < _FEWEST_DAYS
+    is_short = state.days_ahead < _MIN_DAYS_AHEAD
     return Check(
         "partitions",
         _("Future partitions"),
