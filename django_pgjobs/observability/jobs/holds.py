@@ -119,14 +119,8 @@ def explain_breaker(job: ActiveJob, breaker: Breaker, now: datetime) -> Hold:
 
 def explain_job_pause(connection: Executor, job: ActiveJob) -> Hold | None:
     """Explain that all jobs with a job's name are paused; return None if they are not."""
-    pause = next(
-        (
-            job_pause
-            for job_pause in read_job_pauses(connection)
-            if job.job_name in job_pause.job_names
-        ),
-        None,
-    )
+    pauses = read_job_pauses(connection)
+    pause = next((pause for pause in pauses if job.job_name in pause.job_names), None)
     if pause is None:
         return None
     values = {
@@ -136,42 +130,46 @@ def explain_job_pause(connection: Executor, job: ActiveJob) -> Hold | None:
         "reason": pause.pause_reason,
         "left": rounded_duration(max(pause.resumes_in or timedelta(0), timedelta(0))),
     }
-    details = [
-        _("Paused by %(actor)s: “%(reason)s”.")
-        if pause.pause_reason
-        else _("Paused by %(actor)s."),
-        "" if pause.resumes_in is None else _("They resume automatically in %(left)s."),
-        _("To resume them now: manage.py pgjobs_resume --job %(job)s"),
-    ]
+    if pause.pause_reason:
+        details = [_("Paused by %(actor)s: “%(reason)s”.")]
+    else:
+        details = [_("Paused by %(actor)s.")]
+    if pause.resumes_in is not None:
+        details.append(_("They resume automatically in %(left)s."))
+    details.append(_("To resume them now: manage.py pgjobs_resume --job %(job)s"))
     text = _("All jobs named '%(job)s' were paused %(time)s ago.")
-    return Hold(text % values, " ".join(filter(None, details)) % values)
+    return Hold(text % values, " ".join(details) % values)
 
 
 def _find_job_pause(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
-    return explain_job_pause(connection, job) or _ended_hold(job, _("the end of a pause"))
+    return explain_job_pause(connection, job) or _explain_ended_wait(job, _("the end of a pause"))
 
 
 def _find_breaker(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
     breaker = Breaker.objects.filter(pk=name).exclude(state=Breaker.State.CLOSED).first()
     if breaker is None:
-        return _ended_hold(job, _("breaker '%(name)s'") % {"name": gate_label(name)})
+        return _explain_ended_wait(job, _("breaker '%(name)s'") % {"name": gate_label(name)})
     return explain_breaker(job, breaker, now)
 
 
 def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) -> Hold:
     """Explain a wait at a limit.
 
-    A job has closed the limit by raising ``LimitExhausted``, the limit lacks permits, or another
-    job is ahead in its line.
+    There are three causes, checked in this order. The limit is *exhausted*, because a job has
+    raised ``LimitExhausted``. It has a *shortage* of permits. Or another job is ahead in its line.
     """
     limit = next(iter(list_limit_rules(connection, [gate])), None)
     if limit and limit.is_of_schedule:
         return _explain_earlier_run(connection, job, limit)
     # ``held_cost`` is how many permits the job needs. It fits the rate limit once at most
     # ``spare`` permits are in use.
-    spare = max(0, limit.per_period - (job.held_cost or 1)) if limit and limit.per_period else 0
+    spare = 0
+    if limit and limit.per_period:
+        spare = max(0, limit.per_period - (job.held_cost or 1))
     free = read_limit_capacity(connection, LIMIT + gate, spare=spare)
-    shortage = None if limit is None or free is None else _explain_shortage(job, limit, free)
+    shortage = None
+    if limit is not None and free is not None:
+        shortage = _explain_shortage(job, limit, free)
     if free is not None and free.exhausted_for:
         hold = _explain_exhaustion(job, gate, now, free.exhausted_for)
         # ``opens_in`` is the time until the rate limit has room. If that is after the end of the
@@ -179,17 +177,17 @@ def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) 
         if shortage and free.opens_in and free.opens_in > free.exhausted_for:
             return replace(hold, details=shortage)
         return hold
-    shortage = shortage or _explain_position(connection, job)
-    if shortage is None:
-        return _ended_hold(job, _("limit '%(name)s'") % {"name": gate})
-    return Hold(_blocked_by_limit(job, gate), shortage)
+    details = shortage or _explain_position(connection, job)
+    if details is None:
+        return _explain_ended_wait(job, _("limit '%(name)s'") % {"name": gate})
+    return Hold(_blocked_by_limit(job, gate), details)
 
 
 def _explain_earlier_run(connection: Executor, job: ActiveJob, limit: LimitRule) -> Hold:
     """Explain a wait at the built-in limit that starts a schedule's runs one at a time."""
     running = list_blockers(connection, [limit.gate], most=1)
     if not running:
-        return _ended_hold(job, _("another run of its schedule"))
+        return _explain_ended_wait(job, _("another run of its schedule"))
     text = _("Job #%(job)d is waiting for job #%(other)d, another run of schedule '%(name)s'.")
     details = _('The runs of a schedule start one at a time, unless it has overlap="allow".')
     values = {"job": job.pk, "other": running[0].id, "name": limit.name}
@@ -255,7 +253,7 @@ def _find_group(connection: Executor, job: ActiveJob, gate: str, now: datetime) 
     key = gate.partition("/")[2]
     first = find_next_of_group(connection, GROUP + gate)
     if first in {None, job.pk}:
-        return _ended_hold(job, _("its turn in group '%(name)s'") % {"name": key})
+        return _explain_ended_wait(job, _("its turn in group '%(name)s'") % {"name": key})
     text = _(
         "Job #%(job)d is waiting for job #%(first)d, because jobs in group '%(group)s' run one at "
         "a time. If that job is not needed, cancel it: manage.py pgjobs_cancel %(first)d"
@@ -266,7 +264,7 @@ def _find_group(connection: Executor, job: ActiveJob, gate: str, now: datetime) 
 def _find_job(connection: Executor, job: ActiveJob, parent: str, now: datetime) -> Hold:
     awaited = ActiveJob.objects.filter(pk=int(parent)).only("job_name").first()
     if awaited is None:
-        return _ended_dependency(job, _("job #%(id)s") % {"id": parent})
+        return _explain_ended_dependency(job, _("job #%(id)s") % {"id": parent})
     # The job may be the restart of a cancelled job, and wait for that job's on_failure hook. Check
     # that only if the awaited job is the newer one, as such a hook is and most parents aren't.
     if awaited.pk > job.pk and (reason := explain_wait_for_hook(job, awaited)):
@@ -279,7 +277,7 @@ def _find_batch(connection: Executor, job: ActiveJob, batch: str, now: datetime)
     members = ActiveJob.objects.filter(batch_id=int(batch)).order_by("id")
     unfinished_ids = list(members.values_list("id", flat=True)[:COUNT_AT_MOST])
     if not unfinished_ids:
-        return _ended_dependency(job, _("batch #%(id)s") % {"id": batch})
+        return _explain_ended_dependency(job, _("batch #%(id)s") % {"id": batch})
     text = _(
         "Job #%(job)d depends on batch #%(batch)s, which has %(jobs)s left to finish, starting "
         "with job #%(first)d."
@@ -293,13 +291,13 @@ def _find_batch(connection: Executor, job: ActiveJob, batch: str, now: datetime)
     return Hold(text % values, job_id=unfinished_ids[0])
 
 
-def _find_successor(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
+def _find_superseded(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
     """Explain that a newer job with the same key has superseded this one."""
     text = _("Job #%(job)d was superseded by a newer job, and will be cancelled within seconds.")
     return Hold(text % {"job": job.pk}, is_over=True)
 
 
-def _ended_dependency(job: ActiveJob, what: str) -> Hold:
+def _explain_ended_dependency(job: ActiveJob, what: str) -> Hold:
     text = _(
         "Job #%(job)d was waiting for %(what)s and will be unblocked within seconds, if all its "
         "dependencies are met. Otherwise it waits for the next one, or is cancelled."
@@ -307,7 +305,7 @@ def _ended_dependency(job: ActiveJob, what: str) -> Hold:
     return Hold(text % {"job": job.pk, "what": what}, is_over=True)
 
 
-def _ended_hold(job: ActiveJob, what: str) -> Hold:
+def _explain_ended_wait(job: ActiveJob, what: str) -> Hold:
     """Explain that ``what`` no longer blocks the job, which is about to be unblocked."""
     text = _("Job #%(job)d was waiting for %(what)s and will be unblocked within seconds.")
     return Hold(text % {"job": job.pk, "what": what}, is_over=True)
@@ -318,7 +316,7 @@ _FINDERS: Final[dict[str, Callable[[Executor, ActiveJob, str, datetime], Hold]]]
     PAUSE: _find_job_pause,
     LIMIT: _find_limit,
     GROUP: _find_group,
-    KEY: _find_successor,
+    KEY: _find_superseded,
     JOB: _find_job,
     BATCH: _find_batch,
 }

@@ -1,4 +1,9 @@
-"""Find what keeps workers from claiming a job, and say what to do about it."""
+"""Find what keeps workers from claiming a job, and say what to do about it.
+
+``pgjobs_why`` and the admin show the result. ``take_snapshot`` reads the state once. Then there is
+one function for each possible obstacle, such as a paused queue, which yields a sentence if that
+obstacle applies.
+"""
 
 from __future__ import annotations
 
@@ -281,21 +286,21 @@ def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 
 def has_free_worker(snapshot: Snapshot, queue: str) -> bool:
     """Return whether a worker had a free slot at its last heartbeat, and may still have one."""
-    if not (
-        free_workers := [worker for worker in snapshot.workers_of(queue) if worker.free_for(queue)]
-    ):
-        return False
     all_workers = snapshot.workers_of(queue)
+    free_workers = [worker for worker in all_workers if worker.free_for(queue)]
+    if not free_workers:
+        return False
+    free_slots = sum(worker.free_for(queue) for worker in free_workers)
     # A worker may report how many slots a queue can use. Otherwise assume its concurrency.
     slots = sum(
         worker.slots.get(queue, {}).get("all", worker.concurrency) for worker in all_workers
     )
-    if snapshot.ahead and 2 * sum(worker.free_for(queue) for worker in free_workers) <= slots:
+    if snapshot.ahead and 2 * free_slots <= slots:
         # With a backlog, up to half of the slots may look free just because they are between jobs.
         return False
     # The heartbeats may be out of date, so count the jobs that these workers have now. With
     # ``full_at`` jobs, they have no free slot left.
-    full_at = sum(worker.running + worker.free_for(queue) for worker in free_workers)
+    full_at = sum(worker.running for worker in free_workers) + free_slots
     ids = [worker.pk for worker in free_workers]
     counts = count_in_flight(snapshot.connection, ids, tenant_id=None, limit=full_at)
     return sum(count.jobs for count in counts) < full_at

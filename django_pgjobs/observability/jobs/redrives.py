@@ -57,10 +57,10 @@ def advise_redrive(job: CompletedJob) -> str:
             "result is SUCCESS: the tasks that follow it would run twice."
         )
     warning = _(forecasts.INTERRUPTED) if forecasts.was_interrupted(job) else ""
-    again = _("To run it again: manage.py pgjobs_redrive %(job)d") % {"job": job.pk}
+    how_to_retry = _("To run it again: manage.py pgjobs_redrive %(job)d") % {"job": job.pk}
     if forecasts.find_lost_chord_members([JobId(job.pk)]):
-        again = _(forecasts.CHORD_LOST)
-    advice = _advise_on_steps(job, again)
+        how_to_retry = _(forecasts.CHORD_LOST)
+    advice = _advise_on_steps(job, how_to_retry)
     order = warn_of_order(is_grouped=job.group_key is not None)
     return " ".join(filter(None, (warning, _warn_of_fallback(job), order, *advice)))
 
@@ -72,7 +72,7 @@ def _warn_of_fallback(job: CompletedJob) -> str:
     return text % {"job": fallback} if fallback else ""
 
 
-def _advise_on_steps(job: CompletedJob, again: str) -> list[str]:
+def _advise_on_steps(job: CompletedJob, how_to_retry: str) -> list[str]:
     """Name the step that a job has failed in, and say what a redrive would repeat."""
     warnings = [*describe_unreached(job), *warn_of_repeats(job), *describe_hooks(job)]
     if repeated := find_repeated_failure(job):
@@ -80,8 +80,8 @@ def _advise_on_steps(job: CompletedJob, again: str) -> list[str]:
     step = find_failed_step(job) if job.status == JobStatus.DEAD else None
     # Name the step only if it is still unfinished, and failed in the job's last attempt.
     if step and step.result is None and step.claim == job.claims:
-        return [_("It failed in step '%(step)s'.") % {"step": step.name}, *warnings, again]
-    return [*warnings, again]
+        return [_("It failed in step '%(step)s'.") % {"step": step.name}, *warnings, how_to_retry]
+    return [*warnings, how_to_retry]
 
 
 def _is_interrupted_task(job: CompletedJob) -> bool:
@@ -100,23 +100,13 @@ def explain_refusal(job: BaseJob) -> str:
         return ""
     if check.is_erased:
         return _(forecasts.ERASED)
-    # A parent's outcome would cancel the job again. With ``manual``, this is checked however the
-    # job ended.
+    # A parent's outcome would cancel the job again. ``manual`` checks this for any job, and not
+    # only for one that was cancelled because of its parents.
     if unmet := find_unmet(connection, [job.pk], manual=True):
         failed_id = unmet[check.id]
-        parents = check_redrives(connection, [failed_id] if failed_id else [], all_aliases())
-        has_obstacle = any(
-            job_check.is_erased or job_check.holder_id for job_check in (check, *parents)
-        )
-        if not parents or has_obstacle:
-            advice = _("To run it anyway, enqueue it again.")
-        elif find_unmet(connection, [job.pk]):
-            # The job was cancelled because of that parent, so redriving the parent redrives it
-            # too.
-            advice = _("It comes back with job #%(job)d.")
-        else:
-            advice = _("Retry job #%(job)d first.")
+        advice = _advise_on_failed_parent(job, failed_id, is_key_taken=bool(check.holder_id))
         return _(forecasts.UNMET) + " " + advice % {"job": failed_id}
+    # The holder is another job that has this one's idempotency key.
     if check.holder_id:
         text = (
             _("A superseded job can't be retried. The latest job with its key is #%(job)d.")
@@ -128,6 +118,19 @@ def explain_refusal(job: BaseJob) -> str:
         text = _("Its fallback, job #%(job)d, is under way, so it can't be retried now.")
         return text % {"job": fallback}
     return ""
+
+
+def _advise_on_failed_parent(job: BaseJob, parent_id: JobId | None, *, is_key_taken: bool) -> str:
+    """Say how to run a job whose parent has failed. The text has a placeholder for the parent."""
+    connection = get_connection()
+    parents = check_redrives(connection, [parent_id] if parent_id else [], all_aliases())
+    is_parent_refused = any(parent.is_erased or parent.holder_id for parent in parents)
+    if is_key_taken or not parents or is_parent_refused:
+        return _("To run it anyway, enqueue it again.")
+    if find_unmet(connection, [job.pk]):
+        # The job was cancelled because of that parent, so redriving the parent redrives it too.
+        return _("It comes back with job #%(job)d.")
+    return _("Retry job #%(job)d first.")
 
 
 def find_failed_parent(job: BaseJob) -> int | None:

@@ -68,9 +68,13 @@ def _find_outdated_wait(job: CompletedJob) -> JobStep | None:
     step = steps_of(job).filter(error=None).defer("result").last()
     if step is None or step.awaited_id is None or step.finished_at is None or step.timed_out:
         return None
-    awaited = {"batch_id" if step.kind == "batch" else "pk": step.awaited_id, "generation__gt": 0}
-    since = CompletedJob.objects.filter(**awaited, completed_at__gt=step.finished_at)
-    return step if since.exists() or ActiveJob.objects.filter(**awaited).exists() else None
+    id_column = "batch_id" if step.kind == "batch" else "pk"
+    # A redrive increases a job's generation.
+    redriven = {id_column: step.awaited_id, "generation__gt": 0}
+    finished_since = CompletedJob.objects.filter(**redriven, completed_at__gt=step.finished_at)
+    if finished_since.exists() or ActiveJob.objects.filter(**redriven).exists():
+        return step
+    return None
 
 
 def explain_repeated_failure(job: BaseJob, step: JobStep) -> str:
@@ -117,10 +121,12 @@ def describe_retry_from(job: BaseJob, step: JobStep) -> list[str]:
     """Say what a redrive from a step runs again, and what it keeps."""
     later_steps = steps_of(job).filter(position__gte=step.position)
     repeated = find_repeated_failure(job)
-    fails_again = _("This would fail again, because step '%(step)s' keeps its recorded failure.")
-    is_futile = repeated is not None and repeated.position < step.position
+    warnings = []
+    if repeated and repeated.position < step.position:
+        text = _("This would fail again, because step '%(step)s' keeps its recorded failure.")
+        warnings.append(text % {"step": repeated.name})
     return [
-        *([fails_again % {"step": repeated.name}] if repeated and is_futile else []),
+        *warnings,
         *_describe_steps(
             _("Steps that will run again (%(count)s): %(names)s."),
             steps_of(job).filter(Q(position__gte=step.position) | is_unfinished()),
@@ -159,10 +165,10 @@ def describe_hooks(job: BaseJob) -> Iterator[str]:
     if not steps_of(job).filter(result__isnull=False).exists():
         return
     if hook_id := max(find_hook_jobs(get_connection(), [JobId(job.pk)]), default=None):
-        is_due = ActiveJob.objects.filter(pk=hook_id).exists()
+        is_unfinished_hook = ActiveJob.objects.filter(pk=hook_id).exists()
         text = (
             _("Its on_failure job #%(job)d has not finished, and a retry doesn't stop it.")
-            if is_due
+            if is_unfinished_hook
             else _("Its on_failure job #%(job)d has already run.")
         )
         advice = _("If that undoes a finished step, retry from that step.")

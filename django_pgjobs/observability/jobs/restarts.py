@@ -40,6 +40,8 @@ def warn_of_restart(job: BaseJob) -> list[str]:
 
 def explain_wait_for_hook(job: ActiveJob, awaited: ActiveJob) -> str:
     """Explain that a job waits for its predecessor's hook, or return an empty string."""
+    # The predecessor is a parent of both this job and the hook. If the awaited job is itself a
+    # parent of this one, the wait is an ordinary dependency.
     parents = JobDependency.objects.values_list("parent_id", flat=True)
     parent_ids = set(parents.filter(job_id=job.pk))
     if awaited.pk in parent_ids:

@@ -76,8 +76,9 @@ def find_step_retries(jobs: Iterable[BaseJob]) -> dict[int, JobStep]:
 
 def unread_messages(job: BaseJob) -> QuerySet[Any]:
     """Return the messages that a job has not received, each with the name it was ``sent_as``."""
-    readers = steps_of(job).filter(kind="receive", finished_at__isnull=False, timed_out=False)
     sent = JobMessage.objects.filter(job_id=job.pk, payload__isnull=False)
+    # A message has been received if a finished wait names it, in ``message`` or else by its name.
+    readers = steps_of(job).filter(kind="receive", finished_at__isnull=False, timed_out=False)
     readers = readers.alias(read=Coalesce("message", "name")).filter(read=OuterRef("name"))
     unread = sent.filter(~Exists(readers))
     named: QuerySet[Any] = unread.annotate(sent_as=Coalesce("topic", "name"))
@@ -128,6 +129,8 @@ def explain_wait(job: ActiveJob, wait: JobStep, now: datetime) -> Hold:
         jobs = ActiveJob.objects.filter(**awaited).order_by("id")
         first_id = jobs.values_list("id", flat=True).first()
         is_over = first_id is None
-    outlook = _("The wait is over, and it will continue within seconds.")
-    outlook = outlook if is_over else describe_deadline(wait, now)
+    if is_over:
+        outlook = _("The wait is over, and it will continue within seconds.")
+    else:
+        outlook = describe_deadline(wait, now)
     return Hold(f"{text} {outlook}", job_id=first_id, is_over=is_over)
