@@ -1,13 +1,14 @@
 """Choose the database connection that sends a Celery task, or stores a result or a chord.
 
-A task can leave Django's connection in any state: closed by the server, busy, in a transaction, or
-with another search_path or role. Its Celery callbacks, such as ``on_success()``, may still need
-that state, so it isn't repaired. Instead, our statements use that connection only to join a
-transaction that the task will end.
+Ordinarily, ``delay()`` uses Django's connection. So the send *joins* the caller's transaction: it
+commits or rolls back with it. That is ``connection_for_send``. A result is stored outside that
+transaction, as in any other result backend. That is ``connection_outside_transaction``.
 
-- A task's *body* is its function, without those callbacks.
-- A write *joins* a transaction if it runs inside it, and so commits or rolls back with it.
-- A *clean* connection is a separate one that runs only our statements (see connections.py).
+Inside a task, both prefer a *clean* connection, a separate one that runs only our statements (see
+connections.py). The task's *body*, its own function, can leave Django's connection in any state:
+closed by the server, busy, in a transaction, or with another search_path or role. We don't repair
+that, because Celery callbacks such as ``on_success()`` may still need that state. So there, we
+use Django's connection only to join a transaction that the task's code will end.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from ..conf import get_shards
 from ..definitions.attempts.context import JobContext, claimed_meta, running_job
 from ..definitions.attempts.persistence import is_in_transaction
 from ..producer.guards.mistakes import is_test_run
-from .connections import clean_connection, is_in_test, is_sender, keeps_connections
+from .connections import clean_connection, has_kept_connections, is_in_test, is_sender_thread
 from .messages import task_id_of
 
 #: The attribute of Django's connection that holds the clean connection its thread has borrowed.
@@ -47,14 +48,14 @@ _last_return: Final[ContextVar[_ReturnedTask | None]] = ContextVar(
 )
 
 
-def note_return() -> None:
+def note_body_ended() -> None:
     """Note that the running task's body has ended, and won't commit what it has left open."""
     if (context := running_job()) is not None:
         blocks = [block for alias in get_shards() for block in connections[alias].atomic_blocks]
         _last_return.set(_ReturnedTask(context, blocks))
 
 
-def has_returned() -> bool:
+def has_body_ended() -> bool:
     """Return whether the running task's body has ended."""
     return _find_returned_task() is not None
 
@@ -88,12 +89,12 @@ def connection_for_send(alias: str) -> AbstractContextManager[BaseDatabaseWrappe
     if (joined := joined_connection(alias)) is not None:
         return nullcontext(joined)
     django_connection = connections[alias]
-    # There is no transaction to join. Avoid Django's connection inside a task. Also avoid
-    # connecting it in a thread that has lasting connections of ours, or that only sends tasks for
-    # other threads, because those have a clean one to use.
-    if _is_in_task() or (
-        django_connection.connection is None and (keeps_connections() or is_sender())
-    ):
+    # There is no transaction to join.
+    if _is_in_task():
+        return connection_outside_transaction(alias)
+    # Don't open Django's connection in a thread that has a clean one to use instead.
+    is_unopened = django_connection.connection is None
+    if is_unopened and (has_kept_connections() or is_sender_thread()):
         return connection_outside_transaction(alias)
     # Otherwise use the caller's connection, because row-level security may depend on its session.
     return nullcontext(django_connection)
@@ -109,7 +110,7 @@ def connection_outside_transaction(alias: str) -> Iterator[BaseDatabaseWrapper]:
         yield django_connection
     else:
         with clean_connection(alias) as clean:
-            # Connect before any standing_in(): connecting runs the project's receivers of
+            # Connect before any as_django_connection(): connecting runs the project's receivers of
             # connection_created, which must see Django's own connection.
             clean.ensure_connection()
             try:
@@ -120,7 +121,7 @@ def connection_outside_transaction(alias: str) -> Iterator[BaseDatabaseWrapper]:
 
 
 @contextmanager
-def standing_in(connection: BaseDatabaseWrapper) -> Iterator[None]:
+def as_django_connection(connection: BaseDatabaseWrapper) -> Iterator[None]:
     """Make a connection the one that Django returns for its alias.
 
     The project's code must see Django's own, on which it may keep state such as a tenant.
@@ -137,9 +138,9 @@ def _may_use_django_connection(django_connection: BaseDatabaseWrapper) -> bool:
     """Return whether Django's own connection will do for ``connection_outside_transaction``."""
     if is_in_test(django_connection):
         return True
-    # Not if it is in a transaction, if this thread has lasting clean connections, or if a task's
-    # body has ended and may have left it in any state.
-    if _has_transaction(django_connection) or keeps_connections() or has_returned():
+    # Not if it is in a transaction, if this thread keeps clean connections open anyway, or if a
+    # task's body has ended and may have left it in any state.
+    if _has_transaction(django_connection) or has_kept_connections() or has_body_ended():
         return False
     # Use it in tests, where the runner has to see the queries to count or to forbid them.
     # Elsewhere, use it only if it is already open and no task can have changed its state.
@@ -159,6 +160,6 @@ def _is_in_task() -> bool:
 
 
 def _find_returned_task() -> _ReturnedTask | None:
-    """Return what ``note_return`` has recorded, if that is about the job that is running now."""
+    """Return what ``note_body_ended`` has recorded, if that is about the running job."""
     last = _last_return.get()
     return last if last is not None and last.context is running_job() else None

@@ -38,10 +38,10 @@ from .shared_connections import SharedConnections
 T = TypeVar("T")
 
 #: Seconds that a kept connection may be idle before it is tested.
-_TRUSTED_FOR: Final = 1.0
+_TEST_AFTER_IDLE_SECONDS: Final = 1.0
 
 #: How many threads send the tasks that can't use their caller's connection.
-_SENDERS: Final = 4
+_SENDER_THREADS: Final = 4
 _SENDER_NAME: Final = "pgjobs-celery"
 
 #: The retry policy that only replaces a stale connection.
@@ -63,34 +63,34 @@ _shared_by_process: Final[dict[tuple[int, str], SharedConnections]] = {}
 
 
 def keep_connections() -> None:
-    """Give this thread a lasting connection to each database, for ``kept_connection``.
+    """Make this thread keep a connection open to each database, for ``kept_connection``.
 
     With ``CONN_MAX_AGE = 0``, even a task that runs no query would otherwise have to connect.
     """
     _kept.pid = os.getpid()
 
 
-def keeps_connections() -> bool:
-    """Return whether this thread has lasting connections."""
+def has_kept_connections() -> bool:
+    """Return whether this thread has called ``keep_connections`` in this process."""
     return _kept.pid == os.getpid()
 
 
 def close_kept_connections() -> None:
-    """Close this thread's lasting connections."""
+    """Close this thread's kept connections."""
     for connection, _ in _kept.by_alias.values():
         connection.close()
 
 
 def kept_connection(alias: str) -> BaseDatabaseWrapper:
-    """Return this thread's lasting connection, or Django's own if it keeps none."""
-    if not keeps_connections():
+    """Return this thread's kept connection, or Django's own if it keeps none."""
+    if not has_kept_connections():
         return connections[alias]
     now = monotonic()
     connection, used_at = _kept.by_alias.get(alias) or (_new_connection(alias), now)
     if connection.in_atomic_block:
         return connection
-    is_doubtful = connection.errors_occurred or now - used_at > _TRUSTED_FOR
-    if connection.connection is not None and is_doubtful and not connection.is_usable():
+    may_be_broken = connection.errors_occurred or now - used_at > _TEST_AFTER_IDLE_SECONDS
+    if connection.connection is not None and may_be_broken and not connection.is_usable():
         connection.close()
     connection.errors_occurred = False
     _kept.by_alias[alias] = connection, now
@@ -126,7 +126,7 @@ def _prepare_only_if_direct(wrapper: BaseDatabaseWrapper) -> None:
 
 def clean_connection(alias: str) -> AbstractContextManager[BaseDatabaseWrapper]:
     """Lend a connection that runs only our statements."""
-    if keeps_connections():
+    if has_kept_connections():
         return _borrow_kept(alias)
     if is_test_run():
         # The runner changes the settings, and copies and drops databases.
@@ -149,9 +149,10 @@ def _borrow_kept(alias: str) -> Iterator[BaseDatabaseWrapper]:
 
 def _get_shared_connections(pid: int, alias: str) -> SharedConnections:
     # Not functools.cache, which would give each of several first callers its own.
-    return _shared_by_process.get((pid, alias)) or _shared_by_process.setdefault(
-        (pid, alias), SharedConnections(partial(_new_connection, alias))
-    )
+    key = pid, alias
+    if existing := _shared_by_process.get(key):
+        return existing
+    return _shared_by_process.setdefault(key, SharedConnections(partial(_new_connection, alias)))
 
 
 @contextmanager
@@ -223,7 +224,7 @@ def call_in_thread(function: Callable[[], T]) -> T:
     return _senders(os.getpid()).submit(copy_context().run, call).result()
 
 
-def is_sender() -> bool:
+def is_sender_thread() -> bool:
     """Return whether this is a thread of ``call_in_thread``."""
     return threading.current_thread().name.startswith(f"{_SENDER_NAME}_")
 
@@ -231,4 +232,4 @@ def is_sender() -> bool:
 # By process, because the threads of an executor don't survive a fork.
 @cache
 def _senders(pid: int) -> ThreadPoolExecutor:
-    return ThreadPoolExecutor(_SENDERS, thread_name_prefix=_SENDER_NAME)
+    return ThreadPoolExecutor(_SENDER_THREADS, thread_name_prefix=_SENDER_NAME)

@@ -65,10 +65,10 @@ def run(task: Any, **fields: Any) -> None:
     keyed = replace(job, idempotency_key=task.request.id)
     # A redelivered job may have crashed its process. Leave it to our workers, which count crashes.
     # Celery's don't.
-    is_suspect = task.request.delivery_info.get("redelivered")
+    is_redelivered = task.request.delivery_info.get("redelivered")
     try:
         with on_common_shard([job]):
-            if belongs_to_lane(job) and not is_suspect:
+            if belongs_to_lane(job) and not is_redelivered:
                 _run(keyed, WorkerId(task.request.hostname))
             else:
                 insert_one(keyed)

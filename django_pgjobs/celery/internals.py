@@ -173,7 +173,9 @@ def call_after_body(tracer: Any, callback: Callable[[], None]) -> None:
         return
     # The tracer calls the body through its closure variable "fun". Wrap that value, only once.
     cell = (function.__closure__ or ())[names.index("fun")]
-    if getattr(body := cell.cell_contents, "func", None) is not _run_body:
+    body = cell.cell_contents
+    is_wrapped = getattr(body, "func", None) is _run_body
+    if not is_wrapped:
         cell.cell_contents = partial(_run_body, body, callback)
 
 
@@ -198,7 +200,9 @@ def run_tracer(tracer: Any, request: Any) -> tuple[tuple[int, Any, Any], BaseExc
     context = {**request.request_dict, **(embed or {}), "is_eager": False}
     result, failure, runtime, text = tracer(request.id, args, kwargs, context)
     # Celery's format is (has failed, the failure or the result's text, seconds).
-    return ((1, result, runtime), failure.retval) if failure else ((0, text, runtime), None)
+    if failure:
+        return (1, result, runtime), failure.retval
+    return (0, text, runtime), None
 
 
 def log_received(request: Any) -> None:
@@ -215,7 +219,9 @@ def is_outcome_record(record: logging.LogRecord) -> bool:
 
 def announce_revoked(request: Any, *, was_running: bool) -> None:
     """Store a task as revoked, tell its chord, and send ``task_revoked``."""
-    request._announce_revoked("terminated" if was_running else "revoked", was_running, None, False)
+    reason = "terminated" if was_running else "revoked"
+    # Celery's parameters are reason, terminated, signum and expired.
+    request._announce_revoked(reason, was_running, None, False)
 
 
 def is_revoked(task_id: str) -> bool:
@@ -430,7 +436,7 @@ def prevent_resending(pool: Any) -> None:
     children.on_partial_read = read_first
 
 
-def delivery_tag_in(args: Any) -> str:
+def find_delivery_tag(args: Any) -> str:
     """Return the delivery tag in the arguments that a Request gives to the pool, or ""."""
     match args:
         case (_, _, {"properties": {"delivery_tag": str(tag)}}, *_):
@@ -438,7 +444,7 @@ def delivery_tag_in(args: Any) -> str:
     return ""
 
 
-def error_in(info: Any) -> BaseException:
+def unwrap_exception(info: Any) -> BaseException:
     """Return the exception of an ExceptionInfo."""
     error: BaseException = info.exception
     return error.exc if isinstance(error, einfo.ExceptionWithTraceback) else error
@@ -449,7 +455,7 @@ def has_custom_strategy(task: Any) -> bool:
     return bool(task.Strategy != "celery.worker.strategy:default")
 
 
-def requeues_lost(task: Any) -> bool:
+def requeues_if_child_dies(task: Any) -> bool:
     """Return whether Celery's worker requeues a task whose child process has died."""
     # With this option of Celery 5.7, it sends a retry instead.
     retries = getattr(task, "retry_on_worker_lost", False)

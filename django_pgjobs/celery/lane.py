@@ -96,12 +96,14 @@ def hand_over(get_result: GetResult) -> GetResult:
     """Middleware that sends a claimed job to the broker instead of running it."""
 
     def middleware(context: JobContext) -> Any:
-        receipt = _may_hand_over(context) and _hand_over(context)
-        return receipt or get_result(context)
+        if _may_hand_over(context) and (receipt := _hand_over(context)):
+            return receipt
+        return get_result(context)
 
     async def amiddleware(context: JobContext) -> Any:
-        receipt = _may_hand_over(context) and await sync_to_async(_hand_over)(context)
-        return receipt or await get_result(context)
+        if _may_hand_over(context) and (receipt := await sync_to_async(_hand_over)(context)):
+            return receipt
+        return await get_result(context)
 
     return amiddleware if iscoroutinefunction(get_result) else middleware
 
@@ -134,7 +136,9 @@ def _hand_over(context: JobContext) -> dict[str, str] | None:
     texts = {name: encode(row[name]) for name in ("payload", "meta") if row[name] is not None}
     job = NewJob(**(row | texts))
     key = f"celery-{context.uid}"
-    return {"handed_over_as": key} if belongs_to_lane(job) and _publish(job, key) else None
+    if belongs_to_lane(job) and _publish(job, key):
+        return {"handed_over_as": key}
+    return None
 
 
 def belongs_to_lane(job: NewJob) -> bool:
@@ -202,9 +206,8 @@ def _publish(job: NewJob, key: str) -> bool:
 def _send_task(app: Any, job: NewJob, key: str) -> None:
     """Send a job on a pooled broker connection. Try again once if that connection was stale."""
     seconds = app.conf.broker_transport_options.get("socket_timeout") or _TIMEOUT_SECONDS
-    with _connection_pool(app, seconds, os.getpid()).acquire(
-        block=True, timeout=seconds
-    ) as connection:
+    pool = _connection_pool(app, seconds, os.getpid())
+    with pool.acquire(block=True, timeout=seconds) as connection:
         was_open = connection.connected
         started = monotonic()
         try:

@@ -29,11 +29,12 @@ def set_up_django() -> None:
 
 def add_scheme() -> None:
     """Let kombu accept ``pgjobs://`` as a broker URL, if the project uses Celery."""
-    # A project that names its app or the URL may not have imported the app yet.
-    if sys.modules.get("kombu") is not None or (
-        (_is_url_configured() or get_settings().celery_app) and find_spec("kombu")
-    ):
-        import_module("kombu.transport").TRANSPORT_ALIASES[SCHEME] = TRANSPORT
+    if sys.modules.get("kombu") is None:
+        # A project that names its app or the URL may not have imported the app yet.
+        is_configured = _is_url_configured() or get_settings().celery_app
+        if not is_configured or not find_spec("kombu"):
+            return
+    import_module("kombu.transport").TRANSPORT_ALIASES[SCHEME] = TRANSPORT
 
 
 def is_transport(value: Any) -> bool:
@@ -74,7 +75,9 @@ def find_app() -> Any:
     conf = get_settings()
     if conf.celery_app is not None:
         app = import_string(conf.celery_app)
-        return app if uses_transport(app) or not conf.celery_queues else None
+        # With CELERY_QUEUES, the app may only carry jobs to its broker (see lane.py).
+        is_only_for_lane = not uses_transport(app) and conf.celery_queues
+        return None if is_only_for_lane else app
     app = _find_imported_app()
     if app is None and (is_transport_in_settings() or _is_url_configured()):
         # Where Celery's documentation puts the app.

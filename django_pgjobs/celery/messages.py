@@ -86,16 +86,17 @@ def _read_body(body: Any) -> tuple[list[Any] | None, dict[str, Any] | None, dict
 
 def hash_stamps(stamps: Mapping[str, Any]) -> list[str]:
     """Return a hash for each value of each stamp. A hash is short, and meta isn't encrypted."""
-    return [
-        STAMP_PREFIX
-        + sha256(json.dumps([header, value], sort_keys=True, default=str).encode()).hexdigest()
-        for header, values in stamps.items()
-        for value in (values if isinstance(values, list | tuple) else [values])
-        if value is not None
-    ]
+    hashes = []
+    for header, stamped in stamps.items():
+        values = stamped if isinstance(stamped, list | tuple) else [stamped]
+        for value in values:
+            if value is not None:
+                text = json.dumps([header, value], sort_keys=True, default=str)
+                hashes.append(STAMP_PREFIX + sha256(text.encode()).hexdigest())
+    return hashes
 
 
-def stamps_of(headers: Mapping[str, Any]) -> list[str] | None:
+def read_stamp_hashes(headers: Mapping[str, Any]) -> list[str] | None:
     """Return the hashes of a message's stamps, or None if it has none."""
     if not (names := headers.get("stamped_headers")):
         return None

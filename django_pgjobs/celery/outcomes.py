@@ -3,8 +3,9 @@
 A Celery retry is a new message. Here it normally continues the same job: the attempt ends like a
 snooze, and the new message replaces the job's arguments.
 
-The *hook* is the ``on_failure`` job that tells Celery of an end that it hasn't seen itself (see
-running/settling.py). A task's ``throws`` lists the exceptions that it expects.
+If a task's job dies of something that Celery didn't see, such as a crash, an ``on_failure`` job
+reports that to Celery. That job is the *hook* (see running/settling.py). ``throws`` is Celery's
+option that lists the exceptions that a task expects.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ class TaskLifecycle(Lifecycle):
     is_external = True
 
     def acknowledges_early(self, max_attempts: int | None) -> bool:
-        """A task without ``acks_late`` is declared with one attempt."""
+        """Return whether the task lacks ``acks_late``, so that its job has only one attempt."""
         return max_attempts == 1
 
     def amend(

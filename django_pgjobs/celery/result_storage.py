@@ -38,7 +38,7 @@ T = TypeVar("T")
 _PAUSE_SHARE: Final = 0.1
 _SHORTEST_PAUSE: Final = 0.005
 
-_joined_keys: Final = UncommittedKeys("pgjobs_joined_results")
+_keys_in_transaction: Final = UncommittedKeys("pgjobs_joined_results")
 
 
 class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
@@ -83,7 +83,7 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
 
         After the first write, ``forget()`` on another connection would wait forever for the row.
         """
-        _joined_keys.add(connection, [self.get_key_for_task(task_id)])
+        _keys_in_transaction.add(connection, [self.get_key_for_task(task_id)])
 
     def _store_result(
         self,
@@ -131,7 +131,7 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
 
         def execute() -> T:
             joined = joined_connection(first_shard())
-            if joined is not None and _joined_keys.has_any(joined, keys):
+            if joined is not None and _keys_in_transaction.has_any(joined, keys):
                 return statement(joined)
             with connection_outside_transaction(first_shard()) as connection:
                 return statement(close_if_broken(connection))
@@ -193,16 +193,17 @@ def _pace(
 ) -> Iterator[None]:
     """Yield when it is time to poll: often at first, and later once per interval."""
     interval = 0.5 if interval is None else interval
-    started = ticked = monotonic()
+    started = monotonic()
+    called_back_at = started
     while True:
         yield
         waited = monotonic() - started
-        is_late = timeout is not None and waited >= timeout
+        has_timed_out = timeout is not None and waited >= timeout
         # Not at every poll, because on_interval() reads the state of each parent.
-        if on_interval and (is_late or monotonic() - ticked >= interval):
+        if on_interval and (has_timed_out or monotonic() - called_back_at >= interval):
             on_interval()
-            ticked = monotonic()
-        if is_late:
+            called_back_at = monotonic()
+        if has_timed_out:
             raise CeleryTimeoutError("The operation timed out.")
         pause = min(max(waited * _PAUSE_SHARE, _SHORTEST_PAUSE), interval)
         sleep(pause if timeout is None else min(pause, timeout - waited))

@@ -44,7 +44,7 @@ from ..store.celery_results import (
 )
 from ..store.outages import is_unavailable
 from . import internals
-from .bookkeeping import connection_for_send, connection_outside_transaction, standing_in
+from .bookkeeping import as_django_connection, connection_for_send, connection_outside_transaction
 from .result_storage import ResultStorage, close_if_broken, parse_expiry
 
 logger: Final = get_logger(__name__)
@@ -108,13 +108,15 @@ class ResultBackend(ResultStorage):
         if (expires := self.app.conf.get("result_chord_expires")) is not None:
             return parse_expiry(self.prepare_expires(expires))
         kept = parse_expiry(self.expires)
-        return kept and max(kept, _MIN_CHORD_RETENTION)
+        if not kept:
+            return kept
+        return max(kept, _MIN_CHORD_RETENTION)
 
     def apply_chord(self, header_result_args: Sequence[Any], body: Any, **kwargs: Any) -> None:
         group_id, members = header_result_args[:2]
-        if not internals.is_lazy(members) and any(
-            isinstance(member, ResultSet) for member in members
-        ):
+        if internals.is_lazy(members):
+            return
+        if any(isinstance(member, ResultSet) for member in members):
             # The header contains groups, so store its shape for _join().
             shape = self.encode([_nested_ids(member) for member in members])
             self._save(self.get_key_for_chord(group_id), shape, kept=self._chord_retention)
@@ -155,7 +157,7 @@ class ResultBackend(ResultStorage):
                 # This was the last member, and a member has failed. Report the failure first, and
                 # only then count this member, so that after a crash its next run reports it again.
                 self._fail_chord(part.group_id, body, *failed.args)
-                self._retry(lambda: self._count_member(part, body, is_reported=True))
+                self._retry(lambda: self._count_member(part, body, is_failure_reported=True))
         except ChordError as error:
             # The body couldn't be sent, so fail it and delete the chord.
             self._fail_chord(part.group_id, body, error)
@@ -165,7 +167,9 @@ class ResultBackend(ResultStorage):
         """Return whether a running member has yet to report to its chord."""
         return not request.get("has_returned_to_chord")
 
-    def _count_member(self, part: ChordPart, body: Any, *, is_reported: bool = False) -> None:
+    def _count_member(
+        self, part: ChordPart, body: Any, *, is_failure_reported: bool = False
+    ) -> None:
         """Count a member, and send the body if all have succeeded.
 
         Raises:
@@ -183,7 +187,7 @@ class ResultBackend(ResultStorage):
             except ChordError as error:
                 # A member has failed. If this member had returned before, the chord's failure was
                 # reported when the last one returned.
-                if is_reported or is_repeat:
+                if is_failure_reported or is_repeat:
                     return
                 raise _MemberFailed(error) from error
             shape = read_results(connection, [key]).get(key)
@@ -219,12 +223,12 @@ class ResultBackend(ResultStorage):
         django_connection = connections[first_shard()]
         with (
             connection_outside_transaction(django_connection.alias) as connection,
-            # standing_in() makes Django return this connection for its alias. Do that while the
-            # transaction begins and ends, and restore Django's own in between.
-            standing_in(close_if_broken(connection)),
+            # Make Django return this connection for its alias while the transaction begins and
+            # ends, and restore Django's own in between.
+            as_django_connection(close_if_broken(connection)),
             locked_chord(connection, group_id, kept=self._chord_retention),
             # Sending the body runs the project's routers and receivers.
-            standing_in(django_connection),
+            as_django_connection(django_connection),
         ):
             yield connection
 
@@ -289,11 +293,9 @@ def _without_outer_errbacks(body: Any) -> Any:
 
 def _nested_ids(result: Any) -> Any:
     """Return a task's id, or nested lists of ids for a group."""
-    return (
-        [_nested_ids(member) for member in result.results]
-        if isinstance(result, ResultSet)
-        else result.id
-    )
+    if isinstance(result, ResultSet):
+        return [_nested_ids(member) for member in result.results]
+    return result.id
 
 
 def end_steps(

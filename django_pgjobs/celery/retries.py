@@ -35,16 +35,19 @@ class HeldRetry:
     outgoing: Outgoing
     payload: str
     #: The job's own payload, once the retry has taken its place.
-    _replaced: str | None = None
+    _original_payload: str | None = None
 
     def save(self) -> None:
-        """Save the retry in the job's row. Give up in an outage: the job's outcome has it too."""
-        if self._replaced is not None:
+        """Save the retry in the job's row, so that it survives a crash.
+
+        An outage is only logged, because the retry is stored again when the task ends.
+        """
+        if self._original_payload is not None:
             return
         context = self.context
         try:
             with connection_outside_transaction(context.database) as connection:
-                self._replaced = save_retry(
+                self._original_payload = save_retry(
                     connection, context.id, context._fence_token, self.payload, self._delay
                 )
         except Error as error:
@@ -62,16 +65,19 @@ class HeldRetry:
 
         If the lease is lost, the task's job continues with the saved retry, so nothing is sent.
         """
-        if self._replaced is not None:
-            is_withdrawn = outlast_outage(self.context, partial(self._withdraw, self._replaced))
+        if self._original_payload is not None:
+            is_withdrawn = outlast_outage(
+                self.context, partial(self._withdraw, self._original_payload)
+            )
             if not is_withdrawn:
                 return
         self.outgoing.send()
 
-    def _withdraw(self, replaced: str) -> bool:
+    def _withdraw(self, original_payload: str) -> bool:
+        """Undo ``save``. Return False if the lease is lost."""
         context = self.context
         with connection_outside_transaction(context.database) as connection:
-            return withdraw_retry(connection, context.id, context._fence_token, replaced)
+            return withdraw_retry(connection, context.id, context._fence_token, original_payload)
 
     @property
     def _delay(self) -> timedelta:

@@ -33,7 +33,7 @@ from ..sentry.marks import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
 from .broker.sending import Outgoing
 from .connections import kept_connection
-from .messages import stamps_of
+from .messages import read_stamp_hashes
 from .outcomes import IS_IN_THROWS
 from .retries import HeldRetry
 
@@ -67,9 +67,9 @@ class TaskRun:
         # Whether the task has raised Reject(requeue=True).
         self.is_requeued = False
         # Whether the task has sent a message with its own id.
-        self.is_sent_again = False
+        self.has_resent_itself = False
         # Whether it has raised Ignore as a chord's member, so that the chord can't complete.
-        self.strands_chord = False
+        self.leaves_chord_stuck = False
 
     def start(self, *, is_dry_run: bool = False) -> TaskState:
         """Return whether the task was revoked or redriven. Raise the outcome if it can't run.
@@ -79,7 +79,7 @@ class TaskRun:
         context = self.context
         headers = self.envelope["headers"]
         task = ClaimedTask(
-            context.id, context._fence_token, str(headers["id"]), stamps_of(headers)
+            context.id, context._fence_token, str(headers["id"]), read_stamp_hashes(headers)
         )
         statement = check_task if is_dry_run or self.task.acks_late else acknowledge_task
         try:
@@ -139,35 +139,38 @@ class TaskRun:
             retry.send()
         if self.is_requeued:
             raise Postponed(0) from error
-        if self.strands_chord:
+        if self.leaves_chord_stuck:
             error = IgnoredInChord("The chord's body can't run until this task returns a result.")
         if error is not None and not isinstance(error, Ignore | Retry):
             # Mark an error that the task declares in ``throws``. Like a Reject, it is expected:
             # the job is dead, but Sentry gets no event.
-            vars(error)[IS_IN_THROWS] = is_in_throws = isinstance(error, self.task.throws or ())
+            is_in_throws = isinstance(error, self.task.throws or ())
+            vars(error)[IS_IN_THROWS] = is_in_throws
             if is_in_throws or isinstance(error, Reject):
                 vars(error)[IS_EXPECTED] = True
             raise_reported(self.context, error)
 
 
-def _note_stranded_chord(task: Any, task_id: str, retval: Any = None, **_: Any) -> None:
+def _note_stuck_chord(task: Any, task_id: str, retval: Any = None, **_: Any) -> None:
     """Notice an ``Ignore`` after which nothing will report to the task's chord."""
     run = current_run.get()
     if run is None or not isinstance(retval, Ignore) or retval.args == (_REPLACED,):
         return
     request = task.request
+    # The chord isn't stuck if the task runs again, or was only called in place with apply().
+    if run.has_resent_itself or request.is_eager:
+        return
+    # A chord waits for the task if that is its member, or comes before a member in a chain.
     later_chords = (step.get("options", {}).get("chord") for step in request.chain or ())
-    # The chord is stuck if the task is its member, or comes before a member in a chain. It isn't
-    # if the task has sent itself again, or was only called in place with apply().
-    if not (run.is_sent_again or request.is_eager) and (request.chord or any(later_chords)):
+    if request.chord or any(later_chords):
         # The task may have called the backend itself. Only ours can tell that for certain.
         if hasattr(task.backend, "is_awaited_by_chord"):
-            run.strands_chord = task.backend.is_awaited_by_chord(request)
+            run.leaves_chord_stuck = task.backend.is_awaited_by_chord(request)
         else:
-            run.strands_chord = task.backend.get_state(task_id) not in states.READY_STATES
+            run.leaves_chord_stuck = task.backend.get_state(task_id) not in states.READY_STATES
 
 
-signals.task_postrun.connect(_note_stranded_chord)
+signals.task_postrun.connect(_note_stuck_chord)
 
 
 def raise_reported(context: JobContext, error: BaseException) -> NoReturn:
@@ -182,20 +185,22 @@ def revocation(*, has_expired: bool) -> Cancel:
 
 
 def hold_retry(outgoing: Outgoing) -> bool:
-    """Keep the message of ``self.retry()`` until the task has returned. Return whether it is one.
+    """Hold back a message if it is the running task's own retry, and return whether it is.
 
-    Inside ``atomic()``, the exception that ``retry()`` raises would roll back a new job.
+    It is kept until the task has ended. If it were enqueued now, inside ``atomic()``, the
+    exception that ``retry()`` raises would roll back the new job.
     """
     run = current_run.get()
     headers = outgoing.headers
     if run is None or run.retry is not None:
         return False
     running = run.envelope["headers"]
-    run.is_sent_again |= headers["id"] == running["id"]
+    run.has_resent_itself |= headers["id"] == running["id"]
     # A task that was sent under a second name retries under its own.
-    is_same = (headers["id"], headers["task"]) == (running["id"], run.task.name)
+    if (headers["id"], headers["task"]) != (running["id"], run.task.name):
+        return False
     # A retry also has a higher retry count. That tells it from self.replace(), which keeps the id.
-    if not (is_same and (headers.get("retries") or 0) > (running.get("retries") or 0)):
+    if (headers.get("retries") or 0) <= (running.get("retries") or 0):
         return False
     # Keep the job's name in the message, because encrypted arguments can only be decrypted under
     # the name that they were encrypted with.

@@ -15,7 +15,7 @@ from ..definitions.arguments.task_arguments import name_arguments
 from .messages import TaskCall
 
 
-def find_in_call(call: TaskCall, parameters: Sequence[str]) -> str | None:
+def find_secret_argument(call: TaskCall, parameters: Sequence[str]) -> str | None:
     """Name an argument that looks like a secret, including those of the tasks that follow."""
     if call.args is not None and call.kwargs is not None:
         return find_suspect(call.embed | name_arguments(call.args, call.kwargs, parameters))
@@ -56,6 +56,10 @@ def _reveals_secret(summary: str, parameters: Sequence[str] = ()) -> bool:
     """Return whether a summary has a secret, judging by its text and its parameters' names."""
     # A summary can't be parsed, but its commas limit the number of arguments, and so the
     # parameters that were passed. Without a quote, it has no string that could be a secret.
-    passed = parameters[: summary.count(", ") + 1] if "'" in summary else ()
+    most_arguments = summary.count(", ") + 1
+    passed = parameters[:most_arguments] if "'" in summary else ()
     like_json = re.sub(r" ?'", '"', summary).replace("(", "[")
-    return is_suspect_text(like_json) or find_suspect(dict.fromkeys(passed, "…")) is not None
+    if is_suspect_text(like_json):
+        return True
+    # Judge the parameters by their names alone, with a placeholder for each value.
+    return find_suspect(dict.fromkeys(passed, "…")) is not None

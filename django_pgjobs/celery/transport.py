@@ -71,8 +71,12 @@ def _run_retrying(function: Callable[[], T]) -> T:
 
 
 def _job_queue(queue: str) -> str:
-    """Return a valid name for a queue of ``worker_direct``, and any other name as it is."""
-    return queue.replace("@", ":")[-63:].lstrip("_.:-") if queue.endswith(".dq2") else queue
+    """Return the name of the jobs' queue for one of Celery's queues, which is usually the same."""
+    # With ``worker_direct``, each worker has a queue such as "celery@host.dq2". That is no valid
+    # name for a queue of jobs.
+    if queue.endswith(".dq2"):
+        return queue.replace("@", ":")[-63:].lstrip("_.:-")
+    return queue
 
 
 def _count_ready(queue: str) -> int:
@@ -157,14 +161,16 @@ class Channel(BusChannel):
 
     def basic_ack(self, delivery_tag: str, multiple: bool = False) -> None:
         """Acknowledge a message."""
-        if not (self._worker and self._worker.pool.acknowledge(delivery_tag)):
+        is_job = self._worker and self._worker.pool.acknowledge(delivery_tag)
+        if not is_job:
             super().basic_ack(delivery_tag)
 
     def basic_reject(self, delivery_tag: str, requeue: bool = False) -> None:
         """Reject a message."""
         rejection = Reject("The task's strategy rejected it.")
         outcome = Postponed(0, rejection) if requeue else rejection
-        if not (self._worker and self._worker.pool.acknowledge(delivery_tag, outcome)):
+        is_job = self._worker and self._worker.pool.acknowledge(delivery_tag, outcome)
+        if not is_job:
             super().basic_reject(delivery_tag, requeue)
 
     @property
@@ -203,7 +209,8 @@ class Channel(BusChannel):
         """Cancel the tasks that are ready to run in a queue, and return their number."""
         if not self.is_bus_queue(queue):
             return _run_retrying(lambda: revoking.purge(_job_queue(queue)))
-        count = len(inbox := self._inbox(queue))
+        inbox = self._inbox(queue)
+        count = len(inbox)
         inbox.clear()
         return count
 
@@ -277,9 +284,10 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         deadline = None if timeout is None else monotonic() + timeout
         while not self._deliver_one():
             remaining = None if deadline is None else deadline - monotonic()
-            if any(channel.has_all_replies for channel in self.channels) or not self._woken.wait(
-                remaining
-            ):
+            # Don't make the sender of a command wait for replies that will never come.
+            if any(channel.has_all_replies for channel in self.channels):
+                raise TimeoutError
+            if not self._woken.wait(remaining):
                 raise TimeoutError
             self._woken.clear()
 

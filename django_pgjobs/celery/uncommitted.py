@@ -31,6 +31,6 @@ class UncommittedKeys:
     def has_any(self, connection: BaseDatabaseWrapper, keys: Iterable[str]) -> bool:
         """Return whether the open transaction has any of the keys. Unknown keys cost no query."""
         transaction_id, written_keys = getattr(connection, self.attribute, (None, set[str]()))
-        return not written_keys.isdisjoint(keys) and transaction_id == read_transaction_id(
-            connection
-        )
+        if written_keys.isdisjoint(keys):
+            return False
+        return transaction_id == read_transaction_id(connection)

@@ -42,11 +42,12 @@ from ...store.outages import is_unavailable
 
 logger: Final = logging.getLogger("django_pgjobs")
 
-#: Seconds between a process's batches of writes, between its polls with LISTEN, and between its
-#: polls without LISTEN.
+#: Seconds between a process's batches of writes.
 _WRITE_EVERY: Final = 0.1
+
+#: Seconds between its polls, with and without LISTEN.
 _POLL_EVERY: Final = 1.0
-_POLL_UNNOTIFIED: Final = 0.2
+_POLL_WITHOUT_LISTEN_EVERY: Final = 0.2
 
 #: Seconds between polls for urgent messages with LISTEN, which detect a dropped connection.
 _POLL_URGENT: Final = 10.0
@@ -56,7 +57,7 @@ _POLL_URGENT: Final = 10.0
 _LINGER: Final = 3.0
 
 #: How many messages may wait in memory. Any more are dropped.
-_BACKLOG: Final = 50_000
+_BACKLOG_AT_MOST: Final = 50_000
 
 #: Numbers the messages that are sent in one transaction, to keep their order. The numbers wrap
 #: around at the largest value of the integer column.
@@ -111,7 +112,7 @@ class Subscription:
 
     def __init__(self, exchange: str, pattern: str, *, is_urgent: bool = False) -> None:
         self.is_urgent = is_urgent
-        self.inbox: deque[dict[str, Any]] = deque(maxlen=_BACKLOG)
+        self.inbox: deque[dict[str, Any]] = deque(maxlen=_BACKLOG_AT_MOST)
         self.wake: Callable[[], None] = lambda: None
         self.amend: Callable[[Any], Any] = lambda message: message
         self._exchange = exchange
@@ -217,14 +218,14 @@ class _Reader(_OnDemandThread):
         connection = session.connection
         is_quiet = False
         if not may_listen(connection):
-            sleep(_POLL_UNNOTIFIED)
+            sleep(_POLL_WITHOUT_LISTEN_EVERY)
         elif connection is self._listening:
             is_quiet = not wait_for_notifications(connection, _POLL_EVERY)
         else:
             connection.execute(f"LISTEN {CHANNEL}")
             self._listening = connection
-        # Skip the urgent subscriptions while no notification arrives, except every _POLL_URGENT
-        # seconds. The other subscriptions are read in every step.
+        # Skip the urgent subscriptions while no notification arrives, except for an occasional
+        # poll. The other subscriptions are read in every step.
         if not is_quiet or monotonic() >= self._poll_at:
             self._up_to_date.clear()
             self._poll_at = monotonic() + _POLL_URGENT
@@ -238,7 +239,7 @@ class _Writer(_OnDemandThread):
     """Writes the backlog of a process in batches, and the rest of it when the process exits."""
 
     def __init__(self, pid: int) -> None:
-        self.backlog: deque[BusMessage] = deque(maxlen=_BACKLOG)
+        self.backlog: deque[BusMessage] = deque(maxlen=_BACKLOG_AT_MOST)
         self._writing = threading.Lock()
         self._pid = pid
         super().__init__(self.backlog, listens=False)

@@ -52,14 +52,14 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
         options = connection.client.transport_options or current_app.conf.broker_transport_options
         self._options = TransportOptions.parse(options or {})
         self._subscriptions: dict[str, bus.Subscription] = {}
-        self._knows_queues = False
+        self._has_declared_queues = False
 
     def declare_app_queues(self) -> None:
         """Declare the app's queues and their bindings, which a broker would remember."""
-        if not self._knows_queues and (app := find_app()) is not None:
+        if not self._has_declared_queues and (app := find_app()) is not None:
             for queue in list(app.amqp.queues.values()):
                 queue(self).declare()
-            self._knows_queues = True
+            self._has_declared_queues = True
 
     def is_bus_exchange(self, exchange: str) -> bool:
         """Return whether an exchange's messages go to all current receivers, and aren't jobs."""
@@ -77,7 +77,11 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
 
     @property
     def has_all_replies(self) -> bool:
-        """Whether this channel waits for replies that have all been built from the tables."""
+        """Whether this channel consumes a command's replies, and no further one can arrive.
+
+        If no Celery worker gets the command, ``_handle_command`` builds all replies itself, and
+        never opens their subscription.
+        """
         return any(not subscription.is_open for subscription in self._subscriptions.values())
 
     def basic_publish(

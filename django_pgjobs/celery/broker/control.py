@@ -43,7 +43,8 @@ _IGNORED: Final = frozenset({"hello", "heartbeat", "enable_events"})
 class _Node:
     """The workers on one host, which Celery knows as ``celery@host``.
 
-    Unclaimed tasks belong to no worker, so only the first node reports them.
+    ``is_first`` is true for the first node that replies to a command. Only that one reports the
+    unclaimed tasks, which belong to no worker.
     """
 
     name: str
@@ -87,14 +88,14 @@ def carry_out(command: dict[str, Any]) -> Answer:
     arguments = command.get("arguments") or {}
     # Whether this database role may send commands to Celery's own workers.
     may_send_to_celery = revoking.may_broadcast()
+    wants_replies = "reply_to" in command
     # The workers are needed to decide whether to send the command on, and to reply in their names.
-    # A command has "reply_to" if its sender waits for replies.
-    workers = _on_all_shards(_read_workers) if may_send_to_celery or "reply_to" in command else []
+    workers = _on_all_shards(_read_workers) if may_send_to_celery or wants_replies else []
     is_for_celery = may_send_to_celery and any(
         revoking.is_celery_worker(worker.worker_id) for worker in workers
     )
-    nodes = _list_nodes(command, workers) if "reply_to" in command else []
-    answer = Answer([], is_for_celery)
+    nodes = _list_nodes(command, workers) if wants_replies else []
+    answer = Answer(replies=[], is_for_celery=is_for_celery)
     if method in _ACTIONS:
         reply = _ACTIONS[method](**arguments)
         answer.replies = [{node.name: reply} for node in nodes]
@@ -104,9 +105,11 @@ def carry_out(command: dict[str, Any]) -> Answer:
         # tables. Read those now, to add them to the first reply of a Celery worker.
         if method in {"scheduled", "query_task"} and is_for_celery and not nodes:
             answer.waiting = _INSPECTIONS[method](_Node("", [], is_first=True), **arguments)
-    elif method not in _IGNORED and not is_for_celery and (workers or not may_send_to_celery):
+    elif method not in _IGNORED and not is_for_celery:
         # Only a celery worker knows this command, and none will get it. If the role may send it
         # and no worker of either kind is running, it just gets no reply, as on a broker.
+        if may_send_to_celery and not workers:
+            return answer
         raise OperationError(
             f"The command {method!r} needs a running celery worker, and the privileges of the "
             f"worker or admin role. pgjobs_worker knows {', '.join([*_ACTIONS, *_INSPECTIONS])}."
@@ -151,7 +154,7 @@ def _list_nodes(command: dict[str, Any], workers: list[Any]) -> list[_Node]:
         if (not destination or name in destination)
         and (not pattern or match(name, pattern, command.get("matcher")))
     ]
-    return [_Node(name, list(by_name[name].values()), name == names[0]) for name in names]
+    return [_Node(name, list(by_name[name].values()), is_first=name == names[0]) for name in names]
 
 
 def _revoke(task_id: Any, terminate: bool = False, **ignored: Any) -> dict[str, str]:
@@ -178,16 +181,23 @@ def _describe(job: ActiveJob, node: _Node, safe: bool | None) -> dict[str, Any]:
         call = read_call(stored_arguments(job, with_files=False))
     except PgJobsError:
         call = None
-    shows_values = call is not None and call.args is not None and not safe
+    args: Any
+    kwargs: Any
+    if call is None:
+        args, kwargs = None, None
+    elif safe or call.args is None:
+        args, kwargs = call.args_repr, call.kwargs_repr
+    else:
+        args, kwargs = call.args, call.kwargs
     started: datetime | None = job.locked_at
     return {
         "id": task_id_of(job.meta),
         "name": job.job_name,
         "type": job.job_name,
-        "args": call and (call.args if shows_values else call.args_repr),
-        "kwargs": call and (call.kwargs if shows_values else call.kwargs_repr),
+        "args": args,
+        "kwargs": kwargs,
         "hostname": node.name,
-        "time_start": started and aware(started).timestamp(),
+        "time_start": aware(started).timestamp() if started else None,
         "acknowledged": started is not None and job.max_attempts == 1,
         "delivery_info": {
             "exchange": "",
@@ -231,14 +241,13 @@ def _scheduled(node: _Node, safe: bool | None = False, **ignored: Any) -> list[d
 def _query_task(node: _Node, ids: Any, **ignored: Any) -> dict[str | None, Any]:
     """Describe the tasks with these ids that a node runs. The first node adds unclaimed ones."""
     worker_ids = {worker.worker_id for worker in node.workers}
-    return {
-        task_id_of(job.meta): [
-            "active" if job.status == JobStatus.RUNNING else "reserved",
-            _describe(job, node, False),
-        ]
-        for job in _list_jobs(lambda: revoking.find_jobs(maybe_list(ids)))
-        if (job.locked_by in worker_ids if job.locked_by else node.is_first)
-    }
+    tasks = {}
+    for job in _list_jobs(lambda: revoking.find_jobs(maybe_list(ids))):
+        belongs_to_node = job.locked_by in worker_ids if job.locked_by else node.is_first
+        if belongs_to_node:
+            state = "active" if job.status == JobStatus.RUNNING else "reserved"
+            tasks[task_id_of(job.meta)] = [state, _describe(job, node, safe=False)]
+    return tasks
 
 
 def _registered(node: _Node, builtins: bool = False, **ignored: Any) -> list[str]:

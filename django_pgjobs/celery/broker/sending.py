@@ -36,11 +36,16 @@ from ...store.celery_tasks import find_sent_task
 from ...store.enqueue import NewJob
 from ...store.outages import failed_to_connect, is_unavailable
 from ...store.roles import set_tenant_setting
-from ..bookkeeping import connection_for_send, has_returned, joins_transaction, standing_in
+from ..bookkeeping import (
+    as_django_connection,
+    connection_for_send,
+    has_body_ended,
+    joins_transaction,
+)
 from ..connections import ONE_RETRY, call_in_thread, call_retrying, is_in_test
-from ..messages import read_call, stamps_of
+from ..messages import read_call, read_stamp_hashes
 from ..outcomes import TaskLifecycle
-from ..secret_arguments import find_in_call
+from ..secret_arguments import find_secret_argument
 from . import waiting
 from .options import TransportOptions
 
@@ -95,7 +100,7 @@ class Outgoing:
     @property
     def eta(self) -> datetime | None:
         """When the task is due, or None for now."""
-        return time_in(self.headers, "eta")
+        return read_time_header(self.headers, "eta")
 
     def to_job(self, *, tenant: int | None = None, claims: int = 0) -> NewJob:
         """Return the job's row. For a retry, ``claims`` is how often its job has been claimed.
@@ -111,7 +116,7 @@ class Outgoing:
             tenant=default_tenant(always_inherits=True) if tenant is None else tenant,
         )
         meta: dict[str, Any] = {TASK_ID: str(headers["id"])}
-        if stamps := stamps_of(headers):
+        if stamps := read_stamp_hashes(headers):
             meta[STAMPS] = stamps
         arguments = self._pack(claims)
         _warn_of_secrets(arguments)
@@ -141,7 +146,7 @@ class Outgoing:
             return
         # Check that the caller's transaction isn't on another shard than the job. Ignore a
         # transaction that a returned task has left open, because the send doesn't join it.
-        if get_settings().shards and (not has_returned() or joins_transaction()):
+        if get_settings().shards and (not has_body_ended() or joins_transaction()):
             check_transactions([alias])
         self._send_once(alias, job)
         waiting.note_sent(alias, str(self.headers["id"]))
@@ -175,9 +180,8 @@ class Outgoing:
                     raise
 
         conf = current_app.conf
-        call_retrying(
-            send, conf.task_publish_retry_policy if conf.task_publish_retry else ONE_RETRY
-        )
+        policy = conf.task_publish_retry_policy if conf.task_publish_retry else ONE_RETRY
+        call_retrying(send, policy)
 
     def _was_sent(
         self,
@@ -203,7 +207,7 @@ class Outgoing:
             raise unconfirmed_error from unconfirmed_error.__cause__
 
 
-def time_in(headers: dict[str, Any], name: str) -> datetime | None:
+def read_time_header(headers: dict[str, Any], name: str) -> datetime | None:
     """Return the time in a header, if there is one. Celery reads a naive time as UTC."""
     if not (text := headers.get(name)):
         return None
@@ -219,7 +223,7 @@ def _warn_of_secrets(arguments: dict[str, Any]) -> None:
     # Look up the task for its parameter names, but only if Celery has already finalized the app.
     # Reading app.tasks would finalize it, and our registry would import every task module.
     task = current_app.tasks.get(call.name) if current_app.finalized else None
-    if (name := find_in_call(call, _positional_parameters(task))) is not None:
+    if (name := find_secret_argument(call, _positional_parameters(task))) is not None:
         warn_of_secret(call.name, name)
 
 
@@ -276,7 +280,7 @@ def _insert(connection: BaseDatabaseWrapper, job: NewJob, tenant: str) -> None:
 def _querying(connection: BaseDatabaseWrapper, tenant: str) -> Iterator[None]:
     """Run the block's queries on ``connection``, with ``tenant`` for row-level security if set."""
     block = transaction.atomic(using=connection.alias) if tenant else nullcontext()
-    with standing_in(connection), block:
+    with as_django_connection(connection), block:
         if tenant:
             set_tenant_setting(connection, tenant)
         yield

@@ -43,12 +43,12 @@ _POLLING_READS: Final = 10
 _POLLING_SECONDS: Final = 1.0
 
 #: The tasks that were sent, and those that were revoked, without autocommit.
-_awaiting_commit: Final = UncommittedKeys("pgjobs_uncommitted_tasks")
-_revoked: Final = UncommittedKeys("pgjobs_uncommitted_revokes")
+_sent_without_autocommit: Final = UncommittedKeys("pgjobs_uncommitted_tasks")
+_revoked_without_autocommit: Final = UncommittedKeys("pgjobs_uncommitted_revokes")
 
 
-class _Uncommitted(str):
-    """A task's id, posing as an on_commit() callback so that a commit or rollback discards it."""
+class _SentId(str):
+    """A sent task's id. It poses as an on_commit() callback, so a commit or rollback drops it."""
 
     __slots__ = ()
 
@@ -56,8 +56,8 @@ class _Uncommitted(str):
         """Do nothing."""
 
 
-class _Revoked(_Uncommitted):
-    """Like ``_Uncommitted``, for the id of a revoked task."""
+class _RevokedId(_SentId):
+    """Like ``_SentId``, for the id of a revoked task."""
 
     __slots__ = ()
 
@@ -67,31 +67,33 @@ def note_sent(alias: str, task_id: str) -> None:
     if (connection := joined_connection(alias)) is None:
         return
     if not connection.in_atomic_block:
-        _awaiting_commit.add(connection, [task_id])
+        _sent_without_autocommit.add(connection, [task_id])
     elif is_in_test(connection):
         # Keep the id on the test's outermost block, because a test may count on_commit()
         # callbacks.
         vars(connection.atomic_blocks[0]).setdefault("pgjobs_tasks", set()).add(task_id)
     else:
-        connection.on_commit(_Uncommitted(task_id))
+        connection.on_commit(_SentId(task_id))
 
 
 def note_revoked(task_id: str) -> None:
     """Remember a task that stays pending until the transaction that has revoked it commits."""
-    for connection in _list_joined():
+    for connection in _connections_in_transaction():
         if connection.in_atomic_block:
-            connection.on_commit(_Revoked(task_id))
+            connection.on_commit(_RevokedId(task_id))
         else:
-            _revoked.add(connection, [task_id])
+            _revoked_without_autocommit.add(connection, [task_id])
 
 
 def _has_revoked(ids: Collection[str]) -> bool:
     """Return whether the caller's open transaction has revoked any of these tasks."""
-    return any(
-        any(type(callback) is _Revoked and callback in ids for callback in _callbacks(connection))
-        or _revoked.has_any(connection, ids)
-        for connection in _list_joined()
-    )
+    for connection in _connections_in_transaction():
+        for callback in _callbacks(connection):
+            if type(callback) is _RevokedId and callback in ids:
+                return True
+        if _revoked_without_autocommit.has_any(connection, ids):
+            return True
+    return False
 
 
 def _callbacks(connection: BaseDatabaseWrapper) -> Iterator[Any]:
@@ -99,7 +101,7 @@ def _callbacks(connection: BaseDatabaseWrapper) -> Iterator[Any]:
     return (entry[1] for entry in connection.run_on_commit)
 
 
-def _list_joined() -> Iterator[BaseDatabaseWrapper]:
+def _connections_in_transaction() -> Iterator[BaseDatabaseWrapper]:
     """Yield the connection of each shard on which a send would be part of a transaction."""
     return filter(None, map(joined_connection, get_shards()))
 
@@ -107,18 +109,18 @@ def _list_joined() -> Iterator[BaseDatabaseWrapper]:
 def _list_sent(connection: BaseDatabaseWrapper) -> Iterator[str]:
     """Yield the ids of the tasks that were sent in a connection's open ``atomic()`` block."""
     if connection.in_atomic_block:
-        yield from (
-            callback for callback in _callbacks(connection) if type(callback) is _Uncommitted
-        )
+        yield from (callback for callback in _callbacks(connection) if type(callback) is _SentId)
         if is_in_test(connection):
             yield from getattr(connection.atomic_blocks[0], "pgjobs_tasks", ())
 
 
 def _awaits_commit(result: Any) -> bool:
     """Return whether a Celery result depends on a task that the open transaction has sent."""
-    for connection in _list_joined():
+    for connection in _connections_in_transaction():
         ids = set(_list_ids(result))
-        if not ids.isdisjoint(_list_sent(connection)) or _awaiting_commit.has_any(connection, ids):
+        if not ids.isdisjoint(_list_sent(connection)):
+            return True
+        if _sent_without_autocommit.has_any(connection, ids):
             return True
     return False
 
@@ -160,7 +162,11 @@ def _get_revoked(timeout: Any = None, propagate: bool = True, *_: Any, **__: Any
 
 
 def _unless_revoked(join_native: Callable[..., Any]) -> Callable[..., Any]:
-    """Make ``join_native`` ask each member if the backend doesn't know of a revoke yet."""
+    """Wrap a group's ``join_native``, which reads the results straight from the backend.
+
+    The backend doesn't know of an uncommitted revoke yet. So after one, call ``join`` instead,
+    which asks each member.
+    """
 
     @wraps(join_native)
     def join(self: Any, *args: Any, **kwargs: Any) -> Any:

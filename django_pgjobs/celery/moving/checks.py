@@ -93,7 +93,7 @@ def list_worker_problems(app: Any) -> list[CheckMessage]:
     """
     advice = "Run these tasks with celery worker, and leave their queues out of --queues."
     return [
-        *(Warning(message, hint, id="pgjobs.W040") for message, hint in _rate_limits(app)),
+        *(Warning(message, hint, id="pgjobs.W040") for message, hint in _changed_rate_limits(app)),
         *(
             Warning(f"In pgjobs_worker, {gap}.", advice, id="pgjobs.W041")
             for gap in _worker_gaps(app)
@@ -123,6 +123,7 @@ def _silent_problems(app: Any, tasks: Mapping[str, Any]) -> Iterator[CheckMessag
 
 
 def _unusable_settings(app: Any, tasks: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield a message and a hint for each setting that can't work without a broker."""
     conf = app.conf
     if conf.task_protocol == 1:
         yield "The transport cannot send tasks with task_protocol = 1.", "Remove that setting."
@@ -142,11 +143,14 @@ def _unusable_settings(app: Any, tasks: Mapping[str, Any]) -> Iterator[tuple[str
     except ImproperlyConfigured as error:
         yield str(error), ""
         return
-    is_used = any(task.priority for task in tasks.values()) or conf.task_default_priority
-    if options.priorities is None and (
-        is_used or any(route.get("priority") for route in _routes(app))
-    ):
+    if options.priorities is None and _uses_priorities(app, tasks):
         yield "Tasks have priorities, whose order depends on the broker.", PRIORITY_ADVICE
+
+
+def _uses_priorities(app: Any, tasks: Mapping[str, Any]) -> bool:
+    if any(task.priority for task in tasks.values()) or app.conf.task_default_priority:
+        return True
+    return any(route.get("priority") for route in _routes(app))
 
 
 def _unusable_queues(app: Any, tasks: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
@@ -196,7 +200,7 @@ def _unusable_tasks(tasks: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
             yield f"The Celery task {name!r} cannot run as a job: {error}", ""
 
 
-def _rate_limits(app: Any) -> Iterator[tuple[str, str]]:
+def _changed_rate_limits(app: Any) -> Iterator[tuple[str, str]]:
     names = [name for name, task in app.tasks.items() if task.rate_limit]
     if names and not app.conf.worker_disable_rate_limits:
         yield (

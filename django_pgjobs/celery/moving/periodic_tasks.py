@@ -2,7 +2,7 @@
 
 *Beat* is Celery's scheduler. A ``row`` is one of its PeriodicTask rows. A recurring task becomes a
 schedule, and a one-off or *clocked* task, which runs at one given time, becomes a delayed job.
-``sign`` is -1 to reverse priorities, and otherwise 1.
+``priority_sign`` is -1 to reverse priorities, and otherwise 1.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _SECOND: Final = timedelta(seconds=1)
 
 _DAYS_OF_MONTH: Final = range(1, 32)
 _DAYS_OF_WEEK: Final = range(7)
-_WEEK: Final = 7
+_DAYS_IN_WEEK: Final = 7
 
 #: Fewer values than this are clearer as a list than as a step.
 _FEWEST_STEPS: Final = 3
@@ -92,14 +92,14 @@ def import_periodic_tasks(
         LookupError: django_celery_beat is not installed.
     """
     tasks = _model("PeriodicTask").objects
-    sign = -1 if reverse_priorities else 1
+    priority_sign = -1 if reverse_priorities else 1
     with ExitStack() as stack:
         aliases = {*get_shards(), tasks.db}
         for alias in aliases:
             stack.enter_context(transaction.atomic(using=alias))
         # Without select_related, a schedule that can't be loaded affects only its own tasks.
         rows = tasks.select_for_update()
-        imported = [_import(row, sign) for row in rows.order_by("name")]
+        imported = [_import(row, priority_sign) for row in rows.order_by("name")]
         taken_names = [task.name for task in imported if task.is_taken]
         tasks.filter(name__in=taken_names).update(enabled=False)
         if taken_names:
@@ -115,14 +115,14 @@ def _model(name: str) -> Any:
     return apps.get_model("django_celery_beat", name)
 
 
-def _import(row: Any, sign: int) -> ImportedTask:
+def _import(row: Any, priority_sign: int) -> ImportedTask:
     try:
-        return ImportedTask(row.name, True, _convert(row, sign))
+        return ImportedTask(row.name, is_taken=True, text=_convert(row, priority_sign))
     except (EnqueueError, InvalidSchedule, OperationError) as reason:
-        return ImportedTask(row.name, False, str(reason))
+        return ImportedTask(row.name, is_taken=False, text=str(reason))
 
 
-def _convert(row: Any, sign: int) -> str:
+def _convert(row: Any, priority_sign: int) -> str:
     """Create a schedule or a job from a periodic task and describe it, or raise the reason."""
     if row.task == _CLEANUP:
         raise OperationError("It is not needed: the maintenance process deletes old jobs.")
@@ -136,7 +136,7 @@ def _convert(row: Any, sign: int) -> str:
     arguments = definition.bind(_read_column(row, "args", list), _read_column(row, "kwargs", dict))
     options = {
         "queue": row.queue or None,
-        "priority": None if row.priority is None else sign * row.priority,
+        "priority": None if row.priority is None else priority_sign * row.priority,
         # To beat, 0 seconds means never.
         "expires": timedelta(seconds=row.expire_seconds) if row.expire_seconds else None,
     }
@@ -170,7 +170,7 @@ def _enqueue(
     elif start is not None and start <= datetime.now(UTC) and row.last_run_at is None:
         at = start
     else:
-        at = _next_run(row)
+        at = _next_due_time(row)
     expires = naive_as_utc(row.expires)
     if expires is not None and expires <= at:
         raise OperationError(f"It expires before it is due, at {expires:%Y-%m-%d %H:%M %Z}.")
@@ -192,7 +192,7 @@ def _schedule(
     # Only a crontab needs start_at. An interval's start is part of its expression.
     starts_later = start is not None and start > datetime.now(UTC) and row.interval_id is None
     tenant = tenant_of_arguments(definition, arguments)
-    expression, zone = _timing(row)
+    expression, zone = _read_expression_and_zone(row)
     work = Work(
         definition=definition,
         arguments=_as_stored(definition, arguments),
@@ -202,14 +202,14 @@ def _schedule(
         timezone=zone,
         start_at=start if starts_later else None,
         # A task that is due at the instant of its expiry doesn't run.
-        end_at=expires and expires - _SECOND,
+        end_at=expires - _SECOND if expires else None,
     )
     # Look for a schedule in the code that already does this work. Beat copies the entries of
     # beat_schedule to its table and never removes them, so the row may be left over from one.
     similar = work.find_similar(list_declared(definition.name))
     if declared := next(filter(work.is_covered_by, similar), None):
         return _leave_to_code(row, declared)
-    text = _create(row, work, arguments, options)
+    text = _store_schedule(row, work, arguments, options)
     if not similar or not row.enabled:
         return text
     return (
@@ -238,7 +238,9 @@ def _leave_to_code(row: Any, declared: Schedule) -> str:
     return text if row.enabled or is_paused else f"{text}, which is not paused"
 
 
-def _create(row: Any, work: Work, arguments: Mapping[str, Any], options: dict[str, Any]) -> str:
+def _store_schedule(
+    row: Any, work: Work, arguments: Mapping[str, Any], options: dict[str, Any]
+) -> str:
     """Store the schedule, and describe it. It is paused if the task was disabled."""
     definition = work.definition
     expression = work.expression
@@ -269,7 +271,7 @@ def _create(row: Any, work: Work, arguments: Mapping[str, Any], options: dict[st
     if not row.enabled:
         pause_schedule(None, schedule.pk)
         return f"{text}, paused"
-    before_due = _next_run(row) - _SECOND
+    before_due = _next_due_time(row) - _SECOND
     if before_due > datetime.now(UTC):
         return text
     # It came due while beat was stopped. Beat would run it once, and so does catch_up="skip".
@@ -282,7 +284,7 @@ def _is_clocked(row: Any) -> bool:
     return bool(row.clocked_id and not (row.interval_id or row.crontab_id or row.solar_id))
 
 
-def _next_run(row: Any) -> datetime:
+def _next_due_time(row: Any) -> datetime:
     """Return when beat would next find the task due. That may be in the past."""
     start = naive_as_utc(row.start_time)
     last: datetime = naive_as_utc(row.last_run_at or row.date_changed or datetime.now(UTC))
@@ -290,7 +292,9 @@ def _next_run(row: Any) -> datetime:
         # A crontab is next due after its last run, or from its start time if it hasn't run since.
         is_first = start is not None and (row.last_run_at is None or last < start)
         after = start - timedelta(microseconds=1) if is_first else last
-        return read_timetable(*_timing(row)).next(after).at
+        return read_timetable(*_read_expression_and_zone(row)).next(after).at
+    # An interval is first due at its start time. Later it is due one interval after its last run,
+    # but never before the start.
     if start is not None and row.last_run_at is None:
         last = start
         every = timedelta(0)
@@ -299,10 +303,10 @@ def _next_run(row: Any) -> datetime:
     return max(last + every, start or last).astimezone(UTC)
 
 
-def _timing(row: Any) -> tuple[str, str]:
+def _read_expression_and_zone(row: Any) -> tuple[str, str]:
     """Return a periodic task's cron expression or interval, and its time zone."""
     if row.interval_id is not None:
-        return str(_read_interval(row, _next_run(row))), "UTC"
+        return str(_read_interval(row, _next_due_time(row))), "UTC"
     if row.crontab_id is not None:
         try:
             crontab = row.crontab.schedule
@@ -372,8 +376,9 @@ def to_cron_expression(crontab: Crontab) -> str:
     if "*" not in {day, weekday}:
         # Find the weeks of the month (days 1-7, 8-14 and so on) that the days fall in. The days
         # must fill those weeks completely.
-        weeks = {(number - 1) // _WEEK + 1 for number in days}
-        if days != {number for number in _DAYS_OF_MONTH if (number - 1) // _WEEK + 1 in weeks}:
+        weeks = {_week_of_month(number) for number in days}
+        days_in_weeks = {number for number in _DAYS_OF_MONTH if _week_of_month(number) in weeks}
+        if days != days_in_weeks:
             raise InvalidSchedule(
                 f"It restricts both the day of the month ({day}) and the day of the week "
                 f"({weekday}). Celery requires both to match, but cron only one. Keep one in the "
@@ -387,6 +392,10 @@ def to_cron_expression(crontab: Crontab) -> str:
     hour = _format_field(crontab.hour, range(24))
     month = _format_field(crontab.month_of_year, range(1, 13))
     return f"{minute} {hour} {day} {month} {weekday}"
+
+
+def _week_of_month(day: int) -> int:
+    return (day - 1) // _DAYS_IN_WEEK + 1
 
 
 def _format_field(values: Collection[int], possible: range) -> str:

@@ -32,7 +32,7 @@ from kombu.utils.imports import symbol_by_name
 from ...definitions.attempts.context import JobContext, claimed_meta
 from ...observers import observing
 from .. import internals
-from ..bookkeeping import note_return
+from ..bookkeeping import note_body_ended
 from ..messages import read_call, task_id_of
 from ..runs import TaskRun, current_run, raise_reported, revocation
 
@@ -45,7 +45,7 @@ TimeLimits = Callable[[float | None, float | None], AbstractContextManager[None]
 
 
 @dataclass(slots=True)
-class Process:
+class _ProcessState:
     """What a worker has prepared in this process. Under ``run_jobs`` the defaults apply.
 
     Attributes:
@@ -60,17 +60,17 @@ class Process:
     def tracer_of(self, task: Any) -> Any:
         """Return the tracer of a task, which a worker builds only once."""
         if self.tracers is None:
-            # This is run_jobs(). Leave out note_return(), so that the next step of a chain is sent
-            # in the test's transaction.
+            # This is run_jobs(). Leave out note_body_ended(), so that the next step of a chain is
+            # sent in the test's transaction.
             return internals.build_tracer(task, HOSTNAME)
         if task not in self.tracers:
             tracer = internals.build_tracer(task, HOSTNAME)
-            internals.call_after_body(tracer, note_return)
+            internals.call_after_body(tracer, note_body_ended)
             self.tracers[task] = tracer
         return self.tracers[task]
 
 
-process: Final = Process()
+process: Final = _ProcessState()
 
 _request_class: Final = cache(symbol_by_name)
 

@@ -71,34 +71,39 @@ class CeleryExtension:
         our_settings = options.settings
         if options.queues:
             options = replace(options, queues={SETTLE_QUEUE: 1, **options.queues})
-        kilobytes = _positive_int(conf.worker_max_memory_per_child)
         in_processes = choose_pool(self._app) == PROCESSES
         concurrency = 1 if conf.worker_pool == "solo" else _positive_int(conf.worker_concurrency)
         if concurrency and not in_processes and options.is_concurrency_default:
-            # Use Celery's concurrency for our threads. Unless it was meant for threads, don't
-            # exceed our default: a number that was meant for greenlets may be far too many
-            # threads.
-            max_threads = concurrency if "thread" in str(conf.worker_pool) else options.concurrency
-            if concurrency <= max_threads:
-                options = replace(options, chosen_pools=[*options.chosen_pools, THREADS])
-            options = replace(
-                options, concurrency=min(concurrency, max_threads), is_concurrency_default=False
-            )
+            options = self._with_thread_concurrency(options, concurrency)
+        processes = concurrency if in_processes else None
+        max_jobs = _positive_int(conf.worker_max_tasks_per_child)
+        kilobytes = _positive_int(conf.worker_max_memory_per_child)
+        max_bytes = kilobytes * 1024 if kilobytes else None
         settings = replace(
             our_settings,
-            process_concurrency=our_settings.process_concurrency
-            or (concurrency if in_processes else None),
-            process_max_jobs=our_settings.process_max_jobs
-            or _positive_int(conf.worker_max_tasks_per_child),
-            process_max_memory_bytes=our_settings.process_max_memory_bytes
-            or (kilobytes and kilobytes * 1024),
+            process_concurrency=our_settings.process_concurrency or processes,
+            process_max_jobs=our_settings.process_max_jobs or max_jobs,
+            process_max_memory_bytes=our_settings.process_max_memory_bytes or max_bytes,
         )
         return replace(options, settings=settings)
+
+    def _with_thread_concurrency(self, options: WorkerOptions, concurrency: int) -> WorkerOptions:
+        """Return the options with Celery's ``concurrency`` as the number of our threads."""
+        # A number that was meant for greenlets may be far too many threads. So unless it was meant
+        # for threads, don't exceed our default.
+        is_meant_for_threads = "thread" in str(self._app.conf.worker_pool)
+        max_threads = concurrency if is_meant_for_threads else options.concurrency
+        if concurrency <= max_threads:
+            options = replace(options, chosen_pools=[*options.chosen_pools, THREADS])
+        return replace(
+            options, concurrency=min(concurrency, max_threads), is_concurrency_default=False
+        )
 
     def worker_starting(self, options: WorkerOptions) -> None:
         """Warn of what only Celery's worker can do, and send the signals of a starting worker."""
         pool = choose_pool(self._app)
-        self._worker.concurrency = size = options.sizes[pool]
+        size = options.sizes[pool]
+        self._worker.concurrency = size
         logger.info(
             "Celery tasks run in %s: concurrency=%s (set with %s)",
             pool,

@@ -1,4 +1,9 @@
-"""The queues that ``pgjobs_worker`` leaves to ``celery worker``."""
+"""The queues that ``pgjobs_worker`` leaves to ``celery worker``.
+
+Without ``--queues``, a worker serves every queue that it discovers. If ``SERVE_CELERY_QUEUES`` is
+off, it skips Celery's queues. Those are the queues that Celery tasks declare and no job does, and
+any other queue whose next job is a Celery task, as after ``apply_async(queue="reports")``.
+"""
 
 from __future__ import annotations
 
@@ -33,14 +38,17 @@ class CeleryStages(IntegrationStages):
 
 @dataclass(slots=True)
 class CeleryQueues:
-    """The queues that only tasks declare, and undeclared ones to which a call has sent a task."""
+    """Tells Celery's queues from the others. ``declared`` are those that only tasks declare."""
 
     declared: frozenset[str]
     #: When a Celery task was found in each undeclared queue.
     _found: dict[str, float] = field(default_factory=dict)
 
     def exclude(self, connection: Executor, queues: Iterable[str]) -> list[str]:
-        """Return the newly discovered ``queues`` that are known not to be Celery's."""
+        """Return those of the newly discovered ``queues`` that the worker may serve.
+
+        That leaves out Celery's queues, and those that have no next job to judge by.
+        """
         now = monotonic()
         self._found = {name: at for name, at in self._found.items() if now < at + _RECHECK_AFTER}
         unknown = sorted(set(queues).difference(self.declared, self._found))

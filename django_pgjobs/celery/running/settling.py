@@ -55,7 +55,8 @@ def settle_task(app: Any, context: JobContext) -> None:
     )
     # with_custom lets it read a message that has one of the project's own serializers.
     outline = task_outline(job, with_custom=True) if must_hide_arguments else None
-    if (task_id := outline["id"] if outline else task_id_of(job.meta)) is None:
+    task_id = outline["id"] if outline else task_id_of(job.meta)
+    if task_id is None:
         return
     task = app.tasks.get(job.job_name)
     backend = (task or app).backend
@@ -142,11 +143,10 @@ def _end_chain_of_revoked(
     sender: Any, request: Any, terminated: bool, expired: bool, **_: Any
 ) -> None:
     """End the chain of a revoked task and call its errbacks. Celery only tells its chord."""
-    # Celery sends this signal for every app. Act only inside a job, or if the app uses our
-    # transport, and only if the task has something to end.
-    if not (request.chain or request.errbacks) or not (
-        running_job() or uses_transport(sender.app)
-    ):
+    if not (request.chain or request.errbacks):
+        return
+    # Celery sends this signal for every app, including those that have nothing to do with us.
+    if not (running_job() or uses_transport(sender.app)):
         return
     if expired:
         reason = "expired"

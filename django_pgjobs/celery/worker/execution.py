@@ -31,7 +31,7 @@ from ...worker.attempts import Attempt, Phase, build_context
 from ...worker.process_hooks import prepare_process
 from ...worker.run.outcomes.failures import classify, requeued
 from .. import internals
-from ..bookkeeping import note_return
+from ..bookkeeping import note_body_ended
 from ..connections import keep_connections
 from ..running.definitions import build_definition
 from ..runs import TaskRun, patch_tasks
@@ -90,12 +90,13 @@ class Assignment(NamedTuple):
         try:
             if start(run).is_revoked:
                 return Report(None, None)
-            internals.call_after_body(internals.tracer_of(run.task), note_return)
+            internals.call_after_body(internals.tracer_of(run.task), note_body_ended)
             # From here on, no error may requeue the task as one that hasn't started.
             attempt.advance(Phase.RUNNING)
             with run.as_current(), run.protecting_retry():
                 result = self._call_tracer(args)
-                run.error = internals.error_in(result[1]) if result[0] else None
+                has_failed = result[0]
+                run.error = internals.unwrap_exception(result[1]) if has_failed else None
             if isinstance(run.error, Reject):
                 run.is_requeued = run.error.requeue and run.task.acks_late
             # This raises unless the job has succeeded. classify() turns the exception into an

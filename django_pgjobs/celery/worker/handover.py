@@ -1,10 +1,11 @@
-"""A claimed job while Celery's worker has its message. It ends with the task, not at the ack.
+"""Follow a claimed job while Celery's worker has its message, and decide the job's outcome.
 
-Celery's pool announces the end of a task through callbacks. A ``Handover`` wraps them, so that
-each also passes the job's outcome to our worker, by calling ``end``.
+The attempt lasts until the task ends, even if Celery acknowledges the message earlier. Celery's
+pool announces that end through callbacks. A ``Handover`` wraps them, so that each also passes the
+job's outcome to our worker, by calling ``end``. pool.py creates one for each message.
 
-``is_reported`` says whether Celery has stored an error as the task's final state. If so, the job
-is dead. If not, the job is retried, or running/settling.py stores the task's failure later.
+An error is *final* if Celery has stored it as the task's final state. Then the job is dead. After
+any other error, the job is retried, or running/settling.py stores the task's failure later.
 
 A task with a *custom strategy*, as in celery-batches, takes its messages in its own way, so the
 pool's callbacks may never be called.
@@ -43,7 +44,7 @@ class Handover:
         envelope: The message without its body.
         request: Celery's Request, once there is one. A custom strategy may never announce it.
         started_at: When the task was given to Celery's pool.
-        unwanted_at: When the job turned out to be cancelled, or its lease lost.
+        kill_requested_at: When the job turned out to be cancelled, or its lease lost.
         is_killed: We have told Celery's pool to kill the task for that reason.
     """
 
@@ -54,7 +55,7 @@ class Handover:
     end: Callable[[AttemptOutcome], None]
     request: Any = None
     started_at: float | None = None
-    unwanted_at: float | None = None
+    kill_requested_at: float | None = None
     is_killed: bool = False
 
     @property
@@ -62,21 +63,21 @@ class Handover:
         """Whether the task may run without a Request."""
         return internals.has_custom_strategy(self.task)
 
-    def fail(self, error: Exception, *, is_reported: bool) -> None:
+    def fail(self, error: Exception, *, is_final: bool) -> None:
         """End with an error. If Celery has stored it as final, the job isn't retried."""
-        if is_reported:
+        if is_final:
             mark_final_error(self.attempt.context, error)
         if isinstance(error, ProcessDied):
             # Celery gives us no stack, and doesn't say whether this was the child's first task. So
             # the job is never declared a poison pill.
             ending = process_died(self.attempt, error, "", is_first=False)
-            if not is_reported and _got_stop_signal(error):
+            if not is_final and _got_stop_signal(error):
                 ending = uncounted_after_shutdown(self.attempt, ending)
             self.end(ending)
         else:
             self.end(classify(self.attempt, error))
 
-    def watch(self, options: dict[str, Any]) -> dict[str, Any]:
+    def wrap_callbacks(self, options: dict[str, Any]) -> dict[str, Any]:
         """Return the options of the pool's ``apply_async``, with callbacks that end the job."""
         self.started_at = monotonic()
         return options | {
@@ -87,9 +88,9 @@ class Handover:
 
     def kill(self, pool: Any, grace: float) -> None:
         """Kill the task, once ``grace`` seconds have passed since the first call."""
-        self.unwanted_at = self.unwanted_at or monotonic()
+        self.kill_requested_at = self.kill_requested_at or monotonic()
         pid = self.request and self.request.worker_pid
-        if pid and monotonic() - self.unwanted_at >= grace:
+        if pid and monotonic() - self.kill_requested_at >= grace:
             self.is_killed = True
             # Threads can't be stopped.
             with suppress(NotImplementedError):
@@ -120,7 +121,7 @@ class Handover:
 
     def _on_error(self, callback: Callable[[Any], None], info: Any) -> None:
         """End the job after Celery's pool has passed an error, such as a child that has died."""
-        error = internals.error_in(info)
+        error = internals.unwrap_exception(info)
         task = self.task
         death = ProcessDied(str(error), exit_code=1)
         # We have killed the task, or Celery has stopped it in a cold shutdown. Neither is a
@@ -128,38 +129,39 @@ class Handover:
         if self.is_killed or internals.is_cancelled(self.request):
             self._on_interruption(death)
             return
-        is_reported = False
+        # Celery's callback stores the error as the task's state, unless it raises.
+        is_stored = False
         try:
             callback(info)
-            is_reported = True
+            is_stored = True
         finally:
             if isinstance(error, TimeLimitExceeded):
-                self._time_out(is_reported=is_reported)
+                self._time_out(is_stored=is_stored)
             elif isinstance(error, Terminated):
                 # By a cold shutdown. After revoke(terminate=True), the job has ended by now.
                 self.end(requeued(self.attempt))
             elif isinstance(error, WorkerLostError) or not isinstance(error, Exception):
                 # The child has died or exited. That isn't final if the task has acks_late and
                 # reject_on_worker_lost, with which Celery would deliver it again.
-                self.fail(death, is_reported=is_reported and not internals.requeues_lost(task))
+                self.fail(death, is_final=is_stored and not internals.requeues_if_child_dies(task))
             else:
-                self.fail(error, is_reported=is_reported)
+                self.fail(error, is_final=is_stored)
 
     def _on_timeout(self, callback: Callable[..., None], soft: bool, timeout: float) -> None:
         """Pass a time limit on to Celery. Only a hard limit ends the job."""
-        is_reported = False
+        is_stored = False
         try:
             callback(soft, timeout)
-            is_reported = True
+            is_stored = True
         finally:
             if not soft:
-                self._time_out(is_reported=is_reported)
+                self._time_out(is_stored=is_stored)
 
-    def _time_out(self, *, is_reported: bool) -> None:
+    def _time_out(self, *, is_stored: bool) -> None:
         """End the attempt at its hard time limit. The error isn't final if the task runs again."""
         error = JobTimeout("The task has exceeded its hard time limit.")
         is_retried = JobTimeout in (self.definition.retry_on or ())
-        self.fail(error, is_reported=is_reported and not is_retried)
+        self.fail(error, is_final=is_stored and not is_retried)
 
     def _on_interruption(self, death: ProcessDied) -> None:
         """End the attempt of a task that was killed or has exited, without storing its state.
@@ -175,9 +177,9 @@ class Handover:
         elif internals.is_terminated(self.request):
             # After revoke(terminate=True), a greenlet dies while Celery is still storing the
             # revocation.
-            self.fail(revocation(has_expired=False), is_reported=True)
+            self.fail(revocation(has_expired=False), is_final=True)
         else:
-            self.fail(death, is_reported=False)
+            self.fail(death, is_final=False)
         internals.forget_request(self.request)
 
 

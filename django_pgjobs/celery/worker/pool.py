@@ -45,7 +45,7 @@ from ...worker.run.outcomes.end_attempt import end
 from ...worker.run.outcomes.failures import classify, requeued
 from ...worker.run.stacks import Snapshot
 from .. import internals
-from ..broker.sending import time_in
+from ..broker.sending import read_time_header
 from ..connections import close_kept_connections, keep_connections
 from ..running.delivery import open_message
 from ..runs import TaskRun, revocation
@@ -92,9 +92,8 @@ class CeleryPool:
         # Runs the query that precedes each task: it checks for a revocation, and may acknowledge
         # the task. One thread does it, so that the whole process needs only one connection,
         # although it may have a thousand greenlets.
-        self._starter = ThreadPoolExecutor(1, "pgjobs-starter", keep_connections)
-        #: The original ``apply_async`` of Celery's pool.
-        self._apply = consumer.pool.apply_async
+        self._start_query_thread = ThreadPoolExecutor(1, "pgjobs-starter", keep_connections)
+        self._original_apply_async = consumer.pool.apply_async
         consumer.pool.apply_async = self._apply_async
         signals.task_received.connect(self._on_received)
         signals.task_revoked.connect(self._on_revoked)
@@ -155,8 +154,8 @@ class CeleryPool:
 
     def stop(self) -> None:
         """Close the connection that records starts."""
-        self._starter.submit(close_kept_connections)
-        self._starter.shutdown()
+        self._start_query_thread.submit(close_kept_connections)
+        self._start_query_thread.shutdown()
 
     # Called by the transport and the bootstep.
 
@@ -172,18 +171,20 @@ class CeleryPool:
         self._load.size = self.size
         with self._lock:
             # Each delivered message takes a slot, unless a custom strategy has only collected it.
-            if not self._waiting or len(self._delivered) - len(self._collected) >= self._load.size:
+            taken_slots = len(self._delivered) - len(self._collected)
+            if not self._waiting or taken_slots >= self._load.size:
                 return False
             attempt = self._waiting.popleft()
             self._moved_at = monotonic()
         receive = self.receivers.get(attempt.job.queue_name)
-        delay = self._postponement(attempt.job, attempt.context.database)
+        delay = self._rate_limit_delay(attempt.job, attempt.context.database)
         # Requeue the job if Celery no longer consumes its queue, if it must wait for its rate
         # limit, or if its lease was lost while it waited here.
         if receive is None or delay or attempt.is_lost:
             self._end(attempt, requeued(attempt, delay=timedelta(seconds=delay)))
             return True
-        definition = attempt.definition = self._dependencies.registry.get(attempt.job.job_name)
+        definition = self._dependencies.registry.get(attempt.job.job_name)
+        attempt.definition = definition
         task = self._consumer.app.tasks[definition.name]
         # MARK shows that the arguments are encrypted. Keep them out of this process's Sentry
         # events.
@@ -211,7 +212,7 @@ class CeleryPool:
             if rejection is None:
                 handover.end(Success(*handover.attempt.key, None))
             else:
-                handover.fail(rejection, is_reported=False)
+                handover.fail(rejection, is_final=False)
         return tag.startswith(_TAG_PREFIX)
 
     def _open_message(self, task: Any, attempt: Attempt) -> tuple[dict[str, Any], Any]:
@@ -224,13 +225,14 @@ class CeleryPool:
         # them after it has taken a slot, where an error stops its worker.
         hard_limit, soft_limit = headers.get("timelimit") or (None, None)
         headers["timelimit"] = [hard_limit, soft_limit]
-        if (time_in(headers, "eta") or now) > now:
+        if (read_time_header(headers, "eta") or now) > now:
             # The job is due, but Celery would hold it back.
             headers["eta"] = None
         # Celery would skip a task that is revoked or has expired. If an operator has redriven the
         # job, make Celery forget both. A dry run only reads the job's state.
         would_be_skipped = (
-            internals.is_revoked(headers["id"]) or (time_in(headers, "expires") or now) < now
+            internals.is_revoked(headers["id"])
+            or (read_time_header(headers, "expires") or now) < now
         )
         run = TaskRun(task, context, envelope)
         if would_be_skipped and self._start(run, is_dry_run=True).is_redriven:
@@ -252,16 +254,16 @@ class CeleryPool:
                 # Celery has read the message, so the fault is its worker's.
                 raise
             logger.exception("Celery could not read a message: id=%s", handover.attempt.job.id)
-            handover.fail(error, is_reported=False)
+            handover.fail(error, is_final=False)
             return
         if handover.has_custom_strategy:
             self._note_collected(tag)
         elif handover.request is None:
             refusal = UndecodablePayload("Celery has refused the message. Its log says why.")
             # It has no Request, because Celery never sent task_received to _on_received().
-            handover.fail(refusal, is_reported=False)
+            handover.fail(refusal, is_final=False)
 
-    def _postponement(self, job: ClaimedJob, database: str) -> float:
+    def _rate_limit_delay(self, job: ClaimedJob, database: str) -> float:
         """Return the seconds for which a task should wait in its queue for its rate limit."""
         # Celery's token bucket for the task's rate_limit. Its contents are the tasks that already
         # wait in Celery's memory, and its fill rate is in starts per second.
@@ -285,8 +287,9 @@ class CeleryPool:
 
     def _end(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
         """Stop tracking an attempt, pass its outcome to our worker, and let the next one in."""
+        tag = _delivery_tag(attempt)
         with self._lock:
-            handover = self._delivered.pop(tag := _delivery_tag(attempt), None)
+            handover = self._delivered.pop(tag, None)
             self._collected.discard(tag)
         if handover and handover.started_at:
             attempt.seconds = monotonic() - handover.started_at
@@ -296,7 +299,7 @@ class CeleryPool:
 
     def _start(self, run: TaskRun, *, is_dry_run: bool = False) -> TaskState:
         """Run the query that precedes a task, in the thread with the connection, and wait."""
-        return self._starter.submit(run.start, is_dry_run=is_dry_run).result()
+        return self._start_query_thread.submit(run.start, is_dry_run=is_dry_run).result()
 
     # Called by Celery.
 
@@ -306,21 +309,22 @@ class CeleryPool:
 
     def _on_revoked(self, request: Any, expired: bool, **kwargs: Any) -> None:
         if handover := self._delivered.get((request.properties or {}).get("delivery_tag", "")):
-            handover.fail(revocation(has_expired=expired), is_reported=True)
+            handover.fail(revocation(has_expired=expired), is_final=True)
 
     def _apply_async(self, target: Any, args: Any = (), kwargs: Any = None, **options: Any) -> Any:
         """Replace ``apply_async`` of Celery's pool, to run our code around each job's task.
 
         That code is an ``Assignment``, which calls Celery's ``target`` and returns the outcome.
         """
-        if not (tag := internals.delivery_tag_in(args)).startswith(_TAG_PREFIX):
-            return self._apply(target, args, kwargs, **options)
+        tag = internals.find_delivery_tag(args)
+        if not tag.startswith(_TAG_PREFIX):
+            return self._original_apply_async(target, args, kwargs, **options)
         handover = self._delivered.get(tag)
         # advance() returns False if the attempt has already started or ended. The attempt gets no
         # started_at, because Celery has its own log lines and signals.
         if handover is None or not handover.attempt.advance(Phase.RUNNING):
             # The job was requeued. Only an empty task gives Celery back the slot it has taken.
-            return self._apply(noop, callback=noop)
+            return self._original_apply_async(noop, callback=noop)
         # Leave out the payload, because Celery's own arguments already carry the message.
         job = replace(handover.attempt.job, payload="")
         assignment = Assignment(
@@ -334,7 +338,7 @@ class CeleryPool:
             target = assignment.run_in_child
         else:
             target = partial(assignment.run, self._consumer.app, self._start)
-        return self._apply(target, args, kwargs, **handover.watch(options))
+        return self._original_apply_async(target, args, kwargs, **handover.wrap_callbacks(options))
 
 
 def _delivery_tag(attempt: Attempt) -> str:

@@ -81,9 +81,9 @@ class RateLine:
         may_overtake = self._may_overtake(job, now)
         position = self._by_job.get(job.id) or self._join(job, database, now)
         ahead = self._find_ahead(position, now)
-        # Let the task through if it needn't wait for another task, and the limit allows a start
-        # within MAX_PREFETCH_WAIT, the seconds that a claimed job may wait in a worker.
-        if wait <= MAX_PREFETCH_WAIT and (ahead is None or may_overtake or self._is_shared(now)):
+        is_next = ahead is None or may_overtake or self._is_shared_with_other_workers(now)
+        # MAX_PREFETCH_WAIT is the seconds that a claimed job may wait in a worker.
+        if is_next and wait <= MAX_PREFETCH_WAIT:
             self._remove(position)
             return 0.0
         # Each task gets its own turn, or the whole backlog would be claimed for every start.
@@ -92,7 +92,7 @@ class RateLine:
         position.due_at = now + delay
         return delay
 
-    def _is_shared(self, now: float) -> bool:
+    def _is_shared_with_other_workers(self, now: float) -> bool:
         """Return whether other workers take these tasks too, so that there is no order to keep."""
         # That is so if tasks have recently moved in both directions.
         earlier_move_at = min(self._came_from_other_worker_at, self._went_to_other_worker_at)

@@ -44,6 +44,11 @@ def _has_opted_in() -> bool:
 
 
 def _keep_sessions(closes_all: bool) -> None:
+    """Take the sessions out of the connections that Celery is about to close.
+
+    A connection that is seen for the first time is only prepared: its queries are checked from now
+    on. ``closes_all`` is whether Celery ignores ``CONN_MAX_AGE``.
+    """
     for connection in connections.all(initialized_only=True):
         if _check_query not in connection.execute_wrappers:
             # At the front, because Django pops the last item when execute_wrapper() exits.

@@ -78,11 +78,14 @@ class CeleryWorker(Worker):
     @property
     def extra_connections(self) -> int:
         """The connections for reading the bus, and for the starts, sends and results of tasks."""
-        bus = starter = 1
+        for_bus = 1
         slots = internals.count_slots(self._consumer)
         if isinstance(self._consumer.pool, prefork.TaskPool):
-            return bus + slots
-        return bus + starter + min(slots, SHARED_AT_MOST)
+            # Each child process keeps one connection.
+            return for_bus + slots
+        # Threads and greenlets share one for their starts, and a few for everything else.
+        for_starts = 1
+        return for_bus + for_starts + min(slots, SHARED_AT_MOST)
 
     def announce(self) -> None:
         """Write the worker's row now, because commands are only sent if there is one."""
