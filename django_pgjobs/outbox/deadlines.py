@@ -105,14 +105,14 @@ def send_in_turn(
     each would wait as long.
     """
     ready: SimpleQueue[BaseException | None] = SimpleQueue()
-    is_over = threading.Event()
+    caller_has_left = threading.Event()
 
     def run() -> None:
         with closing(outcomes):
             try:
                 for outcome in outcomes:
                     ready.put(outcome)
-                    if is_over.is_set():
+                    if caller_has_left.is_set():
                         return
             except Exception as error:
                 for _ in range(count):
@@ -126,7 +126,7 @@ def send_in_turn(
     except Empty:
         errors += [timed_out(seconds)] * (count - len(errors))
     finally:
-        is_over.set()
+        caller_has_left.set()
     return errors
 
 

@@ -98,21 +98,22 @@ def send_events(jobs: list[ChunkedJob]) -> None:
 async def asend_events(jobs: list[ChunkedJob]) -> None:
     """Deliver events to async targets."""
     with delivering(jobs):
-        await asyncio.gather(*(_asend(*target) for target in _by_target(jobs).items()))
+        sends = [_asend(name, members) for name, members in _by_target(jobs).items()]
+        await asyncio.gather(*sends)
 
 
 def _send(name: str, jobs: Sequence[ChunkedJob]) -> None:
     with _failing_only(jobs):
         with blaming(Fault.SETUP):
             target = cast("Target", get_target(name))
-        _record(jobs, target.send(_events_of(target, jobs)))
+        _record(jobs, target.send(_build_events(target, jobs)))
 
 
 async def _asend(name: str, jobs: Sequence[ChunkedJob]) -> None:
     with _failing_only(jobs):
         with blaming(Fault.SETUP):
             target = cast("AsyncTarget", get_target(name))
-        _record(jobs, await target.send(_events_of(target, jobs)))
+        _record(jobs, await target.send(_build_events(target, jobs)))
 
 
 @contextmanager
@@ -136,11 +137,11 @@ def _by_target(jobs: Sequence[ChunkedJob]) -> dict[str, list[ChunkedJob]]:
     return targets
 
 
-def _events_of(target: Target | AsyncTarget, jobs: Sequence[ChunkedJob]) -> list[Event]:
-    return [_event_of(target, queued) for queued in jobs]
+def _build_events(target: Target | AsyncTarget, jobs: Sequence[ChunkedJob]) -> list[Event]:
+    return [_build_event(target, queued) for queued in jobs]
 
 
-def _event_of(target: Target | AsyncTarget, queued: ChunkedJob) -> Event:
+def _build_event(target: Target | AsyncTarget, queued: ChunkedJob) -> Event:
     event = Event(
         id=str(queued.id),
         uid=queued.uid if HAS_UID in queued.meta else "",

@@ -1,4 +1,8 @@
-"""The outbox target for NATS JetStream, using nats-py."""
+"""The outbox target for NATS JetStream, using nats-py.
+
+A *subject* is NATS's word for a topic. To *blame* an error on an event or a subject records that
+the server itself works, so that the error doesn't count against the target's circuit breaker.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,6 @@ import asyncio
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import compress
 from typing import Any, Final
 
 import nats
@@ -72,7 +75,8 @@ class JetStream(AsyncTarget):
             client = await self._clients.get()
         errors = await send_concurrently(partial(self._send, client), events, self._seconds)
         await self._blame_subjects(client, events, errors)
-        if None not in errors and any(isinstance(error, TimeoutError) for error in errors):
+        have_all_failed = None not in errors
+        if have_all_failed and any(isinstance(error, TimeoutError) for error in errors):
             # The connection may be dead, which the client's pings take minutes to detect.
             await self._clients.discard(client)
         return errors
@@ -88,9 +92,10 @@ class JetStream(AsyncTarget):
             elif isinstance(error, _AMBIGUOUS):
                 unclear.setdefault(event.address, []).append(error)
         answers = await asyncio.gather(*(self._lacks_stream(client, name) for name in unclear))
-        for failures in compress(unclear.values(), answers):
-            for error in failures:
-                blame(error, Fault.TOPIC)
+        for failures, lacks_stream in zip(unclear.values(), answers, strict=True):
+            if lacks_stream:
+                for error in failures:
+                    blame(error, Fault.TOPIC)
 
     async def _lacks_stream(self, client: Client, subject: str) -> bool:
         """Return whether the server confirms that no stream is bound to a subject."""

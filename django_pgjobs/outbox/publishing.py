@@ -81,16 +81,17 @@ def new_event(
     job = asend_events if isinstance(target, AsyncTarget) else send_events
     host = target.host_of(destination)
     age = target.max_event_age
-    marks = {
-        MAX_AGE: age and age.total_seconds(),
-        FOR_CUSTOMER: target._is_customer(host),  # noqa: SLF001
-    }
+    meta: dict[str, Any] = {HAS_UID: True}
+    if age:
+        meta[MAX_AGE] = age.total_seconds()
+    if is_for_customer := target._is_customer(host):  # noqa: SLF001
+        meta[FOR_CUSTOMER] = is_for_customer
     request = job.using(
         queue=target.queue,
         max_attempts=target.max_attempts,
         tenant=tenant,
         expires=age,
-        meta={HAS_UID: True} | {name: mark for name, mark in marks.items() if mark},
+        meta=meta,
         group=None if key is None else _group_key(to, key, target._other_host(host)),  # noqa: SLF001
     )
     event = request.prepare(

@@ -180,10 +180,7 @@ def _make(name: str, configured: Mapping[str, Any]) -> Target | AsyncTarget:
         "max_attempts": options.pop("max_attempts", _ATTEMPTS),
     }
     try:
-        attempts = attributes["max_attempts"]
-        attributes["max_attempts"] = (
-            parse_integer(attempts.strip() or _ATTEMPTS) if isinstance(attempts, str) else attempts
-        )
+        attributes["max_attempts"] = _parse_attempts(attributes["max_attempts"])
         if "max_event_age" in options:
             age = options.pop("max_event_age")
             age = None if age in (None, "") else parse_duration(age)
@@ -203,6 +200,11 @@ def _make(name: str, configured: Mapping[str, Any]) -> Target | AsyncTarget:
     for attribute, value in attributes.items():
         setattr(target, attribute, value)
     return target
+
+
+def _parse_attempts(option: Any) -> Any:
+    """Parse ``MAX_ATTEMPTS`` if it is a string, as from the environment. Blank is the default."""
+    return parse_integer(option.strip() or _ATTEMPTS) if isinstance(option, str) else option
 
 
 def _clear_cache(*, setting: str, **kwargs: Any) -> None:
