@@ -1,4 +1,8 @@
-"""Decide whether an email may go out without an attribute that couldn't be queued."""
+"""Decide whether an email may go out without an attribute that couldn't be queued.
+
+Only plain data is stored with a queued email, so an attribute such as ``message.request`` is
+dropped. If the backend that delivers the email reads one, serialization.py asks ``is_required``.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,7 @@ from typing import Final
 from ..conf import PgJobsSettings, get_settings
 
 #: django-sendgrid-v5 reads these objects.
-OF_SENDGRID: Final = ("personalizations", "mail_settings", "tracking_settings")
+SENDGRID_ATTRIBUTES: Final = ("personalizations", "mail_settings", "tracking_settings")
 
 _ENCRYPTION: Final = re.compile("encrypt|cipher|pgp|gpg|gnupg|smime", re.IGNORECASE)
 
@@ -19,12 +23,15 @@ _ENCRYPTION: Final = re.compile("encrypt|cipher|pgp|gpg|gnupg|smime", re.IGNOREC
 def is_required(name: str) -> bool:
     """Return whether an email must not be sent without an attribute that its backend wants."""
     patterns = get_settings().email_required_attributes
-    if any(fnmatchcase(name.lower(), pattern.lower()) for pattern in (*OF_SENDGRID, *patterns)):
-        return True
-    is_configured = patterns != PgJobsSettings().email_required_attributes
+    for pattern in (*SENDGRID_ATTRIBUTES, *patterns):
+        if fnmatchcase(name.lower(), pattern.lower()):
+            return True
+    if patterns != PgJobsSettings().email_required_attributes:
+        # The project has chosen its own list, so don't guess.
+        return False
     # A backend that encrypts may use any attribute to find its key, and fall back to plaintext.
     # Failing is safer: a dead job can be redriven, but a plaintext email can't be recalled.
-    return not is_configured and _may_backend_encrypt()
+    return _may_backend_encrypt()
 
 
 def _may_backend_encrypt() -> bool:

@@ -32,7 +32,7 @@ from ..conf import get_settings
 from ..exceptions import EnqueueError, PayloadTooLarge
 from ..producer.enqueueing import enqueue_with_caller
 from ..producer.transactions import list_transactions
-from .attributes import OF_SENDGRID
+from .attributes import SENDGRID_ATTRIBUTES
 from .backlog import has_bulk_mail
 from .delivery import create_backend, send_bulk_email, send_email
 from .options import choose_options, may_need_priority
@@ -77,7 +77,7 @@ class EmailBackend(BaseEmailBackend):
     def send_messages(self, email_messages: Iterable[EmailMessage]) -> int:
         """Return the number of messages that were enqueued or sent."""
         backend = self.create_real_backend()
-        is_logging = _is_logging()
+        is_log_mail = _is_called_by_log_handler()
         direct: list[EmailMessage] = []
         queued: list[EmailMessage] = []
         for message in email_messages or ():
@@ -86,12 +86,12 @@ class EmailBackend(BaseEmailBackend):
                     "The real email backend passed a message back to the queue. Make it deliver."
                 )
             if message.recipients():
-                if is_logging or self._options or _bypasses_queue(message):
+                if is_log_mail or self._options or _bypasses_queue(message):
                     direct.append(message)
                 else:
                     queued.append(message)
         count = self._enqueue(queued, backend) if queued else 0
-        if self.fail_silently or is_logging:
+        if self.fail_silently or is_log_mail:
             backend.fail_silently = True
         if direct:
             count += int(backend.send_messages(direct) or 0)
@@ -151,7 +151,7 @@ class EmailBackend(BaseEmailBackend):
             message, is_one_of_many=count > _BULK_THRESHOLD, outranks_bulk=outranks_bulk
         )
         is_sendgrid = any(base.__name__ == "SendgridBackend" for base in type(backend).__mro__)
-        needed = OF_SENDGRID if is_sendgrid else ()
+        needed = SENDGRID_ATTRIBUTES if is_sendgrid else ()
         try:
             check_size(message, get_settings().max_stored_payload_bytes)
             mime = _render(message, backend)
@@ -228,7 +228,7 @@ def _bypasses_queue(message: EmailMessage) -> bool:
     )
 
 
-def _is_logging() -> bool:
+def _is_called_by_log_handler() -> bool:
     """Return whether a log handler is sending this email.
 
     Such mail isn't queued: each failed delivery would log an error, and so add another email.

@@ -53,6 +53,18 @@ _SMTP_TIMEOUT: Final = 60
 _PERMANENT_SMTP: Final = frozenset(range(500, 600)) - {530, 534, 535, 538}
 _PERMANENT_HTTP: Final = frozenset(range(400, 500)) - {401, 402, 403, 408, 409, 425, 429}
 
+#: The names of the exception classes that reject a message: Anymail's, and our own.
+_PERMANENT_ERROR_NAMES: Final = frozenset(
+    {
+        "AnymailInvalidAddress",
+        "AnymailRecipientsRefused",
+        "AnymailSerializationError",
+        "AnymailUnsupportedFeature",
+        "InvalidPayload",
+        "DroppedAttribute",
+    }
+)
+
 #: The job's cursor once the email is delivered. Until then, the cursor lists the recipients that
 #: already have the message.
 _DELIVERED: Final = "delivered"
@@ -188,31 +200,37 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
         # the provider has accepted.
         session.end()
         accepted, refused = _read_statuses(message, backend)
-        # The email is sent if no recipient was refused, and there is any sign of success: the SMTP
-        # server's reply, an API's statuses, or the backend's count of sent messages.
-        is_sent = not refused and bool(session.is_accepted or accepted or count != 0)
-        if is_sent or session.reached + accepted != reached_before:
-            context.save_cursor(_DELIVERED if is_sent else session.reached + accepted)
+        # The SMTP server's reply, an API's statuses, or the backend's count of sent messages.
+        has_sign_of_success = bool(session.is_accepted or accepted or count != 0)
+        is_sent = has_sign_of_success and not refused
+        reached = session.reached + accepted
+        if is_sent or reached != reached_before:
+            context.save_cursor(_DELIVERED if is_sent else reached)
     if refused:
         text = f"The provider refused these recipients: {refused}"
         _reject(text, scope_of_statuses(refused.values()), error)
+    if is_sent:
+        if error:
+            text = "An email was sent, but then its backend raised an error."
+            logger.error(text, exc_info=error)
+        return True
     # If a reused connection has failed, try again on a new one. A server may close a connection
     # while it is idle, or take no more messages on it.
     is_stale = isinstance(error, smtplib.SMTPServerDisconnected | smtplib.SMTPSenderRefused)
-    if error and is_sent:
-        logger.error("An email was sent, but then its backend raised an error.", exc_info=error)
-    elif is_stale and session.is_reused and not session.is_unanswered:
+    if is_stale and session.is_reused and not session.is_unanswered:
         session.restart()
         return _deliver(context, content, session)
-    elif error:
+    if error:
         _fail(context, error, may_be_sent=session.is_unanswered or _is_unanswered(message, error))
-    # Sending nothing is an error unless it was on purpose: Anymail returns 0 after
-    # AnymailCancelSend, and a blacklist leaves no recipient.
-    elif (
-        not is_sent and message.recipients() and "anymail." not in backend.send_messages.__module__
-    ):
+    _require_deliberate_skip(message, backend)
+    return False
+
+
+def _require_deliberate_skip(message: StoredMessage, backend: Any) -> None:
+    """Raise MessageRejected unless a backend that sent nothing, without an error, meant to."""
+    # A blacklist leaves no recipient, and Anymail returns 0 after AnymailCancelSend.
+    if message.recipients() and "anymail." not in backend.send_messages.__module__:
         raise MessageRejected(f"{type(backend).__module__} sent nothing, and gave no reason.")
-    return is_sent
 
 
 def _open(session: Session, message: StoredMessage) -> None:
@@ -248,8 +266,10 @@ def _read_statuses(message: Any, backend: Any) -> tuple[list[str], dict[str, str
 def _is_unanswered(message: Any, error: Exception) -> bool:
     """Return whether an API's reply didn't arrive in time, or was an unreadable success."""
     response = getattr(getattr(message, "anymail_status", None), "esp_response", None)
-    kinds = (*type(error).__mro__, type(error.__cause__))
-    return getattr(response, "ok", False) or any("ReadTimeout" in kind.__name__ for kind in kinds)
+    if getattr(response, "ok", False):
+        return True
+    error_classes = (*type(error).__mro__, type(error.__cause__))
+    return any("ReadTimeout" in error_class.__name__ for error_class in error_classes)
 
 
 def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoReturn:
@@ -258,10 +278,10 @@ def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoRetu
     if may_be_sent:
         text = f"The email may have arrived, but the provider didn't confirm it. {text}"
         # Send at most three copies. The last one is delayed, in case the provider has an outage.
-        if (earlier_copies := _count_unanswered(context)) <= 1:
-            raise Unanswered(
-                text, delay=timedelta(minutes=30) if earlier_copies else None
-            ) from error
+        earlier_copies = _count_unanswered(context)
+        if earlier_copies <= 1:
+            delay = timedelta(minutes=30) if earlier_copies else None
+            raise Unanswered(text, delay=delay) from error
     if may_be_sent or _is_permanent(error):
         _reject(text, scope_of_error(error), error)
     raise error
@@ -298,11 +318,6 @@ def _is_permanent(error: Exception) -> bool:
     # Amazon SES also uses HTTP 400 for throttling, so only its code tells.
     if (code := ses_code(error)) is not None:
         return code in {"MessageRejected", "BadRequestException"}
-    return getattr(error, "status_code", None) in _PERMANENT_HTTP or type(error).__name__ in {
-        "AnymailInvalidAddress",
-        "AnymailRecipientsRefused",
-        "AnymailSerializationError",
-        "AnymailUnsupportedFeature",
-        "InvalidPayload",
-        "DroppedAttribute",
-    }
+    if getattr(error, "status_code", None) in _PERMANENT_HTTP:
+        return True
+    return type(error).__name__ in _PERMANENT_ERROR_NAMES

@@ -41,7 +41,10 @@ def email_options(**options: Any) -> Iterator[None]:
 
 
 def may_need_priority() -> bool:
-    """Return whether mail has limits, and only a priority gets it past pending bulk mail."""
+    """Return whether ordinary mail needs a higher priority to overtake bulk mail at a limit.
+
+    It doesn't if workers take turns between job names, because bulk mail has its own name.
+    """
     conf = get_settings()
     names_take_turns = conf.fair_names and conf.concurrency != 1
     return bool((conf.email_options or {}).get("limits")) and not names_take_turns
@@ -65,7 +68,9 @@ def choose_options(
 def read_limits(*keys: str) -> list[Limit]:
     """Check ``PGJOBS["EMAIL_OPTIONS"]``, and return the limits under these keys."""
     try:
-        EnqueueOptions().changed(**_merge({}, choose_options(None, is_one_of_many=False)[1]))
+        # Validate the settings by building the options of a message that has none of its own.
+        _is_bulk, options = choose_options(None, is_one_of_many=False)
+        EnqueueOptions().changed(**_merge({}, options))
         site_options = get_settings().email_options or {}
         return [Limit(**values) for key in keys for values in site_options.get(key, ())]
     except (InvalidHandler, InvalidOption, TypeError) as error:
@@ -75,7 +80,10 @@ def read_limits(*keys: str) -> list[Limit]:
 
 
 def _merge(base: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
-    """Check ``overrides``, and apply them to ``base``. Either start time replaces both."""
+    """Check ``overrides``, and apply them to ``base``.
+
+    ``at`` and ``delay`` both set the start time, so overriding one also clears the other.
+    """
     if unknown := overrides.keys() - _OPTION_NAMES - {"bulk"}:
         name = next(iter(unknown))
         raise InvalidOption(

@@ -48,7 +48,7 @@ from .attributes import is_required
 logger = logging.getLogger("django_pgjobs")
 
 #: The attributes that Django renders.
-_RENDERED: Final = (
+_RENDERED_ATTRIBUTES: Final = (
     "subject",
     "body",
     "from_email",
@@ -61,13 +61,15 @@ _RENDERED: Final = (
     "alternatives",
     "content_subtype",
 )
-_HEADERS: Final = {
+_HEADER_BY_ATTRIBUTE: Final = {
     "from_email": "From",
     "to": "To",
     "cc": "Cc",
     "reply_to": "Reply-To",
     "subject": "Subject",
 }
+#: The rendered attributes that aren't headers or addresses.
+_CONTENT_ATTRIBUTES: Final = ("body", "attachments", "alternatives", "content_subtype")
 _ANYMAIL_ATTRIBUTES: Final = (
     "envelope_sender",
     "esp_extra",
@@ -136,16 +138,17 @@ class StoredMessage(EmailMultiAlternatives):
         self._is_custom = stored.get("is_custom")
         vars(self).update(fields)
         # The attributes as they were queued, to detect what the backend changes.
-        self._original = {name: copy(fields[name]) for name in _RENDERED}
+        self._original = {name: copy(fields[name]) for name in _RENDERED_ATTRIBUTES}
         # For each dropped attribute that the backend has looked for, the recipients at that time.
-        self._looked_for: dict[str, set[str]] = {}
+        self._missed_attributes: dict[str, set[str]] = {}
 
     def __getattr__(self, name: str) -> Any:
+        """Raise for a missing attribute. If it was dropped, first note that the backend asked."""
         if name not in vars(self).get("_dropped", ()):
             raise AttributeError(f"The queued email has no attribute {name!r}.")
         # Once Anymail has the provider's answer, a missing attribute can't change the email.
         is_answered = getattr(vars(self).get("anymail_status"), "status", None)
-        if not is_answered and name not in self._looked_for:
+        if not is_answered and name not in self._missed_attributes:
             # The settings say which attributes mail must not go out without. For those, an
             # AttributeError would let the backend use a default, and send a different message.
             if is_required(name):
@@ -153,7 +156,7 @@ class StoredMessage(EmailMultiAlternatives):
                     f"The backend needs the email's {name}, which isn't plain data. Use plain "
                     "data, or see PGJOBS['EMAIL_REQUIRED_ATTRIBUTES']."
                 )
-            self._looked_for[name] = set(self.addresses())
+            self._missed_attributes[name] = set(self.addresses())
             logger.warning(
                 "The email backend looked for the attribute %r, which wasn't queued because it "
                 "isn't plain data. If mail must not go out without it, add it to "
@@ -164,9 +167,10 @@ class StoredMessage(EmailMultiAlternatives):
 
     def check_count(self, sent: int | None) -> None:
         """Raise InvalidPayload if a dropped attribute may be why the backend sent nothing."""
-        if sent == 0 and self._looked_for:
+        if sent == 0 and self._missed_attributes:
+            names = sorted(self._missed_attributes)
             raise InvalidPayload(
-                f"The backend skipped the email after it looked for {sorted(self._looked_for)}, "
+                f"The backend skipped the email after it looked for {names}, "
                 "which couldn't be queued. Use plain data."
             )
 
@@ -175,7 +179,10 @@ class StoredMessage(EmailMultiAlternatives):
         old = self._original["extra_headers"]
         new = self.extra_headers
         names = [name for name in {**old, **new} if old.get(name) != new.get(name)]
-        return names + [name for field, name in _HEADERS.items() if self._has_changed(field)]
+        for attribute, header in _HEADER_BY_ATTRIBUTE.items():
+            if self._has_changed(attribute):
+                names.append(header)
+        return names
 
     def _has_changed(self, *names: str) -> bool:
         return any(getattr(self, name) != self._original[name] for name in names)
@@ -187,7 +194,7 @@ class StoredMessage(EmailMultiAlternatives):
             InvalidPayload: The backend removed one, perhaps because an attribute was dropped.
         """
         addresses = self.addresses()
-        for name, earlier_addresses in self._looked_for.items():
+        for name, earlier_addresses in self._missed_attributes.items():
             if not earlier_addresses.issubset(addresses):
                 raise InvalidPayload(
                     f"The backend removed a recipient after it looked for the email's {name}, "
@@ -203,12 +210,12 @@ class StoredMessage(EmailMultiAlternatives):
     def message(self, **options: Any) -> Any:
         """Return the MIME message, which has the same Message-ID in every attempt."""
         as_queued = _parse(self._mime, is_legacy=django.VERSION < (6, 0), **options)
-        if not self._has_changed(*_RENDERED):
+        if not self._has_changed(*_RENDERED_ATTRIBUTES):
             return as_queued
         # The backend has changed an attribute. Render again, and find out whether only headers
         # have changed, or the content too.
         rendered_again = super().message(**options)
-        has_new_content = self._has_changed(*{*_RENDERED} - {*_HEADERS, "bcc", "extra_headers"})
+        has_new_content = self._has_changed(*_CONTENT_ATTRIBUTES)
         # A subclass may have rendered another subject to hide the real one. A backend that edits
         # the subject would then reveal it.
         rendered_subject = _parse(self._mime, is_legacy=False).get("Subject", "").split()
@@ -216,11 +223,11 @@ class StoredMessage(EmailMultiAlternatives):
             self._has_changed("subject")
             and rendered_subject != str(self._original["subject"]).split()
         )
-        has_new_content |= reveals_subject
+        # _is_custom is None for mail from an older release, which didn't record that.
+        may_be_custom = self._is_custom is not False
         # If only headers have changed, copy them into the queued rendering. The new rendering
-        # would lose what a subclass's message() did, such as encryption. _is_custom is None for
-        # mail from an older release, which may have been such a subclass.
-        if self._is_custom is not False and not has_new_content:
+        # would lose what a subclass's message() did, such as encryption.
+        if may_be_custom and not has_new_content and not reveals_subject:
             for name in self.changed_headers():
                 del as_queued[name]
                 if name in rendered_again:
@@ -248,7 +255,7 @@ class StoredMessage(EmailMultiAlternatives):
 
 def serialize(message: EmailMessage, mime: bytes, needed: tuple[str, ...] = ()) -> str:
     """Return the text for a ``StoredMessage``. It must have the ``needed`` attributes."""
-    required = (*_RENDERED, *_ANYMAIL_ATTRIBUTES, *needed)
+    required = (*_RENDERED_ATTRIBUTES, *_ANYMAIL_ATTRIBUTES, *needed)
     attributes = {}
     dropped = []
     class_attributes = [
@@ -380,7 +387,7 @@ def _differs_only_in_headers(custom: Message, plain: Message) -> bool:
     """Return whether ``custom`` has the content of ``plain``, and no header that signs it."""
     if any("signature" in name.lower() for name in custom):
         return False
-    return _content_of(custom) == _content_of(plain)
+    return _describe_content(custom) == _describe_content(plain)
 
 
 def _copy_headers(source: Message, target: Message, *, besides: Iterable[str]) -> None:
@@ -394,7 +401,7 @@ def _copy_headers(source: Message, target: Message, *, besides: Iterable[str]) -
             target.set_raw(name, value)
 
 
-def _content_of(message: Message) -> list[Any]:
+def _describe_content(message: Message) -> list[Any]:
     """Describe each part, without what differs between two renderings of the same content."""
     parts = []
     for part in message.walk():

@@ -65,11 +65,11 @@ class Session:
 
     def restart(self) -> None:
         """Prepare to send to the remaining recipients, on a new connection."""
-        self._already_reached = list(self.reached)
+        self._recipients_to_skip = list(self.reached)
         self.is_unanswered = False
         self.is_accepted = False
         self.is_reused = False
-        self._is_in_data = False
+        self._awaits_reply_to_data = False
         self._has_replied = False
 
     @property
@@ -128,23 +128,24 @@ class Session:
         refuses only some recipients, which Django would ignore.
         """
         # Keep the client's original methods. A reused client still has its last session's patches.
-        sendmail, read_reply = vars(client).setdefault("_own", (client.sendmail, client.getreply))
+        originals = client.sendmail, client.getreply
+        sendmail, read_reply = vars(client).setdefault("_own", originals)
 
         def getreply() -> Any:
             # If no reply to the data arrives, this stays True: the server may have the message.
-            self.is_unanswered = self._is_in_data
+            self.is_unanswered = self._awaits_reply_to_data
             if client.sock and isinstance(client.timeout, int | float):
-                shortest_timeout = _DATA_TIMEOUT if self._is_in_data else 0
+                shortest_timeout = _DATA_TIMEOUT if self._awaits_reply_to_data else 0
                 client.sock.settimeout(max(client.timeout, shortest_timeout))
             code, text = read_reply()
             self._has_replied = True
             self.is_unanswered = False
-            self._is_in_data = code == _START_DATA
+            self._awaits_reply_to_data = code == _START_DATA
             return code, text
 
         def send_to_rest(sender: str, to: Any, data: Any, *args: Any, **kwargs: Any) -> Any:
             recipients = [to] if isinstance(to, str) else to
-            rest = [address for address in recipients if address not in self._already_reached]
+            rest = [address for address in recipients if address not in self._recipients_to_skip]
             # Python leaves bare line feeds in a malformed part, and servers reject those.
             if isinstance(data, bytes):
                 data = re.sub(rb"(?<!\r)\n", b"\r\n", data)
