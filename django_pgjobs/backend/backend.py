@@ -168,7 +168,7 @@ class PgJobsBackend(BaseTaskBackend):
         options = EnqueueOptions(
             queue=task.queue_name, priority=int(task.priority), at=task.run_after
         )
-        run_after = task.run_after and task.run_after.isoformat()
+        run_after = task.run_after.isoformat() if task.run_after else None
         return new_job(definition, options, arguments, {RUN_AFTER: run_after})
 
     @shared_exceptions()

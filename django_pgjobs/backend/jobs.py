@@ -95,7 +95,8 @@ def run(
 ) -> Any:
     """The handler of every sync task."""
     result = _result_of(context)
-    return _keep(context, result.task.func(*_contexts(context, result), *args, **(kwargs or {})))
+    value = result.task.func(*_context_arguments(context, result), *args, **(kwargs or {}))
+    return _keep(context, value)
 
 
 async def arun(
@@ -103,7 +104,7 @@ async def arun(
 ) -> Any:
     """The handler of every async task."""
     result = _results.get(context) or await sync_to_async(_result_of)(context)
-    value = await result.task.func(*_contexts(context, result), *args, **(kwargs or {}))
+    value = await result.task.func(*_context_arguments(context, result), *args, **(kwargs or {}))
     return _keep(context, value)
 
 
@@ -134,12 +135,12 @@ def send_finished(
     result = _result_of(context)
     if result.last_attempted_at is not None:
         # Use the database server's clock, like the other timestamps.
-        _set(result, finished_at=result.last_attempted_at + timedelta(seconds=duration))
+        _update_result(result, finished_at=result.last_attempted_at + timedelta(seconds=duration))
     if error is None:
-        _set(result, status=TaskResultStatus.SUCCESSFUL)
+        _update_result(result, status=TaskResultStatus.SUCCESSFUL)
         _send("task_finished", result)
         return
-    _set(result, status=TaskResultStatus.FAILED)
+    _update_result(result, status=TaskResultStatus.FAILED)
     result.errors.append(
         TaskError(exception_class_path=class_path(error), traceback=format_traceback(error))
     )
@@ -169,7 +170,9 @@ def _result_of(context: JobContext) -> TaskResult[..., Any]:
     return _results[context]
 
 
-def _contexts(context: JobContext, result: TaskResult[..., Any]) -> list[PgJobsTaskContext]:
+def _context_arguments(
+    context: JobContext, result: TaskResult[..., Any]
+) -> list[PgJobsTaskContext]:
     """Return the arguments that precede a task's own: its context, if it takes one."""
     takes_context = result.task.takes_context
     return [PgJobsTaskContext(task_result=result, job=context)] if takes_context else []
@@ -189,11 +192,11 @@ def _keep(context: JobContext, value: Any) -> Any:
         # The work is done, so a return value that can't be stored must not cause a retry.
         mark_final_error(context, error)
         raise
-    _set(_result_of(context), _return_value=value)
+    _update_result(_result_of(context), _return_value=value)
     return value
 
 
-def _set(result: TaskResult[..., Any], **values: Any) -> None:
+def _update_result(result: TaskResult[..., Any], **values: Any) -> None:
     # TaskResult is a frozen dataclass.
     for name, value in values.items():
         object.__setattr__(result, name, value)

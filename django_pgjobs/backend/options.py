@@ -13,15 +13,15 @@ from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..exceptions import DeclarationError
 from ..parsing import short_repr
-from .tasks import POLICIES, find_task
+from .tasks import JOB_OPTIONS, find_task
 
 #: The key in ``OPTIONS`` under which single tasks have their options, by path.
 _TASKS: Final = "tasks"
 
 #: Options only for single tasks. As defaults, they would merge or delay unintended tasks.
-_OF_SINGLE_TASKS: Final = ("unique_by", "concurrency", "limits")
+_PER_TASK_OPTIONS: Final = ("unique_by", "concurrency", "limits")
 
-_DEFAULTS: Final = tuple(name for name in POLICIES if name not in _OF_SINGLE_TASKS)
+_BACKEND_WIDE_OPTIONS: Final = tuple(name for name in JOB_OPTIONS if name not in _PER_TASK_OPTIONS)
 
 
 def resolve_options(task: Task[..., Any], options: Mapping[str, Any]) -> dict[str, Any]:
@@ -29,8 +29,9 @@ def resolve_options(task: Task[..., Any], options: Mapping[str, Any]) -> dict[st
 
     The task's entry in ``OPTIONS["tasks"]`` overrides its decorator, which overrides the defaults.
     """
-    declared = {name: getattr(task, name, None) for name in POLICIES}
-    return _merge(options, {**declared, **options.get(_TASKS, {}).get(task.module_path, {})})
+    declared = {name: getattr(task, name, None) for name in JOB_OPTIONS}
+    from_settings = options.get(_TASKS, {}).get(task.module_path, {})
+    return _merge(options, {**declared, **from_settings})
 
 
 def _merge(options: Mapping[str, Any], task_options: Mapping[str, Any]) -> dict[str, Any]:
@@ -49,9 +50,9 @@ def find_problems(options: Mapping[str, Any]) -> list[str]:
 
 def _find_misplaced(options: Mapping[str, Any]) -> Iterator[str]:
     for option in options:
-        if option in _OF_SINGLE_TASKS:
+        if option in _PER_TASK_OPTIONS:
             yield f"Set {option!r} for single tasks, in OPTIONS[{_TASKS!r}][path]."
-        elif option not in (valid := (*_DEFAULTS, _TASKS)):
+        elif option not in (valid := (*_BACKEND_WIDE_OPTIONS, _TASKS)):
             yield f"Unknown option {option!r}. Valid options: {', '.join(valid)}."
 
 
@@ -59,10 +60,10 @@ def _find_malformed(entries: object) -> Iterator[str]:
     if not isinstance(entries, Mapping):
         yield f"OPTIONS[{_TASKS!r}] must be a dict by task path, not {short_repr(entries)}."
         return
-    valid = ", ".join(POLICIES)
+    valid = ", ".join(JOB_OPTIONS)
     for path, task_options in entries.items():
         if isinstance(path, str) and isinstance(task_options, Mapping):
-            for option in sorted(task_options.keys() - POLICIES, key=str):
+            for option in sorted(task_options.keys() - JOB_OPTIONS, key=str):
                 yield f"Unknown option {option!r} for {path}. Valid options: {valid}."
         else:
             yield (
@@ -88,7 +89,7 @@ def _any_task(**arguments: Any) -> None:
 def check_keys(alias: str) -> Iterator[Warning]:
     """Warn about each option that is next to ``OPTIONS``, where it is ignored, and not inside."""
     for key in getattr(settings, "TASKS", {}).get(alias, ()):
-        if (option := str(key).lower()) in {_TASKS, *_DEFAULTS}:
+        if (option := str(key).lower()) in {_TASKS, *_BACKEND_WIDE_OPTIONS}:
             yield Warning(
                 f"TASKS[{alias!r}] has {key!r} beside 'OPTIONS', where it has no effect.",
                 hint=f"Move it to TASKS[{alias!r}]['OPTIONS'][{option!r}].",
@@ -102,12 +103,17 @@ def check_paths(alias: str, options: Mapping[str, Any]) -> Iterator[Warning]:
         # The task may be in one of JOB_MODULES.
         registry.discover()
         task = find_task(path)
-        if task is None or task.module_path != path:
-            yield Warning(
-                f"TASKS[{alias!r}] has options for {path!r}, which is not the path of a task.",
-                hint=f"Use {task.module_path!r}, where the task is defined."
-                if task
-                else "Check the spelling, and that its module can be imported and is in an "
-                "installed app or in PGJOBS['JOB_MODULES'].",
-                id="pgjobs.W060",
+        if task is not None and task.module_path == path:
+            continue
+        if task:
+            hint = f"Use {task.module_path!r}, where the task is defined."
+        else:
+            hint = (
+                "Check the spelling, and that its module can be imported and is in an "
+                "installed app or in PGJOBS['JOB_MODULES']."
             )
+        yield Warning(
+            f"TASKS[{alias!r}] has options for {path!r}, which is not the path of a task.",
+            hint=hint,
+            id="pgjobs.W060",
+        )

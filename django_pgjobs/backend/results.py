@@ -92,17 +92,17 @@ def running_result(context: JobContext) -> TaskResult[..., Any]:
     task = find_task(context.name)
     meta = claimed_meta(context)
     # The claim has all that the result needs only in a first attempt with decoded arguments.
-    is_known = context.attempt == 1 and ENQUEUED_AT in meta and "args" in context.arguments
-    if task is None or not is_known:
+    claim_suffices = context.attempt == 1 and ENQUEUED_AT in meta and "args" in context.arguments
+    if task is None or not claim_suffices:
         # Only the database has earlier attempts, or the arguments after a child process died.
         return find_result(context.id)
     return new_result(
         _as_enqueued(task, context.priority, context.queue, meta),
         context.id,
         TaskResultStatus.RUNNING,
-        _instant(meta[ENQUEUED_AT]),
+        _parse_timestamp(meta[ENQUEUED_AT]),
         context.arguments,
-        attempts=[(context.worker_id, _instant(meta[BEGAN_AT]))],
+        attempts=[(context.worker_id, _parse_timestamp(meta[BEGAN_AT]))],
     )
 
 
@@ -162,7 +162,7 @@ def _as_enqueued(
     )
 
 
-def _instant(text: str) -> datetime:
+def _parse_timestamp(text: str) -> datetime:
     """Parse a timestamp from the database, respecting ``USE_TZ`` as the ORM does."""
     instant = datetime.fromisoformat(text)
     return instant if settings.USE_TZ else timezone.make_naive(instant)

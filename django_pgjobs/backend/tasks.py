@@ -59,7 +59,7 @@ class PgJobsTask(Task):  # type: ignore[type-arg]
 
 
 #: The options that a task accepts in addition to Django's.
-POLICIES: Final = tuple(field.name for field in fields(PgJobsTask) if field not in fields(Task))
+JOB_OPTIONS: Final = tuple(field.name for field in fields(PgJobsTask) if field not in fields(Task))
 
 
 def job_name_of(task: Task[..., Any]) -> str:
