@@ -59,7 +59,7 @@ _JOBS_AT_MOST: Final = 10
 _LARGE_COLUMNS: Final = ("payload", "meta")
 
 #: A due job normally becomes pending within a second, if a worker or maintenance is running.
-_STAGED_WITHIN: Final = timedelta(seconds=10)
+_PENDING_WITHIN: Final = timedelta(seconds=10)
 
 _NO_MAINTENANCE: Final = gettext_lazy(
     "The maintenance process is not running. Start it with manage.py pgjobs_maintain."
@@ -113,7 +113,8 @@ def diagnose(job_id: int, *, shows_errors: bool = True, for_display: bool = Fals
     with on_shard_of(job_id):
         job = find_job(job_id, without=_LARGE_COLUMNS)
         if job is None:
-            return Diagnosis(job_id, None, [_explain_missing(job_id)], [])
+            reasons = [_explain_missing(job_id)]
+            return Diagnosis(job_id, status=None, reasons=reasons, conditions=[])
         return diagnose_row(job, shows_errors=shows_errors, for_display=for_display)
 
 
@@ -128,9 +129,11 @@ def diagnose_row(
     if isinstance(job, ActiveJob) and (refusal := find_write_problem(get_connection())):
         unmet = _condition(_("Database accepts writes"), [str(refusal)])
         return Diagnosis(job.pk, str(job.status), unmet.reasons, [unmet])
-    read = partial(take_snapshot, shows_errors=shows_errors, is_limited=tenants is not None)
-    snapshot = read(job)
-    conditions, next_id = _check(snapshot, job)
+    take_job_snapshot = partial(
+        take_snapshot, shows_errors=shows_errors, is_limited=tenants is not None
+    )
+    snapshot = take_job_snapshot(job)
+    conditions, next_id = _check_conditions(snapshot, job)
     reasons = _explain(snapshot, job, conditions, for_display=for_display)
     # Follow the chain of jobs that it waits for, and add the reasons of each.
     seen = {job.pk}
@@ -142,8 +145,8 @@ def diagnose_row(
         if tenants is not None and other.tenant_id not in tenants:
             break
         seen.add(next_id)
-        snapshot = read(other)
-        checked, next_id = _check(snapshot, other)
+        snapshot = take_job_snapshot(other)
+        checked, next_id = _check_conditions(snapshot, other)
         reasons += _explain(snapshot, other, checked, for_display=for_display)
     if next_id in seen and job.status not in FINAL:
         text = _("These jobs wait for each other (a deadlock). Cancel one, such as job #%(job)d.")
@@ -203,7 +206,7 @@ def _explain(
     return unmet or conditions[-1].reasons
 
 
-def _check(
+def _check_conditions(
     snapshot: Snapshot, job: ActiveJob | CompletedJob
 ) -> tuple[list[Condition], int | None]:
     """Return a job's conditions, and the id of another job that has to finish first."""
@@ -263,23 +266,22 @@ def _condition(need: str, problems: Iterable[str] | None, fact: str = "") -> Con
     With None, it doesn't apply yet. ``fact`` is shown if it is met.
     """
     if problems is None:
-        return Condition(need, None, [])
+        return Condition(need, is_met=None, reasons=[])
     reasons = list(problems)
     if reasons:
-        return Condition(need, False, reasons)
-    return Condition(need, True, [fact] if fact else [])
+        return Condition(need, is_met=False, reasons=reasons)
+    return Condition(need, is_met=True, reasons=[fact] if fact else [])
 
 
 def _check_turn(snapshot: Snapshot, job: ActiveJob, *, applies: bool) -> Condition:
     """Return the last condition: no job is ahead of this one, and a worker has a free slot."""
     need = _("Job is next in line")
     if not applies:
-        return Condition(need, None, [])
+        return Condition(need, is_met=None, reasons=[])
     ahead = list(find_ahead(snapshot, job))
     is_free = has_free_worker(snapshot, job.queue_name)
-    return Condition(
-        need, is_free and not ahead, [*ahead, explain_free_slots(snapshot, job, is_free)]
-    )
+    reasons = [*ahead, explain_free_slots(snapshot, job, is_free)]
+    return Condition(need, is_met=is_free and not ahead, reasons=reasons)
 
 
 def _find_blocker(snapshot: Snapshot, job: ActiveJob) -> tuple[list[str], int | None]:
@@ -350,7 +352,7 @@ def _explain_waiting(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         if job.held_by and due_in > timedelta(0):
             yield _("Job #%(job)d is scheduled for later.") % {"job": job.pk}
         return
-    if due_in < -_STAGED_WITHIN:
+    if due_in < -_PENDING_WITHIN:
         text = _("Job #%(job)d has been due for %(time)s but has not become pending.")
         yield text % {"job": job.pk, "time": rounded_duration(-due_in)}
         if snapshot.vitals.leader_id is None:
@@ -370,13 +372,14 @@ def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:
     last = snapshot.last_attempt
     if job.status == JobStatus.SCHEDULED or last is None:
         return _("Job #%(job)d is scheduled for later.") % {"job": job.pk}
+    message = last.error_message if snapshot.shows_errors else None
     values = {
         "job": job.pk,
         "attempt": job.attempt,
         "most": job.max_attempts,
         "error": last.error_class or last.outcome,
         "worker": snapshot.name_of(last.worker_id),
-        "reason": ((last.error_message or "") if snapshot.shows_errors else "").rstrip("."),
+        "reason": (message or "").rstrip("."),
     }
     # A step has no result yet, and has failed in the job's latest claim.
     if (step := find_failed_step(job)) and step.result is None and step.claim == job.claims:

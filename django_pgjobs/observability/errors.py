@@ -60,11 +60,11 @@ def is_muted(fingerprint: str | None, dead: int, muted: Mapping[str, int]) -> bo
     ``dead`` is the group's current count of recently dead jobs. ``muted`` maps each fingerprint
     that was muted in this release to its count at that time.
     """
-    before = next(
-        (muted[family] for family in fingerprint_families(fingerprint or "") if family in muted),
-        None,
-    )
-    return before is not None and dead < escalation_threshold(before)
+    # A mute may be stored under a broader fingerprint, which an older release gave this error.
+    for family in fingerprint_families(fingerprint or ""):
+        if family in muted:
+            return dead < escalation_threshold(muted[family])
+    return False
 
 
 def escalation_threshold(size: int) -> int:

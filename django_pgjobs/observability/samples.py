@@ -48,7 +48,7 @@ logger: Final = logging.getLogger("django_pgjobs.metrics")
 #: Prometheus abandons a scrape after ten seconds.
 _STATEMENT_TIMEOUT: Final = timedelta(seconds=5)
 
-_STATES: Final = ("closed", "open", "half_open")
+_BREAKER_STATES: Final = ("closed", "open", "half_open")
 
 _BOUNDS_AS_LABELS: Final = [*map(str, BOUNDS[:-1]), "+Inf"]
 
@@ -84,7 +84,7 @@ class Histogram:
 Sample = tuple[str, tuple[str, ...], float | Histogram]
 
 #: The label is not called "job", because Prometheus sets that one itself.
-_JOB: Final = ("queue", "job_name")
+_JOB_LABELS: Final = ("queue", "job_name")
 
 METRICS: Final[dict[str, Metric]] = {
     UP: Metric("Whether the database responded. If it did not, all other metrics are absent."),
@@ -134,17 +134,21 @@ METRICS: Final[dict[str, Metric]] = {
         "Median run time of the tenant's last 100 jobs.", ("tenant",)
     ),
     "pgjobs_job_wait_seconds": Metric(
-        "Time from when a job was due until a worker claimed it.", _JOB, MetricType.HISTOGRAM
+        "Time from when a job was due until a worker claimed it.",
+        _JOB_LABELS,
+        MetricType.HISTOGRAM,
     ),
     "pgjobs_job_run_seconds": Metric(
-        "Run time of attempts, by outcome.", (*_JOB, "outcome"), MetricType.HISTOGRAM
+        "Run time of attempts, by outcome.", (*_JOB_LABELS, "outcome"), MetricType.HISTOGRAM
     ),
     "pgjobs_claim_seconds": Metric(
         "Duration of claim queries that returned jobs.", ("queue",), MetricType.HISTOGRAM
     ),
-    "pgjobs_dead_jobs_total": Metric("Jobs that failed permanently.", _JOB, MetricType.COUNTER),
+    "pgjobs_dead_jobs_total": Metric(
+        "Jobs that failed permanently.", _JOB_LABELS, MetricType.COUNTER
+    ),
     "pgjobs_lost_attempts_total": Metric(
-        "Attempts whose worker or process died or lost its lease.", _JOB, MetricType.COUNTER
+        "Attempts whose worker or process died or lost its lease.", _JOB_LABELS, MetricType.COUNTER
     ),
     "pgjobs_workers": Metric("Workers that sent a heartbeat within the last lease duration."),
     "pgjobs_maintenance_alive": Metric("Whether a maintenance process is the leader."),
@@ -182,13 +186,11 @@ def read_samples() -> list[Sample]:
         return _read_shard_samples(shards[0])
     # Read in parallel, so that one hung shard does not use up the scrape timeout.
     with ThreadPoolExecutor(len(shards), "pgjobs-metrics") as executor:
-        return [
-            (name, (*labels, settings.database), value)
-            for settings, samples in zip(
-                shards, executor.map(_read_shard_samples, shards), strict=True
-            )
-            for name, labels, value in samples
-        ]
+        samples_by_shard = list(executor.map(_read_shard_samples, shards))
+    labeled: list[Sample] = []
+    for settings, samples in zip(shards, samples_by_shard, strict=True):
+        labeled += [(name, (*labels, settings.database), value) for name, labels, value in samples]
+    return labeled
 
 
 def _read_shard_samples(settings: PgJobsSettings) -> list[Sample]:
@@ -284,7 +286,7 @@ def _queue_samples(queue: QueueState) -> Iterator[Sample]:
 
 
 def _breaker_samples(breaker: BreakerState, blocked_jobs: int) -> Iterator[Sample]:
-    for state in _STATES:
+    for state in _BREAKER_STATES:
         yield "pgjobs_breaker_state", (breaker.name, state), breaker.state == state
     # A separate metric, because each new reason would start a new series of the state.
     yield "pgjobs_breaker_info", (breaker.name, breaker.reason), 1

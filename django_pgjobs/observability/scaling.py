@@ -80,7 +80,7 @@ def wanted_slots(
             queue,
             per_second=arrivals.get(queue.queue_name, 0.0),
             seconds=seconds.get(queue.queue_name, _ASSUMED_RUN_TIME),
-            is_counted=queue.pending < COUNT_AT_MOST,
+            is_backlog_known=queue.pending < COUNT_AT_MOST,
         )
         for queue in queues
     }
@@ -117,7 +117,7 @@ def read_slots_by_pool(
                 _narrow_to_demand(queue, demand[name, pool]),
                 per_second=share * arrivals.get(name, 0.0),
                 seconds=seconds.get(name, _ASSUMED_RUN_TIME),
-                is_counted=queue.pending < COUNT_AT_MOST,
+                is_backlog_known=queue.pending < COUNT_AT_MOST,
             )
     return slots
 
@@ -134,19 +134,19 @@ def _narrow_to_demand(queue: QueueState, demand: Sequence[Demand]) -> QueueState
 
 
 def _estimate_slots(
-    queue: QueueState, *, per_second: float, seconds: float, is_counted: bool
+    queue: QueueState, *, per_second: float, seconds: float, is_backlog_known: bool
 ) -> int:
     """Return the slots for a queue's steady load plus its backlog.
 
-    ``per_second`` is the arrival rate, and ``seconds`` is the mean run time. ``is_counted`` is
-    False if the queue has more pending jobs than were counted.
+    ``per_second`` is the arrival rate, and ``seconds`` is the mean run time. The backlog isn't
+    known if the queue has more pending jobs than were counted.
     """
     if queue.is_paused:
         return queue.running
     target = queue.target.total_seconds()
     age = queue.oldest_pending_age.total_seconds() if queue.oldest_pending_age else 0.0
     # If the count hit its bound, the real backlog could be any size, so allow the least time.
-    planned = _PLANNED_FRACTION * target - age if is_counted else 0.0
+    planned = _PLANNED_FRACTION * target - age if is_backlog_known else 0.0
     time_left = max(planned, _MIN_FRACTION * target)
     steady = per_second * seconds * _HEADROOM
     backlog = queue.pending * seconds / time_left

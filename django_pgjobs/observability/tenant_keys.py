@@ -1,11 +1,11 @@
-"""Names of tenants for display, with the key in place of a hashed id that has no name.
+"""Labels for tenants: a tenant's name if the project gives it one, and otherwise its key.
 
-Each function sends at most one query besides that for the names, and none unless it needs a key.
-A string key may be personal, such as an email address, so it is shown only with
+A tenant's *key* is the string or UUID by which the project identifies it, such as ``"acme"``. Such
+a tenant's id is a hash of its key, which means nothing to a reader, so jobs also store the key in
+their meta. A string key may be personal, such as an email address, so it is shown only with
 ``shows_payloads``.
 
-A tenant's *key* is the string or UUID by which the project identifies it. Such a tenant's id is a
-hash of its key, which means nothing to a reader, so jobs also store the key in their meta.
+Each function sends at most one query besides that for the names, and none unless it needs a key.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ from .tenant_names import read_tenant_names
 _READ_AT_MOST: Final = 10_000
 
 #: The attribute in which a job remembers what was read for it. Its page asks several times.
-_CACHE: Final = "_pgjobs_tenant_keys"
+_CACHE_ATTRIBUTE: Final = "_pgjobs_tenant_keys"
 
 #: The annotation that ``with_keys`` adds.
-_STORED: Final = "_pgjobs_stored_key"
+_KEY_ANNOTATION: Final = "_pgjobs_stored_key"
 
 
 def names_or_keys(tenant_ids: Iterable[int], *, shows_payloads: bool) -> dict[int, str]:
@@ -58,7 +58,7 @@ def public_names(connection: Executor, tenant_ids: Iterable[int]) -> dict[int, s
 
 def with_keys(jobs: QuerySet[Any]) -> QuerySet[Any]:
     """Read each job together with its tenant's key, which saves ``keys_of_jobs`` its query."""
-    annotated: QuerySet[Any] = jobs.annotate(**{_STORED: KT(f"meta__{TENANT_KEY}")})
+    annotated: QuerySet[Any] = jobs.annotate(**{_KEY_ANNOTATION: KT(f"meta__{TENANT_KEY}")})
     return annotated
 
 
@@ -73,15 +73,17 @@ def keys_of_jobs(jobs: Sequence[BaseJob], *, shows_payloads: bool) -> dict[int, 
     """Return the key of each job's tenant, if its id is a hash."""
     hashed = [job for job in jobs if may_be_hash(job.tenant_id)]
     for job in hashed:
-        if hasattr(job, _STORED):
-            setattr(job, _CACHE, [StoredKey(job.tenant_id, getattr(job, _STORED))])
-    if unread := [job for job in hashed if not hasattr(job, _CACHE)]:
+        if hasattr(job, _KEY_ANNOTATION):
+            annotated_key = StoredKey(job.tenant_id, getattr(job, _KEY_ANNOTATION))
+            setattr(job, _CACHE_ATTRIBUTE, [annotated_key])
+    if unread := [job for job in hashed if not hasattr(job, _CACHE_ATTRIBUTE)]:
         stored_keys = _read(
             lambda: read_keys_of_jobs(get_connection(), [job.pk for job in unread])
         )
         for job in unread:
-            setattr(job, _CACHE, [key for key in stored_keys if key.tenant_id == job.tenant_id])
-    keys = [key for job in hashed for key in getattr(job, _CACHE)]
+            own_keys = [key for key in stored_keys if key.tenant_id == job.tenant_id]
+            setattr(job, _CACHE_ATTRIBUTE, own_keys)
+    keys = [key for job in hashed for key in getattr(job, _CACHE_ATTRIBUTE)]
     return shown_keys(keys, shows_payloads=shows_payloads)
 
 

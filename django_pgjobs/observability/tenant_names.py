@@ -43,10 +43,10 @@ _ID: Final = re.compile(rf"(?:(?:tenant|customer)[:= ] *)?#?(-?[0-9]{{1,19}}|{UU
 #: Matches a number that is long enough to be a hashed id, unless it follows ``--tenant``, or is
 #: part of a word, a filter or a job's number.
 _HASH: Final = re.compile(r"(?<!--tenant )(?<![\w=:#])[1-9][0-9]{12,18}\b")
-_AFTER_WORD: Final = re.compile(r"\btenant[ :]([0-9]{1,19})\b")
+_ID_AFTER_TENANT: Final = re.compile(r"\btenant[ :]([0-9]{1,19})\b")
 
 #: Straightens apostrophes and quotation marks, and drops combining accents.
-_PLAIN: Final = str.maketrans(
+_PLAIN_CHARACTERS: Final = str.maketrans(
     dict.fromkeys("\u2018\u2019\u201a\u02bc\u00b4`", "'")
     | dict.fromkeys("“”„", '"')
     | dict.fromkeys(map(chr, range(0x300, 0x370)), "")
@@ -60,10 +60,13 @@ class AmbiguousName(ParseError):
 def tenant_in(text: str) -> int | None:
     """Return the id in a text such as ``42``, ``tenant:42``, ``customer 42`` or a UUID."""
     match = _ID.fullmatch(text)
-    return tenant if match and (tenant := parse_tenant(match[1])) in _BIGINT else None
+    if match is None:
+        return None
+    tenant = parse_tenant(match[1])
+    return tenant if tenant in _BIGINT else None
 
 
-def find_tenant(text: str, among: Collection[int] | None = None) -> int:
+def parse_id_or_name(text: str, among: Collection[int] | None = None) -> int:
     """Read an id, a UUID or a whole name, or raise ParseError. ``among`` limits the names."""
     try:
         if (tenant := parse_tenant(text)) in _BIGINT:
@@ -72,15 +75,8 @@ def find_tenant(text: str, among: Collection[int] | None = None) -> int:
     except ParseError:
         if not any(map(str.isalpha, text)):
             raise
-    # The text may be a name. Names can only be read by id, so first list the possible ids: from
-    # the project's model, or else from the rows on all shards.
-    bounds = _BIGINT.start, SEARCHED_AT_MOST + 1
-    ids = ids_of_model(*bounds) if among is None else among
-    if ids is None:
-        ids_by_shard = _ask_project(
-            lambda _: ask_each(lambda: read_known_ids(*bounds), get_shards())
-        )
-        ids = set[int]().union(*(ids_by_shard or {}).values())
+    # The text may be a name. Names can only be read by id, so first list the possible ids.
+    ids = _list_tenant_ids() if among is None else among
     if not (ids and get_settings().tenant_names) or len(ids) > SEARCHED_AT_MOST:
         problem = gettext_noop("%(value)s is not an id or a UUID, and names can't be looked up.")
         raise ParseError(problem, text)
@@ -97,6 +93,19 @@ def find_tenant(text: str, among: Collection[int] | None = None) -> int:
     return matches[0]
 
 
+def _list_tenant_ids() -> set[int]:
+    """Return the ids in the project's tenant model, or else those in the rows of all shards."""
+    after = _BIGINT.start
+    # One more than can be searched, so that the caller can tell that there are too many.
+    limit = SEARCHED_AT_MOST + 1
+    if (ids := ids_of_model(after, limit)) is not None:
+        return ids
+    ids_by_shard = _ask_project(
+        lambda _: ask_each(lambda: read_known_ids(after, limit), get_shards())
+    )
+    return set[int]().union(*(ids_by_shard or {}).values())
+
+
 def find_named(tenant_ids: Iterable[int], text: str) -> list[int]:
     """Return the tenants whose names contain every word of ``text``, ignoring case and accents."""
     words = _normalized_words(text)
@@ -108,13 +117,15 @@ def find_named(tenant_ids: Iterable[int], text: str) -> list[int]:
 
 
 def _normalized_words(text: str) -> list[str]:
-    return unicodedata.normalize("NFD", text.casefold()).translate(_PLAIN).split()
+    return unicodedata.normalize("NFD", text.casefold()).translate(_PLAIN_CHARACTERS).split()
 
 
 def format_tenant(tenant: int, names: dict[int, str] | None = None) -> str:
     """Return how a tenant is shown: its name and id. A hash is shown only if there is no name."""
     names = read_tenant_names([tenant]) if names is None else names
-    if not (name := Truncator(" ".join(names.get(tenant, "").split())).chars(80)):
+    one_line = " ".join(names.get(tenant, "").split())
+    name = Truncator(one_line).chars(80)
+    if not name:
         return str(tenant)
     return name if may_be_hash(abs(tenant)) else f"{name} ({tenant})"
 
@@ -130,13 +141,15 @@ def with_labels(text: str, names: dict[int, str]) -> str:
 
 def hashes_in(texts: Iterable[str]) -> set[int]:
     """Return the hashed ids that follow the word "tenant". Any other number may be a job's id."""
-    numbers = {int(number) for text in texts for number in _AFTER_WORD.findall(text)}
+    numbers = {int(number) for text in texts for number in _ID_AFTER_TENANT.findall(text)}
     return {number for number in numbers if may_be_hash(number) and number in _BIGINT}
 
 
 def read_tenant_names(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[int, str]:
     """Return the tenants' names, with one call to the project's function for the whole page."""
     ids = sorted(set(tenant_ids) - {0})
+    if not ids:
+        return {}
 
     def read(source: Any) -> dict[int, str]:
         by_tenant = _read_tenant_rows(source, ids) if is_model(source) else dict(source(ids))
@@ -148,7 +161,7 @@ def read_tenant_names(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[i
 
         return read_in_time(get_connection(), lambda: read(source), timeout=timeout, may_scan=True)
 
-    return (_ask_project(read_timed if timeout else read) if ids else None) or {}
+    return _ask_project(read_timed if timeout else read) or {}
 
 
 def _read_tenant_rows(model: Any, ids: list[int]) -> dict[int, Any]:

@@ -22,7 +22,7 @@ from ..models import CompletedJob, CronSchedule, Quota, TenantConfig
 from ..parsing.errors import ParseError, gettext_noop
 from ..parsing.tenants import tenant_of_text
 from ..shards import ask_each
-from .tenant_names import AmbiguousName, find_tenant, ids_of_model, read_active_ids
+from .tenant_names import AmbiguousName, ids_of_model, parse_id_or_name, read_active_ids
 
 TEXT_PREFIX: Final = "text:"
 
@@ -30,7 +30,7 @@ TEXT_PREFIX: Final = "text:"
 def read_tenant(text: str, among: Collection[int] | None = None) -> int:
     """Return a tenant's id, or raise ParseError. ``among`` limits the names and the strings."""
     try:
-        tenant = find_tenant(text, among)
+        tenant = parse_id_or_name(text, among)
     except AmbiguousName:
         raise
     except ParseError as error:
@@ -59,7 +59,8 @@ def _read_key(text: str, among: Collection[int] | None, error: ParseError) -> in
     if not key:
         raise error
     tenant = tenant_of_text(key)
-    if key != text or _is_known(tenant, among):
+    has_prefix = key != text
+    if has_prefix or _is_known(tenant, among):
         return tenant
     if not any(map(str.isalpha, text)):
         raise error
@@ -81,7 +82,7 @@ def _is_known(tenant: int, among: Collection[int] | None) -> bool:
     tenant_id = int(tenant)
     if among is not None:
         return tenant_id in among
-    if ids_of_model(tenant_id - 1, 1) == {tenant_id}:
+    if ids_of_model(after=tenant_id - 1, limit=1) == {tenant_id}:
         return True
     try:
         return any(ask_each(lambda: _has_rows(tenant_id), get_shards()).values())

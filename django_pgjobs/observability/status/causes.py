@@ -46,10 +46,13 @@ def capped(problems: Iterable[Problem], most: int = 10) -> list[Problem]:
     """Keep ``most`` problems of each numerous kind, followed by one that counts the others."""
     kept = list(problems)
     for kind in _NUMEROUS:
-        positions = [index for index, problem in enumerate(kept) if problem.kind is kind][most:]
-        if positions:
-            others = [kept.pop(index) for index in reversed(positions)][::-1]
-            kept.insert(positions[0], _summary(others, most))
+        positions = [index for index, problem in enumerate(kept) if problem.kind is kind]
+        excess_positions = positions[most:]
+        if excess_positions:
+            others = [kept[index] for index in excess_positions]
+            for index in reversed(excess_positions):
+                del kept[index]
+            kept.insert(excess_positions[0], _summary(others, most))
     return kept
 
 
@@ -85,7 +88,8 @@ def _find_root(problem: Problem, by_key: Mapping[str, Problem]) -> Problem:
     while problem.cause in by_key:
         if problem.cause in path:
             # Every problem that leads into a cycle must choose the same member of it.
-            return by_key[min(path[path.index(problem.cause) :])]
+            cycle = path[path.index(problem.cause) :]
+            return by_key[min(cycle)]
         problem = by_key[problem.cause]
         path.append(problem.key)
     return problem

@@ -22,7 +22,7 @@ from ..database.findings import format_number
 from ..errors import is_muted
 from .problems import COUNT_AT_MOST, Kind, Problem, describe
 from .remedies import Remedy, remedy
-from .site_problems import list_first_names
+from .site_problems import join_first_names
 
 #: How long a crash is reported.
 _CRASHED_WITHIN: Final = timedelta(hours=1)
@@ -83,7 +83,7 @@ def problems_of_crashes(workers: Sequence[CrashedWorker], lease: timedelta) -> I
     if not workers:
         return
     counts = Counter(name for worker in workers for name in worker.job_names)
-    names = list_first_names(name for name, _count in counts.most_common())
+    names = join_first_names(name for name, _count in counts.most_common())
     is_urgent = len(workers) >= _URGENT_FROM
     yield describe(
         _("Workers keep crashing with jobs in flight: %(names)s.") % {"names": names},

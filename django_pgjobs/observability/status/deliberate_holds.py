@@ -8,10 +8,11 @@ An operator can hold jobs back with:
 
 With ``HOLDS_FAIL_HEALTH=False``, a job is excused from being late if it waits for such a hold, or
 only for other excused jobs. Excused jobs are left out before problems are derived, so that a real
-fault is never reported as a mere symptom of a hold.
+fault is never reported as a mere symptom of a hold. For example, if tenant 7 is at its cap, then
+its pending job 42 is excused, and so are the jobs that are blocked until job 42 has finished.
 
-A cap or an override is endless: it lasts until an operator removes it. So it excuses only its own
-tenant's jobs. If other tenants' jobs wait behind those, they get a problem of their own.
+A cap or an override is an *endless* hold: it lasts until an operator removes it. So if it makes
+other tenants' jobs late too, ``problems`` reports those, and names the hold as the reason.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ _ENDS_WITHIN: Final = timedelta(minutes=1)
 _HOLDS_AT_MOST: Final = 10
 
 
-def is_timed(pause: QueueState | JobPauseState) -> bool:
+def ends_by_itself(pause: QueueState | JobPauseState) -> bool:
     """Return whether a pause will end by itself."""
     return pause.resumes_in is not None and pause.resumes_in > -_ENDS_WITHIN
 
@@ -70,13 +71,15 @@ class DeliberateHolds:
         self._queues = queues
         self._backlog = backlog
         # The queues that are late only because of tenant caps, with what was found about them.
-        self._capped = {
+        self._capped_queues = {
             name: queue_occupancy
             for name, queue_occupancy in occupancy.items()
             if _is_late_only_at_caps(queue_occupancy)
         }
-        paused = {queue.queue_name for queue in queues if queue.is_paused and is_timed(queue)}
-        self._excused_queues = paused | self._capped.keys()
+        paused = {
+            queue.queue_name for queue in queues if queue.is_paused and ends_by_itself(queue)
+        }
+        self._excused_queues = paused | self._capped_queues.keys()
         rules = backlog.limits.values()
         # An override lowers the limit for one tenant or key (``is_key_capped``), or sets it to 0
         # (``is_key_paused``).
@@ -84,14 +87,14 @@ class DeliberateHolds:
         self._excused_gates = {
             *self._lowered_gates,
             *(rule.gate for rule in rules if rule.is_key_paused),
-            *(PAUSE + pause.job_name for pause in pauses if is_timed(pause)),
+            *(PAUSE + pause.job_name for pause in pauses if ends_by_itself(pause)),
         }
         # The gates of the batches in which no job has finished for a while.
         self._quiet_batches = {f"{BATCH}{batch.id}" for batch in backlog.batches}
         #: For the gate of each excused group or dependency, the endless holds that it waits for,
         #: at most one per tenant.
-        self._endless: dict[str, list[_EndlessHold]] = {}
-        self._add_gates_behind()
+        self._endless_holds_by_gate: dict[str, list[_EndlessHold]] = {}
+        self._excuse_dependent_gates()
 
     def queues(self) -> list[QueueState]:
         """Return the queues, without the wait of the pending jobs that are on hold."""
@@ -106,7 +109,7 @@ class DeliberateHolds:
         skipped = self._backlog.skipped
         return replace(
             self._backlog,
-            blocked=[jobs for jobs in blocked if not self._are_excused(jobs)],
+            blocked=[jobs for jobs in blocked if not self._are_blocked_jobs_excused(jobs)],
             skipped=[
                 schedule
                 for schedule in skipped
@@ -120,7 +123,7 @@ class DeliberateHolds:
         holds: dict[int, _EndlessHold] = {}
         waiting: defaultdict[int, list[BlockedJobs]] = defaultdict(list)
         for jobs in filter(is_late, self._backlog.blocked):
-            for hold in self._endless.get(jobs.gate, ()):
+            for hold in self._endless_holds_by_gate.get(jobs.gate, ()):
                 owner = hold.job.tenant_id
                 if any(tenant != owner for tenant in jobs.tenant_ids):
                     holds.setdefault(owner, hold)
@@ -130,7 +133,7 @@ class DeliberateHolds:
             for owner, hold in list(holds.items())[:_HOLDS_AT_MOST]
         ]
 
-    def _add_gates_behind(self) -> None:
+    def _excuse_dependent_gates(self) -> None:
         """Add the groups and dependencies that only wait for jobs on hold, at any depth."""
         # A gate's blockers are the jobs that keep it closed: a parent, the members of a batch,
         # or the first job of a group. Each pass excuses the gates whose blockers all are excused.
@@ -140,44 +143,52 @@ class DeliberateHolds:
             if gate.startswith(GROUP) or is_dependency(gate)
         }
         while newly_excused := [
-            gate for gate, jobs in remaining.items() if all(map(self._is_excused, jobs))
+            gate for gate, jobs in remaining.items() if all(map(self._is_blocker_excused, jobs))
         ]:
             self._excused_gates.update(newly_excused)
             for gate in newly_excused:
-                self._endless[gate] = self._holds_behind(gate, remaining.pop(gate))
+                blockers = remaining.pop(gate)
+                self._endless_holds_by_gate[gate] = self._endless_holds_for_gate(gate, blockers)
 
-    def _holds_behind(self, gate: str, blockers: Sequence[Blocker]) -> list[_EndlessHold]:
+    def _endless_holds_for_gate(
+        self, gate: str, blockers: Sequence[Blocker]
+    ) -> list[_EndlessHold]:
         """Return the endless holds that a gate's blockers wait for, the first for each tenant."""
-        holds = [hold for job in blockers for hold in self._endless_holds(job)]
+        holds = [hold for job in blockers for hold in self._endless_holds_for_job(job)]
         if gate.startswith(BATCH) and gate not in self._quiet_batches:
             # This batch is still advancing. Under a cap it is slow but not stuck, so count only
             # pauses.
             holds = [hold for hold in holds if hold.is_pause]
-        return list({hold.job.tenant_id: hold for hold in reversed(holds)}.values())
+        # In reverse, so that each tenant's first hold overwrites its later ones.
+        first_by_tenant = {hold.job.tenant_id: hold for hold in reversed(holds)}
+        return list(first_by_tenant.values())
 
-    def _endless_holds(self, job: Blocker) -> list[_EndlessHold]:
+    def _endless_holds_for_job(self, job: Blocker) -> list[_EndlessHold]:
         """Return the holds without an end that an excused job waits for, at any depth."""
         # ``held_by`` is the gate at which the job is blocked. Without one, the job is pending,
         # and only a cap can hold it back without an end.
         if job.held_by:
             rule = self._backlog.limits.get(job.held_by)
-            return [_EndlessHold(rule, job)] if rule else self._endless.get(job.held_by, [])
-        cap = self._capped.get(job.queue_name, Occupancy()).reached_caps.get(job.tenant_id)
+            if rule:
+                return [_EndlessHold(rule, job)]
+            return self._endless_holds_by_gate.get(job.held_by, [])
+        occupancy = self._capped_queues.get(job.queue_name, Occupancy())
+        cap = occupancy.reached_caps.get(job.tenant_id)
         return [_EndlessHold(cap, job)] if cap else []
 
-    def _is_excused(self, job: Blocker) -> bool:
+    def _is_blocker_excused(self, job: Blocker) -> bool:
         """Return whether a blocker is itself excused, in its queue or at the gate it waits at."""
         if job.status == JobStatus.PENDING:
             return job.queue_name in self._excused_queues
         return job.held_by in self._excused_gates
 
-    def _are_excused(self, jobs: BlockedJobs) -> bool:
+    def _are_blocked_jobs_excused(self, jobs: BlockedJobs) -> bool:
         """Return whether the jobs that are blocked at one gate are excused."""
         if jobs.gate in self._excused_gates:
             return True
         # A group is also excused if its tenant is at its cap. All of that tenant's groups fall
         # behind, including the few whose first job is running and so isn't excused.
-        occupancy = self._capped.get(jobs.queue_name)
+        occupancy = self._capped_queues.get(jobs.queue_name)
         if occupancy is None or not jobs.gate.startswith(GROUP):
             return False
         # ``holder_caps`` are the caps of the tenants whose jobs are running in the queue's slots.

@@ -30,43 +30,51 @@ from .remedies import Remedy, remedy
 
 #: A gap this long ends a job's streak of denials. It exceeds the usual time between two of them:
 #: the job's delay, plus the time until the worker's next try.
-_LULL: Final = timedelta(minutes=2)
+_STREAK_GAP: Final = timedelta(minutes=2)
 
 #: How far back to read a job's denials.
 _WITHIN: Final = timedelta(hours=1)
 
 #: Fewer denials may be chance, however far apart they are.
-_REPEATEDLY: Final = 3
+_MIN_DENIALS: Final = 3
 
 
 def read_denials(connection: Executor, now: datetime) -> list[DeniedJobs]:
     """Read the jobs that are being denied, up to a bound."""
     since = now - _WITHIN
-    return list_denied_jobs(connection, DENIALS, walked=ROWS_AT_MOST, since=since, lull=_LULL)
+    return list_denied_jobs(
+        connection, DENIALS, walked=ROWS_AT_MOST, since=since, lull=_STREAK_GAP
+    )
 
 
 def with_denials(others: Sequence[Problem], denied: Sequence[DeniedJobs]) -> list[Problem]:
     """Return ``others``, and a problem for each kind of denial that lasts, as their cause."""
     problems = list(others)
-    unconnected = [jobs for jobs in denied if DENIALS[jobs.error_class] is not NoChildProcess]
-    if any(map(_has_lasted, unconnected)):
-        problems = _blame(_connection_problem(unconnected), unconnected, problems)
-    unstarted = [jobs for jobs in denied if DENIALS[jobs.error_class] is NoChildProcess]
+    without_connection = [
+        jobs for jobs in denied if DENIALS[jobs.error_class] is not NoChildProcess
+    ]
+    if any(map(_has_lasted, without_connection)):
+        problems = _with_cause(
+            _connection_problem(without_connection), without_connection, problems
+        )
+    without_process = [jobs for jobs in denied if DENIALS[jobs.error_class] is NoChildProcess]
     # A worker claims little while it waits for a process, so the symptoms may show first.
     has_symptoms = any(
-        _is_delayed_by(problem, unstarted) or _awaits_process(problem, unstarted)
+        _is_delayed_by(problem, without_process) or _is_false_long_run(problem, without_process)
         for problem in problems
     )
-    if has_symptoms or any(map(_has_lasted, unstarted)):
-        problems = [problem for problem in problems if not _awaits_process(problem, unstarted)]
-        problems = _blame(_process_problem(unstarted), unstarted, problems)
+    if has_symptoms or any(map(_has_lasted, without_process)):
+        problems = [
+            problem for problem in problems if not _is_false_long_run(problem, without_process)
+        ]
+        problems = _with_cause(_process_problem(without_process), without_process, problems)
     return problems
 
 
 def _has_lasted(jobs: DeniedJobs) -> bool:
     """Return whether jobs have been denied often and long enough to report them."""
     # Report after half of the target wait time, which leaves the other half to send the alert.
-    return jobs.denials >= _REPEATEDLY and jobs.span > min(jobs.target, TARGET) / 2
+    return jobs.denials >= _MIN_DENIALS and jobs.span > min(jobs.target, TARGET) / 2
 
 
 def _is_delayed_by(problem: Problem, denied: Sequence[DeniedJobs]) -> bool:
@@ -77,13 +85,13 @@ def _is_delayed_by(problem: Problem, denied: Sequence[DeniedJobs]) -> bool:
     return is_behind_job and any(problem.job_id in jobs.ids for jobs in denied)
 
 
-def _awaits_process(problem: Problem, unstarted: Sequence[DeniedJobs]) -> bool:
+def _is_false_long_run(problem: Problem, without_process: Sequence[DeniedJobs]) -> bool:
     """Return whether a job only seems to run long, because it was claimed and can't start."""
-    is_recent = problem.kind is Kind.LONG_RUNNING and (problem.age or _LULL) < _LULL
-    return is_recent and any(jobs.job_name == problem.name for jobs in unstarted)
+    is_recent = problem.kind is Kind.LONG_RUNNING and (problem.age or _STREAK_GAP) < _STREAK_GAP
+    return is_recent and any(jobs.job_name == problem.name for jobs in without_process)
 
 
-def _blame(
+def _with_cause(
     cause: Problem, denied: Sequence[DeniedJobs], problems: Sequence[Problem]
 ) -> list[Problem]:
     """Return the problems plus ``cause``, which becomes the cause of those that it explains."""

@@ -58,10 +58,14 @@ def blame_server(mode: ServerMode, problems: list[Problem]) -> list[Problem]:
     cause = _write_problem(mode)
     if cause is None:
         return problems
-    return [cause] + [
-        replace(problem, cause=cause.key).with_detail() if problem.kind in _SYMPTOMS else problem
-        for problem in problems
-    ]
+    linked = [cause]
+    for problem in problems:
+        if problem.kind in _SYMPTOMS:
+            # Without arguments, with_detail() clears the detail, which has the advice.
+            linked.append(replace(problem, cause=cause.key).with_detail())
+        else:
+            linked.append(problem)
+    return linked
 
 
 def _write_problem(mode: ServerMode) -> Problem | None:

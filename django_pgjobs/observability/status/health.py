@@ -1,12 +1,14 @@
 """Health check: the state of queues, workers and maintenance, and a list of problems.
 
-A problem's ``key`` is the string that identifies it. A symptom is a problem that another causes.
+``read_health_data`` runs the queries, and ``HealthData`` derives the problems from their results.
+The other modules of this package each find and word some of them. A problem's ``key`` is the
+string that identifies it. A *symptom* is a problem that another one causes.
 """
 
 from __future__ import annotations
 
 import dataclasses
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -36,7 +38,7 @@ from ...store.monitoring.errors import (
     search_all_dead_jobs,
 )
 from ...store.monitoring.gates import HeldJobs, count_held, count_waiting
-from ...store.monitoring.queues import QueueState, read_queues, read_waits
+from ...store.monitoring.queues import QueueState, QueueWait, read_queues, read_waits
 from ...store.monitoring.server import (
     ClockStall,
     ServerMode,
@@ -66,11 +68,10 @@ from .deliberate_holds import DeliberateHolds
 from .disruptions import blame_server, problems_of_clock
 from .job_problems import (
     dead_jobs_problem,
-    key_of_cause,
-    late_tenant_jobs,
-    problems_of_queues,
+    key_with_error_class,
     problems_of_refused_jobs,
     unchecked_dead_jobs_problem,
+    without_muted,
 )
 from .json_rows import breaker_as_dict, queue_as_dict, schedule_as_dict
 from .late_queues import Occupancy, read_occupancy
@@ -89,9 +90,10 @@ from .lateness import (
 from .losses import Losses, expired_jobs_problem, problems_of_losses, read_losses
 from .overlap_warnings import with_overlap_warnings
 from .problems import COUNT_AT_MOST, Problem, name_tenants, problem_key, problems_as_dict
+from .queue_problems import late_tenant_jobs_problem, problems_of_queues
 from .roots import Tracer
 from .site_problems import (
-    STRAYS_AT_MOST,
+    DEFAULT_ROWS_AT_MOST,
     late_schedule_problem,
     problems_of_breakers,
     problems_of_database,
@@ -122,25 +124,25 @@ class HealthData:
         vitals: the state of the workers and the maintenance process.
         strays: for each history table, the rows in its default partition; None if that is missing.
         late: schedules that are overdue or cannot fire, the most overdue first.
-        unsynced: schedules that differ between the workers' code and the database.
+        unsynced_schedules: schedules that differ between the workers' code and the database.
         breakers: the circuit breakers that jobs declare.
-        held: the jobs that each breaker blocks, by breaker name.
+        held_by_breaker: the jobs that each breaker blocks, by breaker name.
         dead: recently dead jobs, grouped by error, muted or not.
         refused: jobs that no worker can run.
         silent: workers that have jobs in flight and have missed heartbeats.
         database: the last database check by the maintenance process; None before the first.
-        moving: for each tenant on hold for a move between shards, how long it has been held.
+        moving_tenants: how long each tenant has been on hold for a move between shards.
         backlog: the blocked, running and failing work that may be late.
         losses: the jobs that were cancelled although no one asked for that.
-        stalled: the jobs that keep snoozing or being requeued, or that wait without end.
+        stalls: the jobs that keep snoozing or being requeued, or that wait without end.
         pauses: the job names that are paused.
         muted: for each muted fingerprint, its dead jobs when it was muted.
         slow_limits: the limits that are slow on purpose.
         mode: whether the database accepts writes.
-        stalls: the schedules and jobs that wait because the server's clock was set back.
+        clock_stalls: the schedules and jobs that wait because the server's clock was set back.
         occupancy: by late queue, what keeps its jobs from starting.
         has_unchecked_dead: whether so many webhooks to customers died that ``dead`` may lack jobs.
-        crashed: the workers that were recently lost with jobs in flight, if that keeps happening.
+        crashed_workers: those recently lost with jobs in flight, if that keeps happening.
         holds_fail: whether jobs that an operator has paused or capped on purpose count as late.
     """
 
@@ -148,25 +150,25 @@ class HealthData:
     vitals: Vitals
     strays: dict[str, int | None]
     late: list[LateSchedule]
-    unsynced: list[UnsyncedSchedules]
+    unsynced_schedules: list[UnsyncedSchedules]
     breakers: list[BreakerState]
-    held: dict[str, HeldJobs]
+    held_by_breaker: dict[str, HeldJobs]
     dead: list[DeadJobs]
     refused: list[RefusedJobs]
     silent: list[UnresponsiveWorker]
     database: DatabaseState | None
-    moving: dict[int, timedelta]
+    moving_tenants: dict[int, timedelta]
     backlog: Backlog
     losses: Losses
-    stalled: Stalls
+    stalls: Stalls
     pauses: list[JobPauseState]
     muted: dict[str, int]
     slow_limits: Collection[str]
     mode: ServerMode
-    stalls: list[ClockStall]
+    clock_stalls: list[ClockStall]
     occupancy: dict[str, Occupancy] = dataclasses.field(default_factory=dict)
     has_unchecked_dead: bool = False
-    crashed: list[CrashedWorker] = dataclasses.field(default_factory=list)
+    crashed_workers: list[CrashedWorker] = dataclasses.field(default_factory=list)
     holds_fail: bool = True
 
     @cached_property
@@ -194,7 +196,7 @@ class HealthData:
             # Expired outbox events get one problem per error class, and all but the first have the
             # class in their key. When the first is gone, the next one's key loses its class. Keep
             # the key with the class too, or that change would look like a recovery.
-            *(key_of_cause(jobs) for jobs in self.dead if jobs.fingerprint == EXPIRED),
+            *(key_with_error_class(jobs) for jobs in self.dead if jobs.fingerprint == EXPIRED),
             *(problem_key("queue", queue.queue_name) for queue in unserved),
         }
 
@@ -209,14 +211,13 @@ class HealthData:
             queues = holds.queues()
             backlog = holds.backlog()
             behind_holds = holds.problems()
-        dead = _unmuted(self.dead, self.muted)
+        dead = without_muted(self.dead, self.muted)
         latest = {(failure.job_name, failure.fingerprint): failure for failure in backlog.failures}
         late_jobs = filter(is_late, backlog.blocked)
         late_at_gates = {jobs.queue_name for jobs in late_jobs if not is_dependency(jobs.gate)}
-        # A breaker is excused if it is open only because a customer's webhook is down.
-        breakers = [
-            breaker for breaker in self.breakers if BREAKER + breaker.name not in backlog.excused
-        ]
+        # Leave out the breakers that are open only because a customer's webhook is down.
+        ignored = backlog.customer_outage_gates
+        breakers = [breaker for breaker in self.breakers if BREAKER + breaker.name not in ignored]
         problems = [
             *problems_of_queues(queues, self.vitals, late_at_gates, self.occupancy),
             *(
@@ -228,40 +229,42 @@ class HealthData:
             *problems_of_refused_jobs(self.refused),
             *problems_of_maintenance(self.vitals),
             *(unresponsive_worker_problem(worker, self.queues) for worker in self.silent),
-            *problems_of_crashes(self.crashed, get_settings().lease_duration),
+            *problems_of_crashes(self.crashed_workers, get_settings().lease_duration),
             *problems_of_shutdowns(backlog.failures),
             *(late_schedule_problem(schedule, self.vitals) for schedule in self.late),
-            *map(unsynced_schedules_problem, self.unsynced),
-            *problems_of_breakers(breakers, self.held, backlog),
+            *map(unsynced_schedules_problem, self.unsynced_schedules),
+            *problems_of_breakers(breakers, self.held_by_breaker, backlog),
             *problems_of_partitions(self.strays, self.vitals, self.database),
-            *(tenant_move_problem(tenant, age) for tenant, age in self.moving.items()),
+            *(tenant_move_problem(tenant, age) for tenant, age in self.moving_tenants.items()),
             *problems_of_database(self.database),
-            *problems_of_clock(self.stalls),
+            *problems_of_clock(self.clock_stalls),
         ]
         if self.has_unchecked_dead:
             problems.append(unchecked_dead_jobs_problem())
-        known_keys = {problem.key for problem in problems}
-        # Add the problems of blocked, hung and failing jobs, and link each to its cause.
-        traced = Tracer(
+        traced = self._with_stuck_jobs(problems, backlog, queues)
+        traced = list(with_overlap_warnings(traced, backlog.overlapping))
+        lost = problems_of_losses(self.losses, self.queues, {problem.key for problem in traced})
+        return list(name_tenants([*with_stalls(traced, self.stalls), *behind_holds, *lost]))
+
+    def _with_stuck_jobs(
+        self, problems: list[Problem], backlog: Backlog, queues: list[QueueState]
+    ) -> list[Problem]:
+        """Add the problems of blocked, hung and failing jobs, and link each to its cause."""
+        keys = {problem.key for problem in problems}
+        open_breakers = [
+            breaker for breaker in self.breakers if problem_key("breaker", breaker.name) in keys
+        ]
+        fingerprints = {failure.fingerprint for failure in backlog.failures}
+        muted = {error for error in fingerprints if is_muted(error, dead=0, muted=self.muted)}
+        return Tracer(
             backlog,
             others=problems,
             queues=queues,
-            breakers=[
-                breaker
-                for breaker in self.breakers
-                if problem_key("breaker", breaker.name) in known_keys
-            ],
+            breakers=open_breakers,
             pauses=self.pauses,
-            muted={
-                failure.fingerprint
-                for failure in backlog.failures
-                if is_muted(failure.fingerprint, 0, self.muted)
-            },
+            muted=muted,
             slow_limits=self.slow_limits,
         ).problems()
-        traced = list(with_overlap_warnings(traced, backlog.overlapping))
-        lost = problems_of_losses(self.losses, self.queues, {problem.key for problem in traced})
-        return [*name_tenants([*with_stalls(traced, self.stalled), *behind_holds, *lost])]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -286,7 +289,7 @@ class Health(HealthData):
 
     def held_by(self, breaker: BreakerState) -> HeldJobs:
         """Return the jobs that a breaker blocks."""
-        return self.held.get(breaker.name, HeldJobs(breaker.name, 0))
+        return self.held_by_breaker.get(breaker.name, HeldJobs(breaker.name, 0))
 
     def as_dict(self) -> dict[str, Any]:
         """Return plain values for JSON, with durations in seconds."""
@@ -348,18 +351,20 @@ def read_health_data(
             # ``defaults[table]`` is the size of the default partition: don't count an empty one.
             strays={
                 table: defaults[table]
-                and count_default_rows(connection, table=table, limit=STRAYS_AT_MOST)
+                and count_default_rows(connection, table=table, limit=DEFAULT_ROWS_AT_MOST)
                 for table in PARTITIONED
             },
             late=list_late_schedules(connection, late_after=ON_TIME, limit=READ_AT_MOST),
-            unsynced=list_unsynced_schedules(connection, lost_after=settings.lease_duration),
+            unsynced_schedules=list_unsynced_schedules(
+                connection, lost_after=settings.lease_duration
+            ),
             breakers=breakers,
-            held={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
+            held_by_breaker={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
             dead=dead,
             has_unchecked_dead=has_unchecked_dead,
             refused=_read_refused_jobs(connection, now),
             silent=silent,
-            crashed=read_repeated_crashes(
+            crashed_workers=read_repeated_crashes(
                 connection,
                 settings,
                 now=now,
@@ -368,16 +373,16 @@ def read_health_data(
                 muted=muted,
             ),
             database=read_database_state(connection),
-            moving=list_held_tenants(connection),
+            moving_tenants=list_held_tenants(connection),
             backlog=backlog,
             losses=read_losses(connection, now, settings.expected_cancellations),
-            stalled=read_stalls(connection, now, settings.expected_waits),
+            stalls=read_stalls(connection, now, settings.expected_waits),
             pauses=read_job_pauses(connection),
             muted=muted,
             slow_limits=settings.slow_limits,
             holds_fail=settings.holds_fail_health,
             mode=mode or read_server_mode(connection),
-            stalls=list_clock_stalls(connection, now),
+            clock_stalls=list_clock_stalls(connection, now),
         )
 
 
@@ -391,14 +396,14 @@ def read_problems_of_tenants(
         blocked = read_blocked(connection, tenants)
         muted = list_muted_errors(connection, release=settings.current_release)
         now = read_now(connection)
-        dead = _unmuted(_read_dead_jobs(connection, now, tenants), muted)
+        dead = without_muted(_read_dead_jobs(connection, now, tenants), muted)
         failures = read_failures(connection, now, tenants)
         since = now - DEAD_WITHIN
         expired = list_expired_jobs(connection, since=since, most=COUNT_AT_MOST, tenants=tenants)
         scheduled = list_scheduled_names(connection, limit=ROWS_AT_MOST, tenants=tenants)
     by_queue = {wait.queue_name: wait for wait in waits}
     late = [
-        late_tenant_jobs(wait, queue.target)
+        late_tenant_jobs_problem(wait, queue.target)
         for queue in queues
         if (wait := by_queue.get(queue.queue_name)) and wait.age > queue.target
     ]
@@ -415,8 +420,10 @@ def read_problems_of_tenants(
         for failure in failures
         if keeps_failing(failure) and not is_muted(failure.fingerprint, 0, muted)
     ]
-    errors = fold([*with_overlap_warnings([*map(dead_jobs_problem, dead), *failing], scheduled)])
-    return capped([*name_tenants([*late, *stuck, *errors, *map(expired_jobs_problem, lost)])])
+    errors = [*map(dead_jobs_problem, dead), *failing]
+    errors = fold(with_overlap_warnings(errors, scheduled))
+    problems = [*late, *stuck, *errors, *map(expired_jobs_problem, lost)]
+    return capped(name_tenants(problems))
 
 
 def read_queue_states(
@@ -432,18 +439,19 @@ def read_queue_states(
         )
         waits = read_waits(connection, walked=COUNT_AT_MOST, queue=queue)
     by_queue = {wait.queue_name: wait for wait in waits}
-    return [
-        dataclasses.replace(
-            state,
-            oldest_pending_age=wait.age,
-            oldest_ungated_age=wait.ungated_age,
-            tenants=wait.tenants,
-            longest_waits=dict(zip(wait.longest_tenants, wait.longest_ages, strict=True)),
-        )
-        if (wait := by_queue.get(state.queue_name))
-        else state
-        for state in states
-    ]
+    return [_with_wait(state, by_queue.get(state.queue_name)) for state in states]
+
+
+def _with_wait(state: QueueState, wait: QueueWait | None) -> QueueState:
+    if wait is None:
+        return state
+    return dataclasses.replace(
+        state,
+        oldest_pending_age=wait.age,
+        oldest_ungated_age=wait.ungated_age,
+        tenants=wait.tenants,
+        longest_waits=dict(zip(wait.longest_tenants, wait.longest_ages, strict=True)),
+    )
 
 
 def _read_refused_jobs(connection: Executor, now: datetime) -> list[RefusedJobs]:
@@ -485,15 +493,3 @@ def _read_dead_jobs(
         tenants=tenants,
         now=now,
     )
-
-
-def _unmuted(dead: Collection[DeadJobs], muted: dict[str, int]) -> list[DeadJobs]:
-    # A mute counts all expired events of a job together, whatever their errors, so add them up.
-    totals: Counter[tuple[str, str | None]] = Counter()
-    for jobs in dead:
-        totals[jobs.job_name, jobs.fingerprint] += jobs.jobs
-    return [
-        jobs
-        for jobs in dead
-        if not is_muted(jobs.fingerprint, totals[jobs.job_name, jobs.fingerprint], muted)
-    ]

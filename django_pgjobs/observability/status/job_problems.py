@@ -1,248 +1,40 @@
-"""Problems with jobs: late queues, dead jobs, and jobs that no worker can run."""
+"""Problems with dead jobs, and with *refused* jobs.
+
+A worker refuses a job if it can't run it yet, for example because its code lacks the job's name or
+a migration is pending. It then requeues the job. health.py reads both kinds of jobs, and these
+functions word their problems.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
 from datetime import timedelta
 from typing import Final
 
 from ... import exceptions
-from ...administration.access.actors import display_actor_name
-from ...conf import get_settings
 from ...definitions.attempts.errors import http_status_in
 from ...definitions.registry import registry
-from ...parsing.suggestions import nearest
 from ...schema.mail_names import REFUSED_MAIL, is_unknown_address
 from ...states import EXPIRED
 from ...store.administer import NO_ERROR
 from ...store.monitoring.errors import DEAD_EXAMINED, DeadJobs, RefusedJobs
-from ...store.monitoring.queues import QueueState, QueueWait
 from ...store.monitoring.stuck import Failures
-from ...store.monitoring.workers import Vitals
 from ...translation import gettext as _
 from ...translation import ngettext
 from ..database.findings import format_number
 from ..durations import duration
+from ..errors import is_muted
 from ..jobs.redrives import advise_on_address, warn_of_order, warn_of_work
 from ..jobs.repairs import advice_on_recorded_failure
-from .late_queues import Occupancy, explain_wait
 from .lateness import is_unknown_job
 from .problems import Kind, Problem, Subject, counted, describe, problem_key
 from .remedies import Action, Remedy, remedy
-
-#: Workers discover a new queue within seconds and report it in their next heartbeat.
-UNSERVED_AFTER: Final = timedelta(minutes=1)
 
 #: In a deploy, jobs may wait this long for ``migrate`` before they are a problem.
 _MIGRATE_WITHIN: Final = timedelta(minutes=1)
 
 _POISON_PILL: Final = f"{exceptions.PoisonPill.__module__}.{exceptions.PoisonPill.__qualname__}"
-
-
-def problems_of_queues(
-    queues: Sequence[QueueState],
-    vitals: Vitals,
-    gated: Collection[str] = (),
-    occupancy: Mapping[str, Occupancy] | None = None,
-) -> Iterator[Problem]:
-    """Yield a problem for each queue whose jobs have waited too long.
-
-    The queues in ``gated`` have late jobs at a limit or in a group. Each of those is pending for
-    a moment once it is unblocked, which doesn't mean that the queue lacks workers.
-    """
-    occupancy = occupancy or {}
-    waits = [(queue, queue.oldest_pending_age) for queue in queues]
-    waiting = [(queue, age) for queue, age in waits if age is not None]
-    for queue, age in waiting:
-        if queue.is_paused and age > queue.target:
-            yield _paused_queue(queue, age)
-    unpaused = [(queue, age) for queue, age in waiting if not queue.is_paused]
-    if unpaused and not vitals.workers:
-        # One problem covers all queues, because the fix is the same.
-        yield describe(
-            _("Jobs are pending, but no workers are running."),
-            remedy(advice_to_start()),
-            kind=Kind.NO_WORKERS,
-            is_error=True,
-            tenants=[tenant for queue, _age in unpaused for tenant in queue.tenants],
-            age=max(age for _queue, age in unpaused),
-            size=sum(queue.pending for queue, _age in unpaused),
-        )
-        return
-    for queue, age in unpaused:
-        if not queue.workers and age > min(UNSERVED_AFTER, queue.target):
-            close = nearest(
-                queue.queue_name, [other.queue_name for other in queues if other.workers]
-            )
-            yield (
-                _draining_queue(queue, age)
-                if queue.draining
-                else _unserved_queue(queue, age, close)
-            )
-            continue
-        wait = queue.oldest_ungated_age if queue.queue_name in gated else age
-        if wait is not None and wait > queue.target:
-            examined = occupancy.get(queue.queue_name, Occupancy())
-            yield _late_queue(queue, wait, examined)
-            if examined.late_emails:
-                yield _late_mail(queue, examined.late_emails)
-
-
-def _queue_problem(
-    queue: QueueState,
-    age: timedelta,
-    text: str,
-    *sentences: str | Remedy,
-    kind: Kind,
-    subject: Subject,
-) -> Problem:
-    """Return an error about a queue whose oldest job has waited for ``age``."""
-    name = queue.queue_name
-    tenants = queue.tenants
-    return describe(
-        text,
-        *sentences,
-        kind=kind,
-        key=problem_key("queue", name),
-        subject=subject,
-        name=name,
-        is_error=True,
-        tenants=tenants,
-        age=age,
-        size=queue.pending,
-    )
-
-
-def _paused_queue(queue: QueueState, age: timedelta) -> Problem:
-    text = ngettext(
-        "Queue '%(queue)s' is paused, and %(jobs)s job is pending.",
-        "Queue '%(queue)s' is paused, and %(jobs)s jobs are pending.",
-        queue.pending,
-    )
-    by = _("Paused by %(actor)s %(time)s ago.")
-    paused = by if queue.paused_by else _("Paused %(time)s ago.")
-    time = duration(queue.paused_for or timedelta(0))
-    return _queue_problem(
-        queue,
-        age,
-        text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
-        paused % {"actor": display_actor_name(queue.paused_by), "time": time},
-        f"“{queue.pause_reason}”" if queue.pause_reason else "",
-        remedy(_("Resume the queue when it is safe to run its jobs.")),
-        kind=Kind.PAUSED_QUEUE,
-        subject=Subject.PAUSED_QUEUE,
-    )
-
-
-def _unserved_queue(queue: QueueState, age: timedelta, close: str | None) -> Problem:
-    """Report a queue without workers. ``close`` is a served queue with a similar name."""
-    text = ngettext(
-        "Queue '%(queue)s' has no workers, and %(jobs)s job is pending.",
-        "Queue '%(queue)s' has no workers, and %(jobs)s jobs are pending.",
-        queue.pending,
-    )
-    name = queue.queue_name
-    serve = remedy(_advice_to_serve(), queue=name)
-    move = remedy(
-        _("If the name is a mistake: `manage.py pgjobs_move --queue %(queue)s --to-queue NAME`."),
-        queue=name,
-    ).applied_by(Action.MOVE_JOBS, queue=name)
-    return _queue_problem(
-        queue,
-        age,
-        text % {"queue": name, "jobs": counted(queue.pending)},
-        _("Did you mean %(name)s?") % {"name": repr(close)} if close else "",
-        *((move, serve) if close else (serve, move)),
-        kind=Kind.UNSERVED_QUEUE,
-        subject=Subject.UNSERVED_QUEUE,
-    )
-
-
-def _has_celery_tasks() -> bool:
-    return any(definition.is_foreign for definition in registry)
-
-
-def advice_to_start() -> str:
-    """Return the text of the remedy that follows a sentence about missing workers."""
-    if _has_celery_tasks():
-        return _("Start `celery worker` for Celery tasks, and `manage.py pgjobs_worker` for jobs.")
-    return _("Start one with `manage.py pgjobs_worker`.")
-
-
-def _advice_to_serve() -> str:
-    if get_settings().serve_celery_queues or not _has_celery_tasks():
-        return _(
-            "Start a worker with `--queues %(queue)s`, or without `--queues` to serve all queues."
-        )
-    return _(
-        "Start `pgjobs_worker` with `--queues %(queue)s` or, for Celery tasks, `celery worker -Q "
-        "%(queue)s`. Without `--queues`, `pgjobs_worker` skips Celery's queues, because "
-        "`SERVE_CELERY_QUEUES` is False."
-    )
-
-
-def _draining_queue(queue: QueueState, age: timedelta) -> Problem:
-    text = ngettext(
-        "All workers for queue '%(queue)s' are draining, and %(jobs)s job is pending.",
-        "All workers for queue '%(queue)s' are draining, and %(jobs)s jobs are pending.",
-        queue.pending,
-    )
-    return _queue_problem(
-        queue,
-        age,
-        text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
-        remedy(_("Stop draining one of them, or start another worker.")),
-        kind=Kind.UNSERVED_QUEUE,
-        subject=Subject.DRAINS,
-    )
-
-
-def late_tenant_jobs(wait: QueueWait, target: timedelta) -> Problem:
-    """Report late jobs to a user who is limited to some tenants, without naming workers."""
-    return describe(
-        _describe_wait(wait.queue_name, wait.age, target),
-        remedy(_("Open a job to see what it is waiting for.")),
-        kind=Kind.LATE_QUEUE,
-        key=problem_key("queue", wait.queue_name),
-        subject=Subject.PENDING_JOBS,
-        name=wait.queue_name,
-        is_error=True,
-        tenants=wait.tenants,
-        age=wait.age,
-    )
-
-
-def _describe_wait(queue: str, age: timedelta, target: timedelta) -> str:
-    text = _("Jobs in queue '%(queue)s' have been waiting for %(time)s; the target is %(target)s.")
-    return text % {"queue": queue, "time": duration(age), "target": duration(target)}
-
-
-def _late_queue(queue: QueueState, age: timedelta, occupancy: Occupancy) -> Problem:
-    return _queue_problem(
-        queue,
-        age,
-        _describe_wait(queue.queue_name, age, queue.target),
-        *explain_wait(queue, occupancy),
-        kind=Kind.LATE_QUEUE,
-        subject=Subject.CAPPED_QUEUE if occupancy.cap else Subject.QUEUE,
-    )
-
-
-def _late_mail(queue: QueueState, emails: int) -> Problem:
-    text = ngettext(
-        "%(count)s email is waiting to be sent.",
-        "%(count)s emails are waiting to be sent.",
-        emails,
-    )
-    return Problem(
-        text % {"count": counted(emails)},
-        kind=Kind.LATE_QUEUE,
-        key=problem_key("mail", queue.queue_name),
-        cause=problem_key("queue", queue.queue_name),
-        # Its cause counts the jobs.
-        size=0,
-        is_error=True,
-    )
 
 
 def error_name(error_class: str | None, fingerprint: str | None = None) -> str:
@@ -253,9 +45,11 @@ def error_name(error_class: str | None, fingerprint: str | None = None) -> str:
     return f"{name} {http_status_in(fingerprint or '')}".rstrip()
 
 
-def in_release(release: str) -> str:
+def describe_release(release: str) -> str:
     """Return a sentence that names the release of a worker's code; empty if it is unknown."""
-    return release and _("Release: %(release)s.") % {"release": release}
+    if not release:
+        return ""
+    return _("Release: %(release)s.") % {"release": release}
 
 
 def renamed_job_advice(name: str) -> Remedy:
@@ -269,7 +63,20 @@ def renamed_job_advice(name: str) -> Remedy:
     return remedy(text, name=name).applied_by(Action.MOVE_JOBS, job=name)
 
 
-def key_of_cause(jobs: DeadJobs) -> str:
+def without_muted(dead: Collection[DeadJobs], muted: dict[str, int]) -> list[DeadJobs]:
+    """Return the dead jobs whose errors aren't muted."""
+    # A mute counts all expired events of a job together, whatever their errors, so add them up.
+    totals: Counter[tuple[str, str | None]] = Counter()
+    for jobs in dead:
+        totals[jobs.job_name, jobs.fingerprint] += jobs.jobs
+    return [
+        jobs
+        for jobs in dead
+        if not is_muted(jobs.fingerprint, totals[jobs.job_name, jobs.fingerprint], muted)
+    ]
+
+
+def key_with_error_class(jobs: DeadJobs) -> str:
     """Return a key that separates these dead jobs from others with the same fingerprint."""
     return problem_key("error", jobs.job_name, jobs.fingerprint, jobs.error_class)
 
@@ -295,24 +102,29 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
     # A redrive can't help a wrong email address, or the ``repeating`` jobs, which would only raise
     # a step's stored error again.
     is_final = is_bad_address or jobs.repeating == jobs.jobs
-    retry = _(
-        "To retry the rest: `manage.py pgjobs_reschedule --job %(name)s --status %(status)s`"
-    )
+    sentences: list[str | Remedy] = []
+    if jobs.jobs > 1 and duration(jobs.last_age) != duration(jobs.first_age):
+        time = duration(jobs.last_age)
+        sentences.append(_("The latest one died %(time)s ago.") % {"time": time})
+    if latest:
+        sentences.append(describe_release(latest.release))
+    if jobs.error_class == _POISON_PILL:
+        sentences.append(_explain_poison_pill())
+    sentences.append(advice)
+    may_redrive_in_group = jobs.is_grouped and jobs.is_redrivable and not is_bad_address
+    sentences.append(warn_of_order(is_grouped=may_redrive_in_group))
+    if latest and latest.jobs:
+        # Other jobs have the same error, and are still retrying.
+        retry = _(
+            "To retry the rest: `manage.py pgjobs_reschedule --job %(name)s --status %(status)s`"
+        )
+        sentences.append(remedy(retry, name=jobs.job_name, status=format_status_option(latest)))
     return describe(
         text % {"jobs": count, "name": jobs.job_name, "error": error},
-        _("The latest one died %(time)s ago.") % {"time": duration(jobs.last_age)}
-        if jobs.jobs > 1 and duration(jobs.last_age) != duration(jobs.first_age)
-        else "",
-        in_release(latest.release) if latest else "",
-        _explain_poison_pill() if jobs.error_class == _POISON_PILL else "",
-        advice,
-        warn_of_order(is_grouped=jobs.is_grouped and jobs.is_redrivable and not is_bad_address),
-        remedy(retry, name=jobs.job_name, status=format_status_option(latest))
-        if latest and latest.jobs
-        else "",
+        *sentences,
         kind=Kind.DEAD_JOBS,
         # Outbox events that expired after another error than the first ones need their own key.
-        key=key_of_cause(jobs) if jobs.is_further_cause else key,
+        key=key_with_error_class(jobs) if jobs.is_further_cause else key,
         message=latest.message if latest else "",
         subject=Subject.DEAD_JOBS,
         name=jobs.fingerprint or "",

@@ -57,12 +57,14 @@ def read_occupancy(
     served = [queue for queue in queues if queue.workers and not queue.is_paused]
     late = [queue for queue in served if (queue.oldest_pending_age or timedelta(0)) > queue.target]
     return {
-        queue.queue_name: _examine(connection, queue, unresponsive_after)
+        queue.queue_name: _read_queue_occupancy(connection, queue, unresponsive_after)
         for queue in late[:_QUEUES_AT_MOST]
     }
 
 
-def _examine(connection: Executor, queue: QueueState, unresponsive_after: timedelta) -> Occupancy:
+def _read_queue_occupancy(
+    connection: Executor, queue: QueueState, unresponsive_after: timedelta
+) -> Occupancy:
     """Read which jobs fill a late queue's slots, and which caps hold its jobs back."""
     holders = _read_holders(connection, queue, unresponsive_after)
     holder_caps = list_caps(connection, {holder.tenant_id for holder in holders})
@@ -71,7 +73,11 @@ def _examine(connection: Executor, queue: QueueState, unresponsive_after: timede
     after = min(queue.target, _MAIL_LATE_AFTER)
     emails = count_late_emails(connection, queue.queue_name, after=after, limit=COUNT_AT_MOST)
     return Occupancy(
-        holders, _find_cap(connection, queue, limiting_caps), holder_caps, limiting_caps, emails
+        holders=holders,
+        cap=_find_cap_if_only_cause(connection, queue, limiting_caps),
+        holder_caps=holder_caps,
+        reached_caps=limiting_caps,
+        late_emails=emails,
     )
 
 
@@ -89,14 +95,16 @@ def _read_holders(
     return queue_holders if queue_holders and has_other_pools else holders
 
 
-def _find_cap(
+def _find_cap_if_only_cause(
     connection: Executor, queue: QueueState, limiting_caps: Mapping[int, TenantCap]
 ) -> TenantCap | None:
     """Return the cap of the tenant that has waited longest, if only capped tenants are late."""
-    waiting = {0, *queue.tenants}
-    if not limiting_caps or _find_late(connection, queue, waiting - limiting_caps.keys()):
+    if not limiting_caps:
         return None
-    wait = _find_late(connection, queue, set(limiting_caps))
+    other_tenants = {0, *queue.tenants} - limiting_caps.keys()
+    if _read_wait_if_late(connection, queue, other_tenants):
+        return None
+    wait = _read_wait_if_late(connection, queue, set(limiting_caps))
     return limiting_caps[wait.first_tenant] if wait else None
 
 
@@ -109,7 +117,9 @@ def _is_holding_jobs_back(cap: TenantCap, queue: QueueState) -> bool:
     return cap.running >= cap.cap or (not queue.is_busy and 2 * cap.running >= cap.cap)
 
 
-def _find_late(connection: Executor, queue: QueueState, tenants: set[int]) -> QueueWait | None:
+def _read_wait_if_late(
+    connection: Executor, queue: QueueState, tenants: set[int]
+) -> QueueWait | None:
     """Return the wait of these tenants' pending jobs if it exceeds the queue's target."""
     waits = read_waits(connection, walked=COUNT_AT_MOST, queue=queue.queue_name, tenants=tenants)
     return next((wait for wait in waits if wait.age > queue.target), None)
@@ -181,7 +191,7 @@ def advice_on_cap(cap: TenantCap) -> Remedy:
 def _explain_holders(
     queue: QueueState, holders: Sequence[SlotHolder], caps: Sequence[TenantCap]
 ) -> Iterator[str | Remedy]:
-    """Name the tenant, or else the job, that has most of the running jobs."""
+    """Name the tenant, or else the job name, that has more than half of the running jobs."""
     by_tenant: Counter[int] = Counter()
     by_name: Counter[str] = Counter()
     for holder in holders:

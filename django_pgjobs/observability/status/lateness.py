@@ -47,13 +47,13 @@ USUAL_WITHIN: Final = timedelta(days=8)
 REFUSED_WITHIN: Final = timedelta(minutes=15)
 
 #: A job that reports progress and has no history may go this long without advancing.
-_WITH_PROGRESS: Final = timedelta(hours=1)
+_MAX_IDLE_WITH_PROGRESS: Final = timedelta(hours=1)
 
 #: Jobs may keep a limit closed by raising ``LimitExhausted`` for this long, if no job is late.
 _EXHAUSTED_FOR: Final = timedelta(minutes=10)
 
 #: This many failures of one job, or skips of one schedule, are no longer chance.
-_REPEATEDLY: Final = 3
+_MIN_REPEATS: Final = 3
 
 #: Failures in a row, across all jobs with one name. A streak is reported when it has lasted for
 #: ``_STREAK_FOR``, and a long streak at once.
@@ -75,12 +75,16 @@ class Backlog:
         blockers: by gate, the jobs that keep late jobs, batches and schedules waiting.
         limits: by gate, the limits that have late jobs.
         exhausted: the limits that jobs have recently reported as exhausted.
+        runs: the jobs that have been running for long.
         usual: by name, the usual run times of the jobs in ``runs``.
         caps: the caps of those jobs' tenants.
+        failures: the recent failures, by error and job name.
+        batches: the *quiet* batches, in which no job has finished for a while.
+        skipped: the schedules that keep being skipped because an earlier job is unfinished.
         missing: the names that schedules enqueue, and that no job has.
         overlapping: the names that schedules enqueue without a limit on overlap.
-        excused: the gates of the open breakers that are only a customer's problem.
-        key_errors: by declared breaker, the errors of the jobs that its reported keys block.
+        customer_outage_gates: the gates of the open breakers that are only a customer's problem.
+        errors_by_breaker: for each breaker that opens per key, the errors of the jobs it blocks.
     """
 
     blocked: list[stuck.BlockedJobs] = field(default_factory=list)
@@ -95,8 +99,8 @@ class Backlog:
     skipped: list[stuck.SkippedSchedule] = field(default_factory=list)
     missing: list[stuck.ScheduledName] = field(default_factory=list)
     overlapping: list[stuck.ScheduledName] = field(default_factory=list)
-    excused: Collection[str] = ()
-    key_errors: dict[str, list[stuck.GateError]] = field(default_factory=dict)
+    customer_outage_gates: Collection[str] = ()
+    errors_by_breaker: dict[str, list[stuck.GateError]] = field(default_factory=dict)
 
 
 def read_backlog(
@@ -107,12 +111,12 @@ def read_backlog(
 ) -> Backlog:
     """Read the backlog. The number of rows read is bounded, however many jobs there are."""
     since = now - RECENT
-    excused = _find_customer_outages(connection, breakers)
-    blocked = [jobs for jobs in read_blocked(connection) if jobs.gate not in excused]
+    customer_outage_gates = _find_customer_outages(connection, breakers)
+    blocked = [jobs for jobs in read_blocked(connection) if jobs.gate not in customer_outage_gates]
     runs = stuck.list_long_runs(connection, limit=ROWS_AT_MOST)
     # A batch is quiet if none of its jobs has finished for a while.
     batches = stuck.list_quiet_batches(connection, since=since, walked=GATES_EACH)
-    skipped = stuck.list_skipped_schedules(connection, skips=_REPEATEDLY, limit=GATES_EACH)
+    skipped = stuck.list_skipped_schedules(connection, skips=_MIN_REPEATS, limit=GATES_EACH)
     failures = read_failures(connection, now)
     # Find the jobs that the late jobs, quiet batches and skipped schedules are waiting for.
     gates = {
@@ -142,22 +146,27 @@ def read_backlog(
         skipped=skipped,
         missing=[name for name in scheduled if _is_missing(name.job_name, failures)],
         overlapping=[name for name in scheduled if name.overlapping],
-        excused=excused,
-        key_errors=_read_key_errors(connection, breakers, excused, since),
+        customer_outage_gates=customer_outage_gates,
+        errors_by_breaker=_read_errors_by_breaker(
+            connection, breakers, customer_outage_gates, since
+        ),
     )
 
 
-def _read_key_errors(
-    connection: Executor, breakers: list[BreakerState], excused: Collection[str], since: datetime
+def _read_errors_by_breaker(
+    connection: Executor,
+    breakers: list[BreakerState],
+    customer_outage_gates: Collection[str],
+    since: datetime,
 ) -> dict[str, list[stuck.GateError]]:
-    """Return the errors of the jobs that per-key breakers block, except at ``excused`` gates.
+    """Return the errors of the jobs that per-key breakers block, except in customers' outages.
 
     They are grouped by ``keyed_by``, which is the breaker's name without the key.
     """
     by_declared: defaultdict[str, list[str]] = defaultdict(list)
     for breaker in breakers:
         gate = BREAKER + breaker.name
-        if breaker.keyed_by and gate not in excused:
+        if breaker.keyed_by and gate not in customer_outage_gates:
             by_declared[breaker.keyed_by].append(gate)
     return {
         name: stuck.list_gate_errors(
@@ -173,22 +182,23 @@ def _find_customer_outages(connection: Executor, breakers: list[BreakerState]) -
     Return none if so many hosts are down that the fault seems to be the site's.
     """
     # The breaker of the job that delivers outbox events knows which hosts are customers'.
-    outbox = (job := registry.find(EVENT_JOBS[0])) and job.breaker
+    outbox_job = registry.find(EVENT_JOBS[0])
+    outbox = outbox_job.breaker if outbox_job else None
     # For each customer's host, the time since its breaker last changed state.
     down_for: dict[str, timedelta] = {}
-    excused = set()
+    customer_outage_gates = set()
     for breaker in breakers:
         host = host_breaker_name(breaker.name)
         if outbox and outbox._is_customer(host):  # noqa: SLF001
             down_for[host] = min(breaker.changed_for, down_for.get(host, timedelta.max))
-            excused.add(BREAKER + breaker.name)
+            customer_outage_gates.add(BREAKER + breaker.name)
     if len(down_for) >= _MANY_HOSTS:
         # Look for a delivery that has succeeded since the last few hosts went down. The outbox job
         # has a usual run time only if there was one.
         within = min(sorted(down_for.values())[_MANY_HOSTS - 1], USUAL_WITHIN)
         if not read_usual_times(connection, EVENT_JOBS[:1], most=ROWS_AT_MOST, within=within):
             return set()
-    return excused
+    return customer_outage_gates
 
 
 def read_blocked(
@@ -220,11 +230,10 @@ def is_late(jobs: stuck.BlockedJobs) -> bool:
 
 
 def stays_exhausted(limit: ExhaustedLimit, blocked: Collection[stuck.BlockedJobs]) -> bool:
-    """Return whether a limit has been exhausted for too long, or that explains its late jobs."""
+    """Return whether a limit has been exhausted for long enough to report it."""
     # If it blocks late jobs, half of their target wait time is already too long.
-    return limit.age > min(
-        [_EXHAUSTED_FOR, *(jobs.target / 2 for jobs in blocked if is_late(jobs))]
-    )
+    half_targets = [jobs.target / 2 for jobs in blocked if is_late(jobs)]
+    return limit.age > min([_EXHAUSTED_FOR, *half_targets])
 
 
 def is_dependency(gate: str) -> bool:
@@ -257,7 +266,7 @@ def seems_hung(run: stuck.LongRun, usual: UsualTime | None, *, share: float = 1)
     if usual is not None:
         longest = max(min(run.target, TARGET), 5 * usual.median, 2 * usual.longest)
     elif run.has_progress and not timeout:
-        longest = max(run.target, _WITH_PROGRESS)
+        longest = max(run.target, _MAX_IDLE_WITH_PROGRESS)
     return run.idle_for > share * longest
 
 
@@ -267,14 +276,14 @@ def keeps_failing(failures: stuck.Failures) -> bool:
         return False
     # ``age`` is the time since the first failing job started. ``attempts`` is the most that one
     # job has used, and ``streak`` counts the failures since a job with this name last succeeded.
-    without_success = min(failures.age, failures.success_age or failures.age)
-    return (
+    if failures.attempts >= _MIN_REPEATS and failures.age > failures.target:
         # One job has failed repeatedly, for longer than the target wait time.
-        (failures.attempts >= _REPEATEDLY and failures.age > failures.target)
-        # All jobs with the name fail, and have done so for a while or very often.
-        or (failures.streak >= _STREAK and without_success > min(failures.target, _STREAK_FOR))
-        or failures.streak >= _LONG_STREAK
-    )
+        return True
+    # Otherwise, all jobs with the name must fail, either very often or for a while.
+    if failures.streak >= _LONG_STREAK:
+        return True
+    without_success = min(failures.age, failures.success_age or failures.age)
+    return failures.streak >= _STREAK and without_success > min(failures.target, _STREAK_FOR)
 
 
 def is_unknown_job(error_class: str | None) -> bool:

@@ -1,6 +1,11 @@
 """Problems: what is wrong, who is affected, since when, and how to fix it.
 
-The health command, the metrics and the admin overview all report the same problems.
+The health command, the metrics and the admin overview all report the same problems. The other
+modules of this package create them, usually with ``describe``.
+
+Problems refer to each other by ``key``. Suppose that the queue "email" has no workers, so that a
+batch is stalled. The first problem has the key ``queue:email``, and the second has that as its
+``cause``. causes.py then moves the second into the ``consequences`` of the first.
 """
 
 from __future__ import annotations
@@ -182,13 +187,11 @@ class Problem:
 
     def labeled(self, names: dict[int, str]) -> Problem:
         """Return this problem with tenants' names or keys in place of their hashed ids."""
-        return replace(
-            self,
-            text=with_labels(self.text, names),
-            consequences=tuple(problem.labeled(names) for problem in self.consequences),
-        ).with_detail(
-            with_labels(self.facts, names), *(remedy.labeled(names) for remedy in self.remedies)
-        )
+        text = with_labels(self.text, names)
+        consequences = tuple(problem.labeled(names) for problem in self.consequences)
+        facts = with_labels(self.facts, names)
+        remedies = [remedy.labeled(names) for remedy in self.remedies]
+        return replace(self, text=text, consequences=consequences).with_detail(facts, *remedies)
 
     def with_detail(self, *sentences: str | Remedy) -> Problem:
         """Return this problem with another detail, in which the facts precede the remedies."""
@@ -208,7 +211,10 @@ def describe(
 ) -> Problem:
     """Return a problem whose detail starts with who is affected and since when.
 
-    ``tenants`` are ids. ``has_more`` says that they are those of only some of the jobs.
+    Args:
+        sentences: The rest of the detail: facts as strings, and remedies. Empty ones are skipped.
+        has_more: Only some of the jobs were read, so more tenants may be affected.
+        fields: Other fields of ``Problem``. ``tenants`` are given as ids, which are then counted.
     """
     ids = set(fields.pop("tenants", ())) - {0}
     tenants_to_count = len(ids)

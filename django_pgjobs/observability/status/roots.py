@@ -60,6 +60,10 @@ class _Trace:
     job: Blocker | None = None
 
 
+#: The trace of jobs whose wait is no problem.
+_EXPECTED_WAIT: Final = _Trace()
+
+
 class Tracer:
     """Finds the problems in a backlog, and links each to the problem that causes it.
 
@@ -90,17 +94,19 @@ class Tracer:
         self._others = others
         self._known_keys = {problem.key for problem in others}
         self._queues = {queue.queue_name: queue for queue in queues}
-        self._pauses = {f"{PAUSE}{pause.job_name}": pause for pause in pauses}
+        self._pauses_by_gate = {f"{PAUSE}{pause.job_name}": pause for pause in pauses}
         self._slow_limits = slow_limits
         # By gate, the blocked jobs that have been due for longer than their target wait time.
-        self._late: defaultdict[str, list[BlockedJobs]] = defaultdict(list)
+        self._late_by_gate: defaultdict[str, list[BlockedJobs]] = defaultdict(list)
         for jobs in filter(is_late, backlog.blocked):
-            self._late[jobs.gate].append(jobs)
+            self._late_by_gate[jobs.gate].append(jobs)
+        # The suspects' problems, by key.
         self._suspects: dict[str, Problem] = {}
         # The keys of the suspects' problems that are proven.
         self._proven: set[str] = set()
-        #: The key of a suspect by its job's id if it is running, or else by its job's name.
-        self._suspect_key_by_job: dict[int | str, str] = {}
+        # The key of a suspect's problem: by job id for hung jobs, and by name for failing ones.
+        self._hung_key_by_id: dict[int, str] = {}
+        self._failing_key_by_name: dict[str, str] = {}
         self._traces: dict[str, _Trace] = {}
         # The batches in which no job has finished for a while.
         self._quiet_batches_by_gate = {f"{BATCH}{batch.id}": batch for batch in backlog.batches}
@@ -145,7 +151,9 @@ class Tracer:
                 problem = report.long_run_problem(hung or suspects, usual)
                 problem = _blame_lock_holder(problem, hung or suspects)
                 problem = self._add_tenant_cap_advice(problem, runs)
-                self._add_suspect(problem, [run.id for run in suspects], is_proven=bool(hung))
+                self._add_suspect(problem, is_proven=bool(hung))
+                for run in suspects:
+                    self._hung_key_by_id.setdefault(run.id, problem.key)
 
     def _add_tenant_cap_advice(self, problem: Problem, runs: Sequence[LongRun]) -> Problem:
         """Add the advice to cap the tenant whose long jobs fill the queue.
@@ -169,19 +177,18 @@ class Tracer:
         open_breaker_by_job = {
             name: breaker.name for breaker in breakers for name in breaker.job_names
         }
-        # Skip muted errors, and jobs that a worker requeued because it couldn't run them.
         for failure in self._backlog.failures:
-            if (
-                failure.jobs
-                and failure.fingerprint not in muted
-                and not was_refused(failure.fingerprint)
-            ):
-                problem = report.failing_problem(failure)
-                if (
-                    breaker_name := open_breaker_by_job.get(failure.job_name)
-                ) and self._may_explain(breaker_name, failure):
-                    problem = replace(problem, cause=problem_key("breaker", breaker_name))
-                self._add_suspect(problem, [failure.job_name], is_proven=keeps_failing(failure))
+            if not failure.jobs or failure.fingerprint in muted:
+                continue
+            if was_refused(failure.fingerprint):
+                # A worker requeued these jobs because it couldn't run them.
+                continue
+            problem = report.failing_problem(failure)
+            breaker_name = open_breaker_by_job.get(failure.job_name)
+            if breaker_name and self._may_explain(breaker_name, failure):
+                problem = replace(problem, cause=problem_key("breaker", breaker_name))
+            self._add_suspect(problem, is_proven=keeps_failing(failure))
+            self._failing_key_by_name.setdefault(failure.job_name, problem.key)
 
     def _may_explain(self, breaker: str, failures: Failures) -> bool:
         """Return whether an open breaker may explain these failures.
@@ -190,33 +197,28 @@ class Tracer:
         """
         # The errors of the jobs that the breaker blocks, if it opens separately per host or the
         # like. ``EVENT_JOBS`` are the names of the jobs that deliver outbox events.
-        errors = self._backlog.key_errors.get(breaker)
+        errors = self._backlog.errors_by_breaker.get(breaker)
         if failures.job_name not in EVENT_JOBS or not errors:
             return True
         return any(error.fingerprint == failures.fingerprint for error in errors)
 
-    def _add_suspect(
-        self, problem: Problem, jobs: Sequence[int | str], *, is_proven: bool
-    ) -> None:
-        """Record a suspect's problem. ``jobs`` are the ids of hung jobs, or a failing job name."""
+    def _add_suspect(self, problem: Problem, *, is_proven: bool) -> None:
         self._suspects[problem.key] = problem
         if is_proven:
             self._proven.add(problem.key)
-        for job in jobs:
-            self._suspect_key_by_job.setdefault(job, problem.key)
 
     def _blame_hung_jobs(self, problem: Problem) -> Problem:
         """Give a late queue a cause if hung jobs occupy half of the slots that it could use."""
         queue = self._queues.get(problem.name)
         if problem.subject != Subject.QUEUE or queue is None or not queue.is_busy:
             return problem
-        hung = [run for run in self._backlog.runs if run.id in self._suspect_key_by_job]
+        hung = [run for run in self._backlog.runs if run.id in self._hung_key_by_id]
         hung_in_queue = [run for run in hung if run.queue_name == queue.queue_name]
         running_in_all_queues = sum(other.running for other in self._queues.values())
         # Check the queue's own jobs first, and then all jobs, because queues may share workers.
         for runs, running in ((hung_in_queue, queue.running), (hung, running_in_all_queues)):
             if runs and 2 * len(runs) >= max(running, queue.slots):
-                return replace(problem, cause=self._suspect_key_by_job[runs[0].id])
+                return replace(problem, cause=self._hung_key_by_id[runs[0].id])
         return problem
 
     def _exhausted_limit_problems(self) -> Iterator[Problem]:
@@ -233,25 +235,24 @@ class Tracer:
         """Yield the problems of late blocked jobs. Gates that trace to the same key share one."""
         by_key: defaultdict[str, list[BlockedJobs]] = defaultdict(list)
         # Parents first, which keeps the recursion shallow in a long chain.
-        for gate in sorted(self._late, key=_parent_id):
-            by_key[self._trace(gate).key] += self._late[gate]
+        for gate in sorted(self._late_by_gate, key=_parent_id):
+            by_key[self._trace(gate).key] += self._late_by_gate[gate]
         for key, blocked in by_key.items():
             # Skip an expected wait, which has no key. Also skip a key that is already reported,
             # such as an open breaker's, whose problem counts the jobs.
             if key and key not in self._known_keys:
                 blocked.sort(key=lambda jobs: -jobs.age)
                 causes = (self._trace(jobs.gate).cause for jobs in blocked)
-                yield replace(
-                    self._gate_problem(key, blocked), cause=next(filter(None, causes), "")
-                )
+                problem = self._gate_problem(key, blocked)
+                yield replace(problem, cause=next(filter(None, causes), ""))
 
     def _gate_problem(self, key: str, blocked: Sequence[BlockedJobs]) -> Problem:
         """Describe late jobs by the gate of those that have waited longest, which come first."""
         gate = blocked[0].gate
         if limit := self._backlog.limits.get(gate):
             return report.limit_problem(limit, blocked, self._backlog.blockers.get(gate, []))
-        if gate in self._pauses:
-            return report.paused_job_problem(self._pauses[gate], blocked)
+        if gate in self._pauses_by_gate:
+            return report.paused_job_problem(self._pauses_by_gate[gate], blocked)
         if job := self._trace(gate).job:
             return report.behind_job_problem(key, blocked, job)
         return report.blocked_problem(key, blocked)
@@ -259,20 +260,20 @@ class Tracer:
     def _batch_problems(self) -> Iterator[Problem]:
         """Yield a problem for each batch that has stopped advancing and has a stuck member."""
         for gate, batch in self._quiet_batches_by_gate.items():
-            if member := self._stuck_blocker(gate):
+            if member := self._find_stuck_blocker(gate):
                 problem = report.stalled_batch_problem(batch, member)
-                yield replace(
-                    problem, key=self._key("batch", member), cause=self._find_cause(member)
-                )
+                key = self._key_for_work_behind("batch", member)
+                yield replace(problem, key=key, cause=self._find_cause(member))
 
     def _schedule_problems(self) -> Iterator[Problem]:
         """Yield a problem for each schedule that keeps being skipped for an unfinished job."""
         for schedule in self._backlog.skipped:
             for job in self._backlog.blockers.get(f"{JOB}{schedule.job_id}", ()):
                 problem = report.skipped_schedule_problem(schedule, job)
-                yield replace(problem, key=self._key("skipped", job), cause=self._find_cause(job))
+                key = self._key_for_work_behind("skipped", job)
+                yield replace(problem, key=key, cause=self._find_cause(job))
 
-    def _key(self, prefix: str, job: Blocker) -> str:
+    def _key_for_work_behind(self, prefix: str, job: Blocker) -> str:
         """Return a problem key based on the blocking job's cause, or else on its name.
 
         That way, everything that such jobs hold up shares one alert.
@@ -285,72 +286,75 @@ class Tracer:
             # Store an empty result first. It ends the recursion if a member of a batch waits for
             # that batch.
             self._traces[gate] = _Trace()
-            self._traces[gate] = self._follow(gate)
+            self._traces[gate] = self._trace_uncached(gate)
         return self._traces[gate]
 
-    def _follow(self, gate: str) -> _Trace:
+    def _trace_uncached(self, gate: str) -> _Trace:
         """Work out why the jobs at a gate are late, depending on the kind of gate."""
         # The name of a limit or a breaker, such as "api" for the gate "limit api/tenant-7".
         name = declared_name(gate)
         blockers = self._backlog.blockers.get(gate)
-        if gate in self._pauses:
-            return _Trace(problem_key("pause", self._pauses[gate].job_name))
+        if gate in self._pauses_by_gate:
+            return _Trace(problem_key("pause", self._pauses_by_gate[gate].job_name))
         if gate.startswith(BREAKER) and problem_key("breaker", name) in self._known_keys:
             return _Trace(problem_key("breaker", name))
         if limit := self._backlog.limits.get(gate):
-            cause = self._find_cause(self._stuck_blocker(gate))
+            cause = self._find_cause(self._find_stuck_blocker(gate))
             # A limit may be slow on purpose, but that explains neither a stuck job that holds its
             # permits, nor a limit that is set to 0.
             is_expected = name in self._slow_limits and not cause and not limit.is_zero
-            return _Trace() if is_expected else _Trace(report.limit_key(limit), cause)
-        queue = self._late[gate][0].queue_name
+            return _EXPECTED_WAIT if is_expected else _Trace(report.limit_key(limit), cause)
+        queue = self._late_by_gate[gate][0].queue_name
         if not blockers:
             # Nothing keeps the gate closed, so the maintenance process should have opened it.
             return _Trace(problem_key("blocked", queue), Kind.MAINTENANCE)
         if gate.startswith(GROUP):
-            return self._follow_group(blockers[0], queue)
-        return self._follow_dependency(gate, queue)
+            return self._trace_group(blockers[0], queue)
+        return self._trace_dependency(gate, queue)
 
-    def _follow_group(self, first: Blocker, queue: str) -> _Trace:
+    def _trace_group(self, first: Blocker, queue: str) -> _Trace:
         """Trace a group to its first job. A wait at a limit that is slow on purpose is fine."""
         cause = self._find_cause(first)
         gate = first.held_by or ""
         if not cause and gate.startswith(LIMIT) and declared_name(gate) in self._slow_limits:
-            return _Trace()
+            return _EXPECTED_WAIT
         return _Trace(problem_key("group", cause or queue), cause, first)
 
-    def _follow_dependency(self, gate: str, queue: str) -> _Trace:
+    def _trace_dependency(self, gate: str, queue: str) -> _Trace:
         """Trace dependents to the parent job or batch member that is stuck, if there is one."""
         is_batch = gate.startswith(BATCH)
         # Waiting for a batch is expected as long as its members keep finishing.
-        job = (
-            None
-            if is_batch and gate not in self._quiet_batches_by_gate
-            else self._stuck_blocker(gate)
-        )
+        if is_batch and gate not in self._quiet_batches_by_gate:
+            return _EXPECTED_WAIT
+        job = self._find_stuck_blocker(gate)
         if job is None:
-            return _Trace()
+            return _EXPECTED_WAIT
         # The cause is the stalled batch's problem, or else whatever holds up the parent.
-        cause = self._key("batch", job) if is_batch else self._find_cause(job)
+        cause = self._key_for_work_behind("batch", job) if is_batch else self._find_cause(job)
         if job.held_by and cause.startswith(_DEPENDENTS):
             # The parent is itself a late dependent. A whole chain is one problem, which names the
             # job at its head.
             return self._trace(job.held_by)
         return _Trace(problem_key(_DEPENDENTS, cause or queue), cause, job)
 
-    def _stuck_blocker(self, gate: str) -> Blocker | None:
+    def _find_stuck_blocker(self, gate: str) -> Blocker | None:
         """Return a job at a gate that has a problem, or that keeps being postponed."""
         blockers = self._backlog.blockers.get(gate, ())
         if gate.startswith(BATCH):
             running_queues = {
                 job.queue_name for job in blockers if job.status == JobStatus.RUNNING
             }
-            blockers = [job for job in blockers if not self._awaits_turn(job, running_queues)]
+            blockers = [
+                job for job in blockers if not self._is_behind_running_members(job, running_queues)
+            ]
+        for job in blockers:
+            if self._find_cause(job):
+                return job
         # A job has lingered if it began its work more than half of the target wait time ago.
         postponed = (job for job in blockers if job.has_lingered and job.status in _POSTPONED)
-        return next(filter(self._find_cause, blockers), None) or next(postponed, None)
+        return next(postponed, None)
 
-    def _awaits_turn(self, member: Blocker, running_queues: Collection[str]) -> bool:
+    def _is_behind_running_members(self, member: Blocker, running_queues: Collection[str]) -> bool:
         """Return whether a member of a batch only waits behind other members that are running.
 
         In that case the batch is slow, not stalled. ``running_queues`` are the queues in which
@@ -365,16 +369,16 @@ class Tracer:
         if job is None:
             return ""
         if job.held_by:
-            return self._trace(job.held_by).key if job.held_by in self._late else ""
+            return self._trace(job.held_by).key if job.held_by in self._late_by_gate else ""
         # List the problems that could explain the job's status, and return the first that exists.
         # The "job" problem says that no worker can run jobs with this name.
         keys = [problem_key("job", job.job_name)]
         if job.status == JobStatus.RUNNING:
-            keys = [problem_key("worker", job.locked_by), self._suspect_key_by_job.get(job.id, "")]
+            keys = [problem_key("worker", job.locked_by), self._hung_key_by_id.get(job.id, "")]
         elif job.status == JobStatus.PENDING:
             keys += [problem_key("queue", job.queue_name), Kind.NO_WORKERS]
         elif job.status == JobStatus.FAILED and job.has_lingered:
-            keys.append(self._suspect_key_by_job.get(job.job_name, ""))
+            keys.append(self._failing_key_by_name.get(job.job_name, ""))
         elif job.status == JobStatus.SCHEDULED:
             return ""
         return next((key for key in keys if key in self._known_keys or key in self._suspects), "")

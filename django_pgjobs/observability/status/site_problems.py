@@ -39,16 +39,17 @@ from ..database.server_checks import STALE_AFTER, check_locks, check_server
 from ..database.table_checks import advice_on_partitions, check_tables
 from ..durations import duration
 from ..jobs.holds import translate_breaker_reason
-from .job_problems import advice_to_start, error_name, in_release
+from .job_problems import describe_release, error_name
 from .lateness import Backlog
 from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, problem_key
+from .queue_problems import advice_to_start
 from .remedies import Remedy, remedy
 
 #: How many of a breaker's scopes, or of a worker's job names, a problem lists.
 _MAX_NAMED: Final = 3
 
 #: The most rows to count in a default partition.
-STRAYS_AT_MOST: Final = 1_000
+DEFAULT_ROWS_AT_MOST: Final = 1_000
 
 #: The grace of a problem that usually ends by itself. It outlasts a default lease, and the time
 #: between two checks of the database.
@@ -117,7 +118,7 @@ def unresponsive_worker_problem(
         sequels = (Kind.NO_WORKERS, *(problem_key("queue", name) for name in unserved))
     return describe(
         text % values,
-        _("In flight: %(names)s.") % {"names": list_first_names(worker.job_names)},
+        _("In flight: %(names)s.") % {"names": join_first_names(worker.job_names)},
         retry,
         _("A job with no attempts left becomes dead instead."),
         advice,
@@ -150,13 +151,13 @@ def problems_of_shutdowns(failures: Sequence[Failures]) -> Iterator[Problem]:
     if names:
         yield describe(
             _("A worker was killed while stopping, before it could requeue its jobs."),
-            _("In flight: %(names)s.") % {"names": list_first_names(names)},
+            _("In flight: %(names)s.") % {"names": join_first_names(names)},
             remedy(_("Lower `SHUTDOWN_TIMEOUT`, or allow more time before SIGKILL.")),
             kind=Kind.KILLED_WHILE_STOPPING,
         )
 
 
-def list_first_names(names: Iterable[str]) -> str:
+def join_first_names(names: Iterable[str]) -> str:
     """Return the first few distinct names, and the number of the others."""
     distinct = list(dict.fromkeys(names))
     more = f" (+{format_number(len(distinct) - _MAX_NAMED)})" if len(distinct) > _MAX_NAMED else ""
@@ -188,7 +189,7 @@ def late_schedule_problem(schedule: LateSchedule, vitals: Vitals) -> Problem:
 def unsynced_schedules_problem(schedules: UnsyncedSchedules) -> Problem:
     return describe(
         _("Schedules differ between the workers' code and the database: %(names)s.")
-        % {"names": list_first_names(schedules.names)},
+        % {"names": join_first_names(schedules.names)},
         remedy(
             _(
                 "Run `manage.py migrate` with the current code, and restart workers that run "
@@ -217,16 +218,18 @@ def problems_of_breakers(
         # A breaker that is open as a whole stands for all of its scopes.
         reported = [state for state in states if state.keyed_by is None] or states
         if len(reported) > 1:
-            problem = _open_scopes(breaker_name, reported, held)
+            problem = _open_scopes_problem(breaker_name, reported, held)
         else:
-            problem = _open_breaker(reported[0], held)
+            problem = _open_breaker_problem(reported[0], held)
         names = job_names.get(breaker_name, ())
         failures = [failure for failure in backlog.failures if failure.job_name in names]
         errors: Sequence[Failures | GateError] = failures
         if reported[0].keyed_by:
             # Prefer the errors of the jobs that the open scopes block.
-            errors = backlog.key_errors.get(breaker_name) or _shared_by_all_scopes(failures)
-        yield _with_error(replace(problem, key=problem_key("breaker", breaker_name)), errors)
+            errors = backlog.errors_by_breaker.get(breaker_name) or _shared_by_all_scopes(failures)
+        yield _with_latest_error(
+            replace(problem, key=problem_key("breaker", breaker_name)), errors
+        )
 
 
 def _shared_by_all_scopes(failures: Sequence[Failures]) -> list[Failures]:
@@ -239,30 +242,30 @@ def _shared_by_all_scopes(failures: Sequence[Failures]) -> list[Failures]:
     return [replace(failure, message="") for failure in failures]
 
 
-def _with_error(problem: Problem, failures: Iterable[Failures | GateError]) -> Problem:
+def _with_latest_error(problem: Problem, failures: Iterable[Failures | GateError]) -> Problem:
     """Add the latest error of a breaker's jobs, unless it is much older than the problem."""
     latest = min(failures, key=lambda failure: failure.last_age, default=None)
     if latest is None or latest.last_age > (problem.age or timedelta(0)) + _ERROR_BEFORE:
         return problem
     error = _("The latest error was %(error)s.") % {"error": error_name(latest.error_class)}
     explained = problem.with_detail(
-        problem.facts, error, in_release(latest.release), *problem.remedies
+        problem.facts, error, describe_release(latest.release), *problem.remedies
     )
     return replace(explained, message=latest.message)
 
 
-def _open_scopes(
+def _open_scopes_problem(
     breaker_name: str, opened: Sequence[BreakerState], held: Mapping[str, HeldJobs]
 ) -> Problem:
     """Report a breaker that is open for several scopes. ``held`` has the jobs each blocks."""
     jobs = sum(held[scope.name].jobs for scope in opened if scope.name in held)
-    scope_labels = list_first_names(gate_label(scope.name) for scope in opened) + "."
+    scope_labels = join_first_names(gate_label(scope.name) for scope in opened) + "."
     text = ngettext(
         "Breaker '%(name)s' is open for %(keys)s key. Blocked jobs: %(jobs)s.",
         "Breaker '%(name)s' is open for %(keys)s keys. Blocked jobs: %(jobs)s.",
         len(opened),
     )
-    targets = list_first_names(filter(None, map(_find_outbox_target, opened)))
+    targets = join_first_names(filter(None, map(_find_outbox_target, opened)))
     return describe(
         text % {"name": breaker_name, "keys": format_number(len(opened)), "jobs": counted(jobs)},
         _("Outbox targets: %(names)s.") % {"names": targets} if targets else "",
@@ -276,7 +279,7 @@ def _open_scopes(
     )
 
 
-def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Problem:
+def _open_breaker_problem(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Problem:
     """Report a breaker that is open or half-open as a whole, or for a single scope."""
     held = counts.get(breaker.name, HeldJobs(breaker.name, 0))
     values = {
@@ -334,21 +337,21 @@ def _find_outbox_target(breaker: BreakerState) -> str | None:
 
 
 def problems_of_partitions(
-    strays: Mapping[str, int | None], vitals: Vitals, database: DatabaseState | None
+    default_rows: Mapping[str, int | None], vitals: Vitals, database: DatabaseState | None
 ) -> Iterator[Problem]:
     """Yield a problem for each table whose default partition is missing or should be empty."""
-    # ``strays`` counts the rows in each default partition, and is None if there is no partition.
+    # ``default_rows`` counts the rows in each default partition, or is None if that is missing.
     # Rows get there when daily partitions are missing, which the database check reports.
     missing_days_key = problem_key(Kind.DATABASE, "partitions")
     cause = missing_days_key if vitals.leader_id else Kind.MAINTENANCE
     # Rows in these large default partitions are no problem: they stay there until they expire.
     large = database.large_defaults if database else []
-    for table, rows in strays.items():
+    for table, rows in default_rows.items():
         if rows is None:
             yield _default_partition_problem(table, rows)
         elif rows and table not in large and get_settings().maintenance_ddl is not False:
             problem = _default_partition_problem(
-                table, counted(rows, has_more=rows >= STRAYS_AT_MOST)
+                table, counted(rows, has_more=rows >= DEFAULT_ROWS_AT_MOST)
             )
             yield replace(
                 problem, cause=cause, alert_key=missing_days_key, grace=_PARTITIONS_GRACE

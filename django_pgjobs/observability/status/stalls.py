@@ -32,11 +32,11 @@ from .remedies import Action, Remedy, remedy
 
 #: A job is reported once it has snoozed this often, and for this many times its queue's target
 #: wait time.
-_SNOOZES: Final = 10
-_TARGETS: Final = 5
+_MIN_SNOOZES: Final = 10
+_SNOOZING_TARGET_FACTOR: Final = 5
 
 #: A job is reported when workers have interrupted it this often.
-_INTERRUPTIONS: Final = 10
+_MIN_INTERRUPTIONS: Final = 10
 
 #: How many blocked jobs in a row to follow from a wait, and how many deadlocks to report.
 _DEPTH: Final = 10
@@ -63,16 +63,18 @@ def read_stalls(connection: Executor, now: datetime, expected: Collection[str]) 
     Jobs with an ``expected`` name are left out, except from deadlocks and denials.
     """
     snoozing = undone.list_snoozing_jobs(
-        connection, snoozes=_SNOOZES, walked=ROWS_AT_MOST, since=now - USUAL_WITHIN
+        connection, snoozes=_MIN_SNOOZES, walked=ROWS_AT_MOST, since=now - USUAL_WITHIN
     )
-    requeued = undone.list_interrupted_jobs(connection, times=_INTERRUPTIONS, walked=ROWS_AT_MOST)
+    requeued = undone.list_interrupted_jobs(
+        connection, times=_MIN_INTERRUPTIONS, walked=ROWS_AT_MOST
+    )
     unread = undone.list_unread_messages(connection, walked=COUNT_AT_MOST, limit=ROWS_AT_MOST)
     return Stalls(
-        [jobs for jobs in snoozing if jobs.job_name not in expected],
-        [jobs for jobs in requeued if jobs.job_name not in expected],
-        [message for message in unread if message.job_name not in expected],
-        list(_find_cycles(_read_wait_graph(connection))),
-        read_denials(connection, now),
+        snoozing=[jobs for jobs in snoozing if jobs.job_name not in expected],
+        interrupted=[jobs for jobs in requeued if jobs.job_name not in expected],
+        unread=[message for message in unread if message.job_name not in expected],
+        deadlocks=list(_find_cycles(_read_wait_graph(connection))),
+        denied=read_denials(connection, now),
     )
 
 
@@ -127,7 +129,7 @@ def with_stalls(others: Sequence[Problem], stalls: Stalls) -> list[Problem]:
             problems.append(_message_problem(message, meant))
             causes[message.job_id] = problems[-1].key
     for jobs in stalls.snoozing:
-        if jobs.age > max(_TARGETS * jobs.target, 2 * jobs.longest):
+        if jobs.age > max(_SNOOZING_TARGET_FACTOR * jobs.target, 2 * jobs.longest):
             # If a problem already names one of these jobs, make it the cause, to avoid a second
             # alert. The work behind a snoozing job is late much sooner than the job is reported.
             earlier_key = next(

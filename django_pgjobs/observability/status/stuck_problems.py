@@ -23,7 +23,7 @@ from ...translation import gettext as _
 from ...translation import ngettext
 from ..durations import duration
 from ..jobs.lock_waits import describe_lock_wait
-from .job_problems import error_name, format_status_option, in_release, renamed_job_advice
+from .job_problems import describe_release, error_name, format_status_option, renamed_job_advice
 from .late_queues import advice_on_cap, tenant_label
 from .problems import Kind, Problem, Subject, counted, describe, problem_key
 from .remedies import Action, Remedy, remedy
@@ -49,13 +49,15 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
         "it: `manage.py pgjobs_cancel --force %(id)d`. That also cancels the jobs that need it, "
         "unless you add `--run-again`."
     )
+    if usual:
+        comparison = _("It usually takes %(time)s.") % {"time": duration(usual.median)}
+    else:
+        comparison = _("It has no recent runs to compare with.")
     return describe(
         _("Job #%(id)d (%(name)s) has been running for %(time)s.") % values,
-        _("It usually takes %(time)s.") % {"time": duration(usual.median)}
-        if usual
-        else _("It has no recent runs to compare with."),
+        comparison,
         more % {"jobs": others} if len(runs) > 1 else "",
-        in_release(first.release),
+        describe_release(first.release),
         *_explain_lock(runs),
         remedy(stop, id=first.id).applied_by(Action.FORCE_STOP, id=first.id),
         "" if usual else remedy(_("If it needs this long, set a timeout.")),
@@ -101,7 +103,7 @@ def failing_problem(failures: stuck.Failures) -> Problem:
     return describe(
         text % {"jobs": counted(failures.jobs, has_more=failures.has_more), **values},
         _("Failed attempts of one job: up to %(attempts)d.") % {"attempts": failures.attempts},
-        in_release(failures.release),
+        describe_release(failures.release),
         advice.applied_by(Action.RETRY_JOBS, status=status.value, job=name),
         kind=Kind.FAILING,
         key=problem_key("error", name, failures.fingerprint),
@@ -116,7 +118,9 @@ def failing_problem(failures: stuck.Failures) -> Problem:
     )
 
 
-def _blocked(blocked: Blocked, text: str, *sentences: str | Remedy, **fields: Any) -> Problem:
+def _describe_blocked(
+    blocked: Blocked, text: str, *sentences: str | Remedy, **fields: Any
+) -> Problem:
     """Return an error about late jobs at some gates, the longest wait first."""
     first = blocked[0]
     wait = _("Job #%(id)d has been due for %(time)s; the target is %(target)s.")
@@ -135,7 +139,7 @@ def _blocked(blocked: Blocked, text: str, *sentences: str | Remedy, **fields: An
     )
 
 
-def _count(blocked: Blocked) -> tuple[int, str]:
+def _count_and_label(blocked: Blocked) -> tuple[int, str]:
     """Return how many jobs were read, and that number for display."""
     count = sum(jobs.jobs for jobs in blocked)
     return count, counted(count, has_more=any(jobs.has_more for jobs in blocked))
@@ -159,7 +163,7 @@ def limit_problem(
     """Report the late jobs at a limit, with what it allows and which jobs hold its permits."""
     if limit.is_of_schedule:
         return _schedule_behind_problem(limit, blocked, holders)
-    count, jobs = _count(blocked)
+    count, jobs = _count_and_label(blocked)
     text = ngettext(
         "Limit '%(name)s' is blocking %(jobs)s job.",
         "Limit '%(name)s' is blocking %(jobs)s jobs.",
@@ -167,15 +171,19 @@ def limit_problem(
     )
     holder_labels = ", ".join(f"#{job.id} ({job.job_name})" for job in holders[:_IDS_NAMED])
     rate = {"most": limit.per_period, "period": duration(limit.period)}
-    return _blocked(
+    facts = []
+    if limit.has_override:
+        facts.append(_("The limit is overridden for this job's tenant or key."))
+    if limit.concurrency is not None:
+        facts.append(_("It allows a concurrency of %(most)d.") % {"most": limit.concurrency})
+    if limit.per_period is not None:
+        facts.append(_("Its rate is %(most)d per %(period)s.") % rate)
+    if holder_labels:
+        facts.append(_("It is held by %(jobs)s.") % {"jobs": holder_labels})
+    return _describe_blocked(
         blocked,
         text % {"name": limit.name, "jobs": jobs},
-        _("The limit is overridden for this job's tenant or key.") if limit.has_override else "",
-        _("It allows a concurrency of %(most)d.") % {"most": limit.concurrency}
-        if limit.concurrency is not None
-        else "",
-        _("Its rate is %(most)d per %(period)s.") % rate if limit.per_period is not None else "",
-        _("It is held by %(jobs)s.") % {"jobs": holder_labels} if holder_labels else "",
+        *facts,
         *_advice_on_limit(limit, blocked),
         key=limit_key(limit),
         subject=Subject.LIMIT,
@@ -187,7 +195,7 @@ def _schedule_behind_problem(
     limit: stuck.LimitRule, blocked: Blocked, holders: Sequence[stuck.Blocker]
 ) -> Problem:
     """Report late runs at the built-in limit that starts a schedule's runs one at a time."""
-    count, jobs = _count(blocked)
+    count, jobs = _count_and_label(blocked)
     text = ngettext(
         "Schedule '%(name)s' can't keep up: %(jobs)s run is waiting for an earlier one.",
         "Schedule '%(name)s' can't keep up: %(jobs)s runs are waiting for an earlier one.",
@@ -198,7 +206,7 @@ def _schedule_behind_problem(
         'unfinished, or `overlap="allow"` if runs are safe side by side. Runs that already wait '
         "still start one at a time, so cancel those that you don't need."
     )
-    return _blocked(
+    return _describe_blocked(
         blocked,
         text % {"name": limit.name, "jobs": jobs},
         _("Job #%(id)d is running.") % {"id": holders[0].id} if holders else "",
@@ -248,7 +256,7 @@ def exhausted_limit_problem(limit: ExhaustedLimit, blocked: Blocked) -> Problem:
 
 
 def paused_job_problem(pause: JobPauseState, blocked: Blocked) -> Problem:
-    count, jobs = _count(blocked)
+    count, jobs = _count_and_label(blocked)
     text = ngettext(
         "%(name)s is paused, and %(jobs)s job is waiting.",
         "%(name)s is paused, and %(jobs)s jobs are waiting.",
@@ -257,7 +265,7 @@ def paused_job_problem(pause: JobPauseState, blocked: Blocked) -> Problem:
     by = _("Paused by %(actor)s %(time)s ago.") if pause.paused_by else _("Paused %(time)s ago.")
     name = pause.job_name
     resume = _("When it is safe to run them: `manage.py pgjobs_resume --job %(name)s`")
-    return _blocked(
+    return _describe_blocked(
         blocked,
         text % {"name": name, "jobs": jobs},
         by % {"actor": display_actor_name(pause.paused_by), "time": duration(pause.paused_for)},
@@ -272,7 +280,7 @@ def paused_job_problem(pause: JobPauseState, blocked: Blocked) -> Problem:
 
 def behind_job_problem(key: str, blocked: Blocked, first: stuck.Blocker) -> Problem:
     """Report jobs that wait for their turn in a group, or for a parent or a batch."""
-    count, jobs = _count(blocked)
+    count, jobs = _count_and_label(blocked)
     values = {"jobs": jobs, "id": first.id, "name": first.job_name}
     single = ngettext(
         "%(jobs)s job is waiting for job #%(id)d (%(name)s).",
@@ -280,7 +288,7 @@ def behind_job_problem(key: str, blocked: Blocked, first: stuck.Blocker) -> Prob
         count,
     )
     several = _("%(jobs)s jobs are waiting for other jobs, such as #%(id)d (%(name)s).")
-    return _blocked(
+    return _describe_blocked(
         blocked,
         (single if len({jobs.gate for jobs in blocked}) == 1 else several) % values,
         _advice_on_blocker(first),
@@ -318,14 +326,14 @@ def _advice_on_blocker(job: stuck.Blocker) -> Remedy:
 
 def blocked_problem(key: str, blocked: Blocked) -> Problem:
     """Report late jobs without naming what blocks them."""
-    count, jobs = _count(blocked)
+    count, jobs = _count_and_label(blocked)
     first = blocked[0]
     text = ngettext(
         "%(jobs)s job in queue '%(queue)s' is blocked.",
         "%(jobs)s jobs in queue '%(queue)s' are blocked.",
         count,
     )
-    return _blocked(
+    return _describe_blocked(
         blocked,
         text % {"jobs": jobs, "queue": first.queue_name},
         remedy(_("Open a job to see what it is waiting for.")),
@@ -372,13 +380,13 @@ def missing_job_problem(name: stuck.ScheduledName) -> Problem:
         "Schedule '%(schedule)s' enqueues %(name)s, which does not exist (%(count)d schedules).",
         name.schedules,
     )
+    if name.is_declared:
+        fix = _("If the code no longer declares it, as after a rollback, run `manage.py migrate`.")
+    else:
+        fix = _("Change the schedule's job, or pause or delete the schedule.")
     return describe(
         text % {"schedule": name.schedule, "name": name.job_name, "count": name.schedules},
-        remedy(
-            _("If the code no longer declares it, as after a rollback, run `manage.py migrate`.")
-        )
-        if name.is_declared
-        else remedy(_("Change the schedule's job, or pause or delete the schedule.")),
+        remedy(fix),
         renamed_job_advice(name.job_name),
         kind=Kind.UNKNOWN_JOB,
         key=problem_key("job", name.job_name),
