@@ -78,8 +78,9 @@ class JobAttemptAdmin(ReadOnlyAdmin):
         pages = [self.admin_site._registry.get(model) for model in (ActiveJob, CompletedJob)]
         visible = [page for page in pages if page and page.has_view_permission(request)]
         is_limited = tenant_scope(request.user) is not None
-        rest = [name for name in self.list_display[1:] if name != "worker_id" or not is_limited]
-        return (_job_link(self.admin_site.name, visible[0].model) if visible else "job_id", *rest)
+        others = [name for name in self.list_display[1:] if name != "worker_id" or not is_limited]
+        id_column = _job_link(self.admin_site.name, visible[0].model) if visible else "job_id"
+        return (id_column, *others)
 
     started = moment("started_at", _("started at"))
 

@@ -28,7 +28,7 @@ from ..translation import gettext_lazy
 from .common.base import LinkedAdmin, is_storable, may_see_payloads
 from .common.charts import Sparkline, sparkline
 from .common.links import admin_url
-from .common.markup import error_location, short_class
+from .common.markup import error_location, short_class_name
 from .common.pagers import Paged, Pager
 from .common.timeouts import cached
 from .jobs.filters import PERIODS
@@ -126,11 +126,10 @@ def read_errors(request: HttpRequest, **options: Any) -> list[ErrorRow] | None:
         return groups, list_muted_errors(connection, release=settings.current_release)
 
     result = cached(request, read, "errors", options)
-    return (
-        None
-        if result is None
-        else list(_error_rows(*result, request, options.get("first_within")))
-    )
+    if result is None:
+        return None
+    groups, muted = result
+    return list(_error_rows(groups, muted, request, options.get("first_within")))
 
 
 def read_recent_errors(request: HttpRequest, job: str | None = None) -> list[ErrorRow] | None:
@@ -152,7 +151,8 @@ def _error_rows(
     release = get_settings().current_release
     shows_messages = may_see_payloads(request)
     for group in groups:
-        # An error first seen in the earlier half of the window may be older than the window.
+        # ``first_within`` is how far back the query looked for the error's first occurrence. If it
+        # found that in the earlier half of that time, the error may be older still.
         is_first = first_within is None or age_of(group.first_seen) < first_within / 2
         yield ErrorRow(
             group=group,
@@ -171,7 +171,7 @@ def _error_rows(
 
 
 def _error_text(group: ErrorGroup, *, shows_messages: bool) -> str:
-    name = short_class(group.error_class) or _("Unknown error")
+    name = short_class_name(group.error_class) or _("Unknown error")
     message = (group.error_message or "").partition("\n")[0] if shows_messages else ""
     return Truncator(f"{name}: {message}" if message else name).chars(_LONGEST_MESSAGE)
 

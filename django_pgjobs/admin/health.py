@@ -31,9 +31,12 @@ class DatabaseStateAdmin(ReadOnlyAdmin):
         connection = get_connection()
         writes = views.disruptions.check_writes(connection)
         # While writes are refused, the stored checks are outdated, and a standby can't read them.
-        state = None if writes.findings else views.database_state.read_database_state(connection)
-        checks = views.doctor.check_database(state) if state else []
-        checks = [writes] if writes.findings else checks
+        if writes.findings:
+            state = None
+            checks = [writes]
+        else:
+            state = views.database_state.read_database_state(connection)
+            checks = views.doctor.check_database(state) if state else []
         findings = [finding for check in checks for finding in check.findings]
         return self.render(
             request,

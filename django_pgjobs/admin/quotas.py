@@ -72,7 +72,7 @@ class QuotaAdmin(ConfigAdmin):
         return str(getattr(quota, _LABEL, quota))
 
     def get_list_display(self, request: HttpRequest) -> Any:
-        """Show ``subject`` in place of ``__str__``, which stays declared for subclasses."""
+        """Show ``subject`` in place of ``__str__``."""
         # ``list_display`` itself keeps ``__str__``, because subclasses may refer to it.
         return _with_subject(super().get_list_display(request))
 
@@ -83,7 +83,7 @@ class QuotaAdmin(ConfigAdmin):
     def get_changelist_instance(self, request: HttpRequest) -> Any:
         """Label the tenants of the page's rows, with one query for all of them."""
         changelist = super().get_changelist_instance(request)
-        names = views.tenant_labels.read_labels(request, map(str, changelist.result_list))
+        names = views.tenant_labels.read_tenant_labels(request, map(str, changelist.result_list))
         for quota in changelist.result_list:
             setattr(quota, _LABEL, with_labels(str(quota), names))
         return changelist

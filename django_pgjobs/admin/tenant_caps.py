@@ -21,9 +21,9 @@ from ..translation import gettext as _
 from ..translation import gettext_lazy
 from .common.base import LinkedAdmin, may_see_payloads, reason_field
 from .common.fields import IntegerField
-from .common.links import id_in, url_of_overview
+from .common.links import overview_url, parse_url_id
 from .confirmations.base import Confirmation
-from .tenants import is_held
+from .tenants import is_being_moved
 
 
 class Tenant(NamedTuple):
@@ -68,7 +68,7 @@ class _CapConfirmation(Confirmation[Tenant]):
             tenant_id,
             format_tenant(tenant_id, names),
             None if config is None else config.max_concurrent_jobs,
-            id_in(request.GET.get("max_concurrent_jobs", "")),
+            parse_url_id(request.GET.get("max_concurrent_jobs", "")),
         )
         return self.confirm(page, request, tenant)
 
@@ -82,7 +82,7 @@ class _CapConfirmation(Confirmation[Tenant]):
             form.add_error(None, str(error))
             return None
         page.message_user(request, describe_cap(subject.label, cap), messages.SUCCESS)
-        return HttpResponseRedirect(url_of_overview(request))
+        return HttpResponseRedirect(overview_url(request))
 
 
 def _may_edit_cap(page: LinkedAdmin, request: HttpRequest, config: TenantConfig | None) -> bool:
@@ -91,7 +91,7 @@ def _may_edit_cap(page: LinkedAdmin, request: HttpRequest, config: TenantConfig 
         may_save = may(request.user, ADD_TENANT) and page.has_add_permission(request)
     else:
         # set_cap() refuses a tenant that is being moved, and says why.
-        may_save = page.has_change_permission(request, None if is_held(config) else config)
+        may_save = page.has_change_permission(request, None if is_being_moved(config) else config)
     form_fields = set(flatten_fieldsets(page.get_fieldsets(request, config)))
     editable = form_fields.difference(page.get_readonly_fields(request, config))
     return may_save and "max_concurrent_jobs" in editable
@@ -110,7 +110,7 @@ class _Cap(_CapConfirmation):
             "title": _("Cap tenant %(tenant)s?") % {"tenant": subject.label},
             "paragraphs": [describe_cap(subject.label, subject.cap), effect],
             "button": _("Cap tenant"),
-            "back": url_of_overview(request),
+            "back": overview_url(request),
         }
 
 
@@ -123,7 +123,7 @@ class _Uncap(_CapConfirmation):
             "title": title % {"tenant": subject.label},
             "paragraphs": [describe_cap(subject.label, subject.cap), effect],
             "button": _("Resume") if is_paused else _("Remove cap"),
-            "back": url_of_overview(request),
+            "back": overview_url(request),
         }
 
 

@@ -29,7 +29,7 @@ from .common.timeouts import with_timeout
 from .gates.limit_pages import COUNT_AT_MOST, read_tenant_limits
 from .jobs.columns import COLUMNS, RETRY_COLUMNS, Column
 from .jobs.facts import read_facts
-from .jobs.filters import JobFilter
+from .jobs.filters import JobListFilter
 from .jobs.list_page import TITLES, job_rows, offers_retry, read_page_in_time
 from .jobs.lists import FAILED_BEFORE
 from .jobs.paging import Page, read_page
@@ -94,12 +94,14 @@ def _read_jobs(
     if not jobs:
         return
     shows = may_see_payloads(request)
-    url = partial(admin_url, request, next(iter(jobs))._meta.model_name, tenant=tenant)
-    tenant_filter = JobFilter({"tenant_id": tenant}, shows_payloads=shows)
+    # Either table's list shows the jobs of both, so link to one that the user may view.
+    model = next(iter(jobs))
+    url = partial(admin_url, request, model._meta.model_name, tenant=tenant)
+    tenant_filter = JobListFilter({"tenant_id": tenant}, shows_payloads=shows)
     build_section = partial(_build_section, request, names=names)
     if CompletedJob in jobs:
         dead = JobStatus.DEAD
-        job_page = read_page_in_time(jobs, dead, tenant_filter, None, _SHOWN)
+        job_page = read_page_in_time(jobs, dead, tenant_filter, position=None, size=_SHOWN)
         yield build_section(TITLES[dead], url(status=dead), job_page, dead)
     if ActiveJob in jobs:
         job_page = read_page_in_time(
@@ -110,16 +112,18 @@ def _read_jobs(
             query = urlencode(request.GET.dict() | {"after": job_page.next})
             section = replace(section, next_url=f"?{query}")
         yield section
-    job_page = read_page_in_time(jobs, None, tenant_filter, None, _SHOWN)
-    yield build_section(_("Recent jobs"), url(), job_page, None)
+    job_page = read_page_in_time(jobs, None, tenant_filter, position=None, size=_SHOWN)
+    yield build_section(_("Recent jobs"), url(), job_page, status=None)
     # Most tenants have no events, so a full scan would usually be in vain.
-    events = JobFilter(tenant_filter.columns | {"job_name__in": EVENT_JOBS}, shows_payloads=shows)
+    events = JobListFilter(
+        tenant_filter.columns | {"job_name__in": EVENT_JOBS}, shows_payloads=shows
+    )
     job_page = with_timeout(
         lambda: read_page(jobs, None, events, position=None, size=_SHOWN, is_short=True)
     )
     if get_settings().outbox or (job_page and job_page.jobs):
         yield build_section(
-            _("Events and webhooks"), url(q="django_pgjobs.outbox"), job_page, None
+            _("Events and webhooks"), url(q="django_pgjobs.outbox"), job_page, status=None
         )
 
 
@@ -135,12 +139,10 @@ def _build_section(
     jobs = job_page.jobs if job_page else []
     shows = may_see_payloads(request)
     is_limited = tenant_scope(request.user) is not None
-    have_failed = status == JobStatus.FAILED
-    columns = RETRY_COLUMNS if have_failed else COLUMNS[status]
-    read = partial(
-        read_facts, jobs, shows_payloads=shows, is_limited=is_limited, have_failed=have_failed
-    )
-    facts = with_timeout(read) if jobs else None
+    are_retrying = status == JobStatus.FAILED
+    columns = RETRY_COLUMNS if are_retrying else COLUMNS[status]
+    read = partial(read_facts, jobs, shows_payloads=shows, is_limited=is_limited)
+    facts = with_timeout(lambda: read(with_last_failures=are_retrying)) if jobs else None
     rows = job_rows(request, jobs, columns, facts and replace(facts, tenant_names=names))
     return Section(title, url, job_page, columns, rows, offers_retry(request, jobs))
 

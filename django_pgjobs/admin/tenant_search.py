@@ -41,19 +41,21 @@ def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     lacks_names = bool(text) and get_settings().tenant_names is None
     matches: list[int] = []
     next_after = None
-    # Search by name, from the lowest possible id on the first page. That page also has the tenant
-    # whose id or string key is the text, if the user may see it.
+    is_first_page = after is None
     if not (lacks_names or text.isdecimal()):
+        # Search by name, from the lowest possible id on the first page.
         matches, next_after = _search(request, text, BIGINT.start if after is None else after)
-    if after is None and (by_id := tenant_in(text)) is not None and is_own(request.user, by_id):
-        matches = list(dict.fromkeys([by_id, *matches]))
-    if after is None and (by_key := find_string_tenant(text, tenant_scope(request.user))):
-        matches = list(dict.fromkeys([*matches, by_key]))
+    if is_first_page:
+        # Add the tenant whose id or string key is the text, if the user may see it.
+        if (by_id := tenant_in(text)) is not None and is_own(request.user, by_id):
+            matches = list(dict.fromkeys([by_id, *matches]))
+        if by_key := find_string_tenant(text, tenant_scope(request.user)):
+            matches = list(dict.fromkeys([*matches, by_key]))
     urls = {
         tenant: with_shard(tenant_url(request, tenant), shard_of_tenant(tenant))
         for tenant in matches
     }
-    if text and len(matches) == 1 and after is None and next_after is None:
+    if text and len(matches) == 1 and is_first_page and next_after is None:
         return HttpResponseRedirect(urls[matches[0]])
     return page.render(
         request,
@@ -77,7 +79,9 @@ def _search(request: HttpRequest, text: str, after: int) -> tuple[list[int], int
     matches = find_named(candidates[:limit], text) if text else candidates[:limit]
     if len(matches) > _PAGE_SIZE:
         return matches[:_PAGE_SIZE], matches[_PAGE_SIZE - 1]
-    return matches, candidates[limit - 1] if len(candidates) > limit else None
+    if len(candidates) > limit:
+        return matches, candidates[limit - 1]
+    return matches, None
 
 
 def _known_tenants(request: HttpRequest, after: int, limit: int) -> set[int]:

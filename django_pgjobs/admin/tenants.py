@@ -83,10 +83,10 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         return super().render_change_form(request, context, *args, **kwargs)
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        return super().has_change_permission(request, obj) and not is_held(obj)
+        return super().has_change_permission(request, obj) and not is_being_moved(obj)
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        return super().has_delete_permission(request, obj) and not is_held(obj)
+        return super().has_delete_permission(request, obj) and not is_being_moved(obj)
 
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None
@@ -105,7 +105,7 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         return views.tenant_pages.read_list(self, request)
 
 
-def is_held(row: TenantConfig | None) -> bool:
+def is_being_moved(row: TenantConfig | None) -> bool:
     """Return whether the tenant is being moved to another shard.
 
     During a move, only the tenant's cap keeps its jobs from running.

@@ -131,7 +131,7 @@ def _read_running(
     request: HttpRequest, worker: JobWorker, jobs: models.QuerySet[Any]
 ) -> Paged[Any]:
     running = BY_STATUS[JobStatus.RUNNING]
-    rows = running.keyset.order(running.of(jobs).filter(locked_by=worker.pk))
+    rows = running.keyset.order(running.select(jobs).filter(locked_by=worker.pk))
     return Pager(request, _JOBS_AT_MOST).read(rows.only("job_name", "queue_name", "locked_at"))
 
 

@@ -92,7 +92,9 @@ def describe_entry(entry: AuditEntry) -> str:
     label = action_label(entry.act)
     subject = entry.subject
     if not subject and (ids := entry.details.get("ids")):
-        subject = ", ".join(map(str, ids[:_IDS_SHOWN])) + (" …" if len(ids) > _IDS_SHOWN else "")
+        subject = ", ".join(map(str, ids[:_IDS_SHOWN]))
+        if len(ids) > _IDS_SHOWN:
+            subject += " …"
     if not subject:
         return label
     if entry.act.endswith(" breaker"):
@@ -100,9 +102,11 @@ def describe_entry(entry: AuditEntry) -> str:
     if entry.act.removeprefix("stop to ") in _FOR_ONE_JOB:
         if subject.isdecimal():
             label = str(_FOR_ONE_JOB.get(entry.act, label))
-        # Without "#", an id reads like a count.
-        is_ids = subject[0].isdecimal()
-        subject = re.sub(r"\d+", r"#\g<0>", subject) if is_ids else _describe_filter(subject)
+        if subject[0].isdecimal():
+            # A list of ids. Without "#", an id reads like a count.
+            subject = re.sub(r"\d+", r"#\g<0>", subject)
+        else:
+            subject = _describe_filter(subject)
     return _("%(action)s %(subject)s") % {"action": label, "subject": subject}
 
 

@@ -28,8 +28,8 @@ from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.base import BIGINT, ReadOnlyAdmin
 from ..common.csv_export import export_log
-from ..common.links import admin_url, id_in
-from ..common.tenant_labels import read_labels
+from ..common.links import admin_url, parse_url_id
+from ..common.tenant_labels import read_tenant_labels
 from ..common.timeouts import with_timeout
 from ..jobs.filters import PERIODS
 from ..overview.pauses import read_redrive_pauses
@@ -66,15 +66,15 @@ class LogForm(forms.Form):
         values = self.cleaned_data
         condition = Q()
         if values["q"]:
-            condition &= _search_filter(values["q"]) | (
-                Q(origin__icontains=values["q"]) if shows_origins else Q()
-            )
+            in_origin = Q(origin__icontains=values["q"]) if shows_origins else Q()
+            condition &= _search_filter(values["q"]) | in_origin
         if values["who"]:
             condition &= Q(actor=values["who"])
         if values["what"]:
             condition &= Q(act=values["what"])
         if values["since"]:
-            condition &= Q(acted_at__gte=timezone.now() - _PERIODS[values["since"]][0])
+            period, _title = _PERIODS[values["since"]]
+            condition &= Q(acted_at__gte=timezone.now() - period)
         if values["before"] is not None:
             condition &= Q(pk__lt=values["before"])
         return condition
@@ -86,8 +86,9 @@ def _search_filter(text: str) -> Q:
     if may_be_hash(tenant := tenant_in(text)):
         # The text may be a tenant's UUID. The log shows that, but stores the id hashed from it.
         condition |= Q(subject__contains=str(tenant))
-    if (job_id := id_in(text)) is None:
+    if (job_id := parse_url_id(text)) is None:
         return condition
+    # A bulk action's job ids are in the entries of its batches, whose ``part_of`` is its own id.
     has_job = Q(details__contains={"ids": [job_id]})
     return condition | has_job | Q(pk__in=AuditEntry.objects.filter(has_job).values("part_of"))
 
@@ -146,25 +147,28 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
     by_people = Q(actor__lt=actor_name(None)) | Q(actor__gt=actor_name(None))
     # Without any filter, leave out what application code did. "before" only selects the page.
     hides_code_entries = request.GET.keys() <= {"before"}
-    page_entries = list(
-        (matching.filter(by_people) if hides_code_entries else matching)[: _PAGE_SIZE + 1]
-    )
+    if hides_code_entries:
+        matching = matching.filter(by_people)
+    # Read one extra entry, to find out whether an older page follows.
+    page_entries = list(matching[: _PAGE_SIZE + 1])
+    shown = page_entries[:_PAGE_SIZE]
+    # The choices of the dropdowns.
     actors_and_actions = set(entries.filter(by_people).values_list("actor", "act")[:_CHOICES_FROM])
     actors_and_actions |= {(entry.actor, entry.act) for entry in page_entries}
-    bulk_actions = BulkAct.objects.in_bulk([entry.pk for entry in page_entries[:_PAGE_SIZE]])
+    bulk_actions = BulkAct.objects.in_bulk([entry.pk for entry in shown])
     return page.render(
         request,
         "pgjobs/log.html",
         title=_("Audit log"),
         parents=(),
         form=form,
-        is_of_people=hides_code_entries,
+        shows_only_people=hides_code_entries,
         shows_origins=shows_origins,
         actors=sorted({actor for actor, _action in actors_and_actions} | {actor_name(None)}),
         actions=sorted({(action_label(action), action) for _actor, action in actors_and_actions}),
         periods=[(name, title) for name, (_period, title) in _PERIODS.items()],
-        rows=[(entry, bulk_actions.get(entry.pk)) for entry in page_entries[:_PAGE_SIZE]],
-        tenant_names=_read_tenant_names(request, page_entries[:_PAGE_SIZE]),
+        rows=[(entry, bulk_actions.get(entry.pk)) for entry in shown],
+        tenant_names=_read_tenant_names(request, shown),
         older=_older_page_url(request, page_entries) if len(page_entries) > _PAGE_SIZE else None,
     )
 
@@ -185,6 +189,7 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
         pauses = with_timeout(lambda: read_redrive_pauses(request, progress.action))
     ids = entry.details.get("ids", [])
     tenant_names = _read_tenant_names(request, [entry])
+    is_under_way = action is not None and action.ended_at is None
     return page.render(
         request,
         "pgjobs/entry.html",
@@ -194,9 +199,7 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
         shows_origins=_may_see_origins(request),
         progress=progress,
         pauses=pauses,
-        may_stop=action
-        and action.ended_at is None
-        and may(request.user, bulk.KINDS[action.act].permission),
+        may_stop=action and is_under_way and may(request.user, bulk.KINDS[action.act].permission),
         details=_flatten_details(entry),
         ids=ids,
         has_more_ids=len(ids) < (entry.jobs or 0),
@@ -207,7 +210,7 @@ def _read_tenant_names(request: HttpRequest, entries: list[AuditEntry]) -> dict[
     """Return the labels of the tenants that some entries are about."""
     # With its action, because the subject of "change tenant" is a bare id.
     texts = (f"{entry.act} {entry.subject}" for entry in entries)
-    return read_labels(request, texts)
+    return read_tenant_labels(request, texts)
 
 
 def _stop(page: ReadOnlyAdmin, request: HttpRequest, entry: AuditEntry) -> HttpResponse:
@@ -246,8 +249,5 @@ def _older_page_url(request: HttpRequest, entries: list[AuditEntry]) -> str:
 def _read_progress(action: BulkAct) -> Progress:
     remaining = action.total - action.done - action.skipped
     rate = action.rate if action.ended_at is None and remaining > 0 else None
-    return Progress(
-        action,
-        count_recent_outcomes(action),
-        timedelta(seconds=remaining / rate) if rate else None,
-    )
+    time_left = timedelta(seconds=remaining / rate) if rate else None
+    return Progress(action, count_recent_outcomes(action), time_left)

@@ -1,4 +1,10 @@
-"""Base classes of the admin pages. They guard hidden columns and handle invalid ids."""
+"""The ModelAdmin base classes of all our admin pages.
+
+- ``GuardedAdmin`` limits a user to their tenants, and rejects invalid ids and unknown filters.
+- ``LinkedAdmin`` adds extra pages below the list, such as confirmations.
+- ``ReadOnlyAdmin`` is for rows that nobody edits in the admin, such as jobs and workers.
+- ``ConfigAdmin`` is for rows that operators edit, and records each change in the audit log.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +36,7 @@ from ...translation import gettext as _
 from ...translation import gettext_lazy
 from .fields import IntegerField, TenantIdInput
 from .links import admin_url
-from .shards import PARAMETER, View, on_its_shard, unless_standby
+from .shards import SHARD_PARAMETER, View, redirect_on_standby, run_on_requested_shard
 
 if TYPE_CHECKING:
     Admin = admin.ModelAdmin[Any]
@@ -43,7 +49,7 @@ VIEW_PAYLOAD: Final = "django_pgjobs.view_payload"
 BIGINT: Final = range(-(2**63), 2**63)
 
 #: PostgreSQL rejects UTC offsets of this size or more.
-_OFFSET_BELOW: Final = timedelta(hours=16)
+_UTC_OFFSET_LIMIT: Final = timedelta(hours=16)
 
 #: Only the pages of limits read these fields.
 _LIMIT_FIELDS: Final = ("concurrency", "per_period")
@@ -52,7 +58,17 @@ _LIMIT_FIELDS: Final = ("concurrency", "per_period")
 #: are not checked, because a project's subclass may add filters and actions that take several.
 SINGLE_FIELDS: Final = frozenset(
     {
-        *(PARAMETER, "id", "action", "q", "after", "before", "period", "claim", "enabled__exact"),
+        *(
+            SHARD_PARAMETER,
+            "id",
+            "action",
+            "q",
+            "after",
+            "before",
+            "period",
+            "claim",
+            "enabled__exact",
+        ),
         *("job", "queue", "tenant", "batch", "status", "fingerprint", "since", "until"),
         *("reason", "at", "pace", "rate", "stops", "to_job", "to_queue", "priority", "step"),
         *("key", "value", "what", "who", "resume", "all", "error_classes", "fault"),
@@ -90,7 +106,7 @@ class GuardedAdmin(Admin):
     show_facets = admin.ShowFacets.NEVER
     list_per_page = 100
     list_max_show_all = 0
-    # These wrap Django's own templates in our layout. See _framed().
+    # These wrap Django's own templates in our layout. See _layout_context().
     change_list_template = "pgjobs/page.html"
     change_form_template = "pgjobs/form.html"
     object_history_template = "pgjobs/form.html"
@@ -107,17 +123,15 @@ class GuardedAdmin(Admin):
     @property
     def urls(self) -> list[URLPattern]:
         """The URL patterns, with each view running on the shard that its request names."""
-        return [
-            URLPattern(
-                url.pattern,
-                without_repeats(
-                    self, on_its_shard(self, unless_standby(_with_origin(url.callback)))
-                ),
-                url.default_args,
-                url.name,
-            )
-            for url in self.get_urls()
-        ]
+        patterns = []
+        for url in self.get_urls():
+            # From the innermost wrapper to the outermost.
+            view = _with_origin(url.callback)
+            view = redirect_on_standby(view)
+            view = run_on_requested_shard(self, view)
+            view = reject_repeated_parameters(self, view)
+            patterns.append(URLPattern(url.pattern, view, url.default_args, url.name))
+        return patterns
 
     def formfield_for_dbfield(
         self, db_field: models.Field[Any, Any], request: HttpRequest, **kwargs: Any
@@ -130,8 +144,8 @@ class GuardedAdmin(Admin):
     def get_queryset(self, request: HttpRequest) -> models.QuerySet[Any]:
         """Return the rows of the tenants that the user is limited to."""
         rows: models.QuerySet[Any] = super().get_queryset(request)
-        is_of_tenant = any(field.name == "tenant_id" for field in self.opts.fields)
-        return within(rows, tenant_scope(request.user)) if is_of_tenant else rows
+        has_tenant_column = any(field.name == "tenant_id" for field in self.opts.fields)
+        return within(rows, tenant_scope(request.user)) if has_tenant_column else rows
 
     def has_view_permission(self, request: HttpRequest, obj: Any = None) -> bool:
         """Also hide data that all tenants share from users who are limited to some tenants."""
@@ -167,7 +181,7 @@ class GuardedAdmin(Admin):
         self, request: HttpRequest, context: dict[str, Any], *args: Any, **kwargs: Any
     ) -> HttpResponse:
         """Show the form with the object's name as its title."""
-        context |= self._framed(request, "admin/change_form.html")
+        context |= self._layout_context(request, "admin/change_form.html")
         if context.get("subtitle"):
             context |= {"title": context["subtitle"], "subtitle": None}
         return super().render_change_form(request, context, *args, **kwargs)
@@ -176,17 +190,17 @@ class GuardedAdmin(Admin):
         self, request: HttpRequest, object_id: str, extra_context: dict[str, Any] | None = None
     ) -> HttpResponse:
         """Show Django's history page in our layout."""
-        framed = self._framed(request, "admin/object_history.html")
+        framed = self._layout_context(request, "admin/object_history.html")
         return super().history_view(request, object_id, framed | (extra_context or {}))
 
     def delete_view(
         self, request: HttpRequest, object_id: str, extra_context: dict[str, Any] | None = None
     ) -> HttpResponse:
         """Show Django's delete confirmation in our layout."""
-        framed = self._framed(request, "admin/delete_confirmation.html")
+        framed = self._layout_context(request, "admin/delete_confirmation.html")
         return super().delete_view(request, object_id, framed | (extra_context or {}))
 
-    def _framed(self, request: HttpRequest, template: str) -> dict[str, Any]:
+    def _layout_context(self, request: HttpRequest, template: str) -> dict[str, Any]:
         """Return the context that wraps one of Django's admin templates in our layout."""
         return {"admin_template": template, "parents": [self.crumb(request)]}
 
@@ -199,7 +213,7 @@ class GuardedAdmin(Admin):
         self, request: HttpRequest, object_id: str, from_field: str | None = None
     ) -> Any:
         """Return the object, or None if it doesn't exist or the id is invalid."""
-        if not is_key(self.model, object_id):
+        if not is_valid_pk(self.model, object_id):
             return None
         return super().get_object(request, object_id, from_field)
 
@@ -208,7 +222,7 @@ class GuardedAdmin(Admin):
     ) -> Any:
         """Reject a selection that contains invalid primary keys."""
         selected = request.POST.getlist(ACTION_CHECKBOX_NAME)
-        if not all(is_key(self.model, key) for key in selected):
+        if not all(is_valid_pk(self.model, key) for key in selected):
             self.message_user(request, _("That selection is invalid."), messages.ERROR)
             return None
         return super().response_action(request, queryset, *args, **kwargs)
@@ -216,10 +230,8 @@ class GuardedAdmin(Admin):
     def _own_parameters(self, request: HttpRequest | None) -> set[str]:
         """Return the names of the query parameters that the list's filters use."""
         filters = self.get_list_filter(request) if request else self.list_filter
-        return {getattr(list_filter, "parameter_name", "") for list_filter in filters or ()} - {
-            "",
-            None,
-        }
+        names = {getattr(list_filter, "parameter_name", "") for list_filter in filters or ()}
+        return names - {"", None}
 
 
 class LinkedAdmin(GuardedAdmin):
@@ -369,7 +381,8 @@ class ConfigAdmin(GuardedAdmin):
         So saving the form again updates a shard that was down the first time.
         """
         values = {name: value for name, value in form.cleaned_data.items() if name != "reason"}
-        return {name: values[name] for name in values if name in form.changed_data} or values
+        changed = {name: values[name] for name in values if name in form.changed_data}
+        return changed or values
 
     def delete_model(self, request: HttpRequest, obj: Any) -> None:
         with transaction.atomic(using=get_settings().database):
@@ -410,13 +423,13 @@ def is_storable(value: Any) -> bool:
     """Return whether a value is safe in a query: no NUL, no number or time out of range."""
     if isinstance(value, datetime):
         offset = abs(value.utcoffset() or timedelta(0))
-        return MINYEAR < value.year < MAXYEAR and offset < _OFFSET_BELOW
+        return MINYEAR < value.year < MAXYEAR and offset < _UTC_OFFSET_LIMIT
     if isinstance(value, int):
         return value in BIGINT
     return value == "" or is_text(str(value), sys.maxsize)
 
 
-def is_key(model: type[models.Model], text: str) -> bool:
+def is_valid_pk(model: type[models.Model], text: str) -> bool:
     """Return whether ``text`` is a valid primary key for ``model``."""
     try:
         return is_storable(model._meta.pk.to_python(text))
@@ -424,7 +437,7 @@ def is_key(model: type[models.Model], text: str) -> bool:
         return False
 
 
-def without_repeats(page: admin.ModelAdmin[Any], view: View) -> View:
+def reject_repeated_parameters(page: admin.ModelAdmin[Any], view: View) -> View:
     """Wrap a view so that it rejects several values for a field that takes one, with status 400.
 
     Django would use the last value, so ``tenant=7&tenant=`` would select the jobs of every tenant.
@@ -433,7 +446,7 @@ def without_repeats(page: admin.ModelAdmin[Any], view: View) -> View:
     @wraps(view)
     def checked(request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
         for name, values in (*request.GET.lists(), *request.POST.lists()):
-            if len(set(values)) > 1 and _is_single(page, name):
+            if len(set(values)) > 1 and _takes_one_value(page, name):
                 text = _("Send only one value for %(name)s.") % {"name": name[:100]}
                 return HttpResponseBadRequest(text, content_type="text/plain; charset=utf-8")
         return view(request, *args, **kwargs)
@@ -441,7 +454,7 @@ def without_repeats(page: admin.ModelAdmin[Any], view: View) -> View:
     return checked
 
 
-def _is_single(page: admin.ModelAdmin[Any], name: str) -> bool:
+def _takes_one_value(page: admin.ModelAdmin[Any], name: str) -> bool:
     """Return whether the request parameter ``name`` takes only one value on this admin's pages."""
     if name == "id":
         # Bulk actions take the id of each selected job.

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from itertools import count
-from typing import Any, Final
+from typing import Final, NamedTuple
 
 from django.utils.formats import date_format
 
@@ -16,25 +16,34 @@ from ...translation import gettext as _
 
 #: The height of a sparkline, and the width of its bars including their gap, in pixels.
 HEIGHT: Final = 24
-STEP: Final = 2
+_BAR_WIDTH: Final = 2
+
+
+class Bar(NamedTuple):
+    """One bar of a chart. ``failures`` is the part of its ``total`` that is drawn as failed."""
+
+    tooltip: str
+    total: float
+    failures: float = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Chart:
     """A chart with axes. Heights and positions are percentages, so that it fits any width.
 
-    A bar is a tooltip, a height and the height of its failures. ``levels`` and ``times`` are the
-    ticks of the vertical and horizontal axes, each a position and a label.
+    Attributes:
+        levels: The ticks of the vertical axis, each a position and a label.
+        times: The ticks of the horizontal axis, likewise.
     """
 
-    bars: list[tuple[str, float, float]]
+    bars: list[Bar]
     levels: list[tuple[int, str]]
     times: list[tuple[float, str]]
 
     @property
     def filled(self) -> int:
         """The number of bars that have a height."""
-        return sum(1 for _tooltip, height, _failures in self.bars if height)
+        return sum(1 for bar in self.bars if bar.total)
 
 
 def chart_of_counts(
@@ -42,38 +51,40 @@ def chart_of_counts(
 ) -> Chart:
     """Chart the completed jobs and failed attempts of consecutive periods."""
     text = _("%(good)s completed, %(bad)s failed")
-    bars = [
-        (text % {"good": format_number(good), "bad": format_number(bad)}, good + bad, bad)
-        for good, bad in zip(completed, failed, strict=True)
-    ]
-    top = _rounded_up(max(bar[1] for bar in bars))
-    return _chart(since, period, bars, top, format_number(top), format_number(top // 2))
+    bars = []
+    for successes, failures in zip(completed, failed, strict=True):
+        tooltip = text % {"good": format_number(successes), "bad": format_number(failures)}
+        bars.append(Bar(tooltip, successes + failures, failures))
+    top = _axis_top(max(bar.total for bar in bars))
+    return _chart(since, period, bars, top, labels=(format_number(top), format_number(top // 2)))
 
 
 def chart_of_times(since: datetime, period: timedelta, times: Sequence[timedelta | None]) -> Chart:
     """Chart a duration for each of consecutive periods, or None if it is unknown."""
     bars = [
-        ("–", 0, 0) if time is None else (duration(time), time.total_seconds(), 0)
+        Bar("–", 0) if time is None else Bar(duration(time), time.total_seconds())
         for time in times
     ]
-    peak = max(bar[1] for bar in bars)
+    peak = max(bar.total for bar in bars)
     # Round the axis in the largest unit that the peak exceeds: hours, minutes, seconds or ms.
     unit = next((unit for unit in (3_600, 60, 1) if peak > unit), 0.001)
-    top = timedelta(seconds=unit * _rounded_up(peak / unit))
-    return _chart(since, period, bars, top.total_seconds(), duration(top), duration(top / 2))
+    top = timedelta(seconds=unit * _axis_top(peak / unit))
+    labels = (duration(top), duration(top / 2))
+    return _chart(since, period, bars, top.total_seconds(), labels=labels)
 
 
-def _rounded_up(peak: float) -> int:
+def _axis_top(peak: float) -> int:
     """Return the top of an axis: a round number whose half is round too."""
     candidates = (factor * 10**power for power in count() for factor in (2, 4, 6, 10))
     return int(next(top for top in candidates if top >= peak))
 
 
-def _chart(since: datetime, period: timedelta, bars: list[Any], top: float, *labels: str) -> Chart:
+def _chart(
+    since: datetime, period: timedelta, bars: list[Bar], top: float, *, labels: tuple[str, str]
+) -> Chart:
     """Scale the bars to percentages of ``top``, and place the ticks of both axes.
 
-    Each of ``bars`` is a tooltip, a total, and the failures among that total. ``labels`` are those
-    of the top and the middle of the vertical axis.
+    ``labels`` are those of the top and the middle of the vertical axis.
     """
 
     def height(value: float) -> float:
@@ -93,12 +104,12 @@ def _chart(since: datetime, period: timedelta, bars: list[Any], top: float, *lab
     # Put the ticks on round times: multiples of their distance, counted from 1970.
     first_tick = -round(since.timestamp() / period.total_seconds()) % tick_step
     return Chart(
-        [
-            (f"{starts[index]}: {tooltip}", height(total), height(failures))
-            for index, (tooltip, total, failures) in enumerate(bars)
+        bars=[
+            Bar(f"{start}: {bar.tooltip}", height(bar.total), height(bar.failures))
+            for start, bar in zip(starts, bars, strict=True)
         ],
-        list(zip((0, 50, 100), (*labels, "0"), strict=True)),
-        [
+        levels=list(zip((0, 50, 100), (*labels, "0"), strict=True)),
+        times=[
             (round(100 * index / len(bars), 1), starts[index])
             for index in range(first_tick, len(bars), tick_step)
         ],
@@ -132,12 +143,12 @@ def sparkline(up: Sequence[int], down: Sequence[int]) -> Sparkline:
     if deepest and highest:
         below = min(max(round(room * deepest / (highest + deepest)), 4), room - 4)
     axis = HEIGHT - 1 - below
-    width = STEP * max(len(up), len(down))
+    width = _BAR_WIDTH * max(len(up), len(down))
     return Sparkline(
-        width,
-        f"M0 {axis}.5h{width}",
-        _bars(up, highest, axis - 1, f"{axis}v-"),
-        _bars(down, deepest, below, f"{axis + 1}v"),
+        width=width,
+        axis=f"M0 {axis}.5h{width}",
+        up=_bars(up, largest=highest, room=axis - 1, start=f"{axis}v-"),
+        down=_bars(down, largest=deepest, room=below, start=f"{axis + 1}v"),
     )
 
 
@@ -148,7 +159,7 @@ def _bars(values: Sequence[int], largest: int, room: int, start: str) -> str:
     and its length: its y, and its direction.
     """
     return "".join(
-        f"M{STEP * index}.5 {start}{max(1, round(room * value / largest))}"
+        f"M{_BAR_WIDTH * index}.5 {start}{max(1, round(room * value / largest))}"
         for index, value in enumerate(values)
         if value
     )

@@ -63,8 +63,10 @@ def export_jobs(
     pages: Callable[[], Iterable[list[Any]]], *, shows_payloads: bool, shows_workers: bool
 ) -> StreamingHttpResponse:
     """Return a CSV file of the jobs that ``pages`` yields, without columns the user can't see."""
-    columns = (name for name in _JOB_COLUMNS if shows_workers or name != "locked_by")
-    return _download("jobs", pages(), (*columns, *(_PAYLOAD_COLUMNS if shows_payloads else ())))
+    columns = tuple(name for name in _JOB_COLUMNS if shows_workers or name != "locked_by")
+    if shows_payloads:
+        columns += _PAYLOAD_COLUMNS
+    return _download("jobs", pages(), columns)
 
 
 def export_log(entries: QuerySet[Any], *, shows_origins: bool) -> StreamingHttpResponse:
@@ -103,9 +105,12 @@ def _lines(pages: Iterable[list[Any]], columns: tuple[str, ...]) -> Iterator[str
 
 
 def _format_cell(row: Any, column: str) -> Any:
-    value = getattr(row, "small_payload" if column == "payload" else column, None)
     if column == "payload":
-        value = redact_arguments(row.job_name, unguard_payload(value))
+        # The job list's query adds ``small_payload``, which is None if the payload is too large.
+        payload = getattr(row, "small_payload", None)
+        value = redact_arguments(row.job_name, unguard_payload(payload))
+    else:
+        value = getattr(row, column, None)
     if isinstance(value, dict):
         return json.dumps(value, ensure_ascii=False)
     if not isinstance(value, str):

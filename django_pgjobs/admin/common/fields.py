@@ -46,7 +46,8 @@ class TenantField(forms.CharField):
 
     def clean(self, value: Any) -> int | None:
         try:
-            return read_tenant(text, self.among) if (text := super().clean(value)) else None
+            text = super().clean(value)
+            return read_tenant(text, self.among) if text else None
         except ParseError as error:
             raise forms.ValidationError(error.translated, code="invalid") from None
 

@@ -36,7 +36,7 @@ Key: TypeAlias = list[Any]
 EXAMINED_AT_MOST: Final = 100_000
 
 #: A short scan examines this many times fewer rows than ``EXAMINED_AT_MOST``.
-_SHORTER: Final = 20
+_SHORT_SCAN_DIVISOR: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,57 +139,60 @@ class Scan:
         rows: The rows that match all filters.
         keyset: Their order.
         after: The key at which the previous scan ended, or None for the first page.
-        examined: The superset of ``rows`` that an index finds, or None if it finds just ``rows``.
-        is_common: Many examined rows are likely to match, so a short scan is tried first.
-        is_short: Rows are slow to examine, so the scan stops sooner.
-        shown: Selects the columns that the page needs.
+        candidates: The rows that an index finds, among which the scan looks for ``rows``. None if
+            the scan needs no limit, as when the index finds exactly ``rows``.
+        tries_short_first: Many candidates are likely to match, so a short scan may fill the page.
+            If it doesn't, a full scan follows.
+        is_short: Rows are slow to examine, so only a short scan is done.
+        select_columns: Narrows a queryset to the columns that the page needs.
     """
 
     rows: models.QuerySet[Any]
     keyset: Keyset
     after: Key | None
-    examined: models.QuerySet[Any] | None = None
-    is_common: bool = False
+    candidates: models.QuerySet[Any] | None = None
+    tries_short_first: bool = False
     is_short: bool = False
-    shown: Callable[[models.QuerySet[Any]], models.QuerySet[Any]] = models.QuerySet.all
+    select_columns: Callable[[models.QuerySet[Any]], models.QuerySet[Any]] = models.QuerySet.all
 
     def read(self, limit: int) -> ScanResult:
         """Read up to ``limit`` rows."""
         boundary = self._find_boundary(limit)
+        rows = self.select_columns(self._remaining_rows(self.rows))
+        if boundary:
+            rows = self.keyset.until(rows, boundary)
         # Read one extra row, to find out whether another page follows.
-        rows = self.shown(self._rest(self.rows))
-        matches = list((self.keyset.until(rows, boundary) if boundary else rows)[: limit + 1])
+        matches = list(rows[: limit + 1])
         if len(matches) > limit:
             return ScanResult(matches[:limit], self.keyset.key_of(matches[limit - 1]))
         if boundary is None:
-            return ScanResult(matches, None)
-        if self.is_common and not self.is_short:
+            return ScanResult(matches, end=None)
+        if self.tries_short_first and not self.is_short:
             # The short scan that was tried first didn't fill the page, so do a full one.
-            return replace(self, is_common=False).read(limit)
+            return replace(self, tries_short_first=False).read(limit)
         return ScanResult(matches, self.keyset.key_of(boundary), is_cut=True)
 
     def _find_boundary(self, limit: int) -> models.Model | None:
         """Return the row at which the scan must stop, or None if it can run to the end."""
-        if self.examined is None and self.keyset.partitioned_by is None:
+        if self.candidates is None and self.keyset.partitioned_by is None:
             return None
-        if self.examined is None:
+        if self.candidates is None:
             # An index finds exactly the matches. The boundary is only needed for its horizon.
             rows = self.keyset.with_horizon(self.rows)
             max_rows = limit + 1
-        elif self.is_common or self.is_short:
+        elif self.tries_short_first or self.is_short:
             # Examine few rows, either as a first try or because each is slow to examine.
-            rows = self.keyset.with_horizon(self.examined)
-            max_rows = EXAMINED_AT_MOST // _SHORTER + 1
+            rows = self.keyset.with_horizon(self.candidates)
+            max_rows = EXAMINED_AT_MOST // _SHORT_SCAN_DIVISOR + 1
         else:
-            rows = self.examined
+            rows = self.candidates
             max_rows = EXAMINED_AT_MOST
         # With values_list(), Django would order by the selected expressions. For datetimes, no
         # index matches those.
-        return next(
-            iter(self._rest(rows).only(*self.keyset.columns)[max_rows - 1 : max_rows]), None
-        )
+        keys = self._remaining_rows(rows).only(*self.keyset.columns)
+        return next(iter(keys[max_rows - 1 : max_rows]), None)
 
-    def _rest(self, rows: models.QuerySet[Any]) -> models.QuerySet[Any]:
+    def _remaining_rows(self, rows: models.QuerySet[Any]) -> models.QuerySet[Any]:
         """Return the rows in order, starting after the previous page."""
         rows = self.keyset.with_offset(self.keyset.order(rows))
         return rows if self.after is None else self.keyset.after(rows, self.after)
@@ -210,13 +213,14 @@ def read_position(
     """
     try:
         keys = json.loads(text)
-        return {
+        starts = {
             name: _read_key(keys[name], model, keyset)
             for name, model, keyset in tables
             if name in keys
-        } or None
+        }
     except (ValueError, TypeError, OverflowError, RecursionError, ValidationError):
         return None
+    return starts or None
 
 
 def _read_key(values: Any, model: type[models.Model], keyset: Keyset) -> Key:

@@ -64,8 +64,13 @@ def is_on_site(request: HttpRequest, model: str | None) -> bool:
 
 def without_dead_links(html: str) -> SafeString:
     """Turn the links to ``NO_PAGE`` in rendered HTML into text, and remove such buttons."""
+
+    def unlink(link: re.Match[str]) -> str:
+        attributes, text = link.groups()
+        return "" if 'class="button' in attributes else text
+
     if NO_PAGE in html:
-        html = _DEAD_LINK.sub(lambda link: "" if 'class="button' in link[1] else link[2], html)
+        html = _DEAD_LINK.sub(unlink, html)
     return SafeString(html)
 
 
@@ -82,7 +87,7 @@ def without_forbidden_links(html: str, request: HttpRequest) -> SafeString:
     def is_forbidden(model: str) -> bool:
         return not _may_view(site, request, model)
 
-    root = re.escape(escape(url_of_overview(request)))
+    root = re.escape(escape(overview_url(request)))
     list_or_row = rf'href="{root}(?P<model>\w+)/([^/"?]+/change/)?(?=["?#])'
     html = re.sub(
         list_or_row,
@@ -95,7 +100,9 @@ def without_forbidden_links(html: str, request: HttpRequest) -> SafeString:
 def _find_site(request: HttpRequest) -> AdminSite | None:
     """Return the site that is serving the request, which Django notes on each of its views."""
     view = request.resolver_match.func if request.resolver_match else None
-    return getattr(getattr(view, "model_admin", view), "admin_site", None)
+    # A ModelAdmin's view has ``model_admin``, and the site's own views have ``admin_site``.
+    owner = getattr(view, "model_admin", view)
+    return getattr(owner, "admin_site", None)
 
 
 def _may_view(site: AdminSite, request: HttpRequest, model: str) -> bool:
@@ -110,7 +117,7 @@ def _may_view(site: AdminSite, request: HttpRequest, model: str) -> bool:
     return not pages or any(page.has_view_or_change_permission(request) for page in pages)
 
 
-def url_of_overview(request: HttpRequest) -> str:
+def overview_url(request: HttpRequest) -> str:
     """Return the URL of the overview."""
     return _reverse(request, "app_list", "django_pgjobs")
 
@@ -120,7 +127,7 @@ def _reverse(request: HttpRequest, name: str, *args: Any) -> str:
     return reverse(f"admin:{name}", args=args, current_app=match.namespace if match else None)
 
 
-def id_in(text: str) -> int | None:
+def parse_url_id(text: str) -> int | None:
     """Parse an id from a URL. Return None unless it's digits that fit in a bigint."""
     # Check the length first: int() raises an error for thousands of digits.
     is_number = text.isdecimal() and len(text) <= len(str(2**63))

@@ -23,10 +23,12 @@ NONE = "–"
 _FRACTION_BELOW = 10
 
 #: The most characters in a table cell.
-_IN_CELL = 200
+_MAX_CELL_LENGTH = 200
 
+#: A terminal's escape sequence, or a Unicode character that changes the direction of text.
 _CONTROL = re.compile(r"\x1b(?:\[[0-9;?]*[A-Za-z])?|[\u202a-\u202e\u2066-\u2069]")
-_KEPT_OR_CONTROL = re.compile(rf"(<textarea.*?</textarea>|<[^>]*>)|{_CONTROL.pattern}", re.S)
+#: Matches a whole textarea or a tag first, as group 1, so that controls inside those are kept.
+_MARKUP_OR_CONTROL = re.compile(rf"(<textarea.*?</textarea>|<[^>]*>)|{_CONTROL.pattern}", re.S)
 
 
 def figure(count: float | None) -> str:
@@ -68,7 +70,8 @@ def exact(instant: datetime | None) -> str:
         return NONE
     text = local_time(instant)
     day, _, time = text.partition(" ")
-    return moment(instant, time if day == local_time(timezone.now()).partition(" ")[0] else text)
+    today = local_time(timezone.now()).partition(" ")[0]
+    return moment(instant, time if day == today else text)
 
 
 def _local(instant: datetime) -> datetime:
@@ -100,7 +103,7 @@ def job_name(name: str) -> SafeString:
 
 def shorten(text: str | None) -> str:
     """Cut a text of any length, such as an error message or a reason, for a table cell."""
-    return Truncator(text or "").chars(_IN_CELL)
+    return Truncator(text or "").chars(_MAX_CELL_LENGTH)
 
 
 def without_controls(html: str) -> SafeString:
@@ -110,11 +113,11 @@ def without_controls(html: str) -> SafeString:
     sentence. Form values are kept, because they are posted back.
     """
     if _CONTROL.search(html):
-        html = _KEPT_OR_CONTROL.sub(lambda match: match[1] or "", html)
+        html = _MARKUP_OR_CONTROL.sub(lambda match: match[1] or "", html)
     return SafeString(html)
 
 
-def short_class(path: str | None) -> str:
+def short_class_name(path: str | None) -> str:
     """Return the name of an exception class without its module."""
     return (path or "").rpartition(".")[2]
 

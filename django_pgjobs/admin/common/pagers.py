@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 from django.db.models import QuerySet
 from django.http import HttpRequest
 
-from .links import id_in
+from .links import parse_url_id
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -33,7 +33,7 @@ class Pager:
     @property
     def number(self) -> int:
         """The number of the page, from 1. An invalid one means the first page."""
-        return min(id_in(self.request.GET.get(self.parameter, "")) or 1, _LAST_PAGE)
+        return min(parse_url_id(self.request.GET.get(self.parameter, "")) or 1, _LAST_PAGE)
 
     @property
     def skipped(self) -> int:

@@ -24,9 +24,9 @@ from ...observability.tenant_names import tenant_in
 from ...shards import ask_each, shard_of, shard_of_tenant
 from ...store.outages import is_unavailable
 from ...translation import gettext as _
-from .links import admin_url, id_in, url_of_overview
+from .links import admin_url, overview_url, parse_url_id
 
-PARAMETER: Final = "shard"
+SHARD_PARAMETER: Final = "shard"
 
 #: Models whose primary key is a job or batch id, which identifies the shard.
 _FOUND_BY_ID: Final = frozenset({"activejob", "completedjob", "jobbatch"})
@@ -45,12 +45,12 @@ def shard_of_page(request: HttpRequest) -> str:
     if not get_settings().shards:
         return get_settings().database
     # The parameter is removed from request.GET, where lists would mistake it for a filter.
-    alias = QueryDict(request.META.get("QUERY_STRING")).get(PARAMETER)
+    alias = QueryDict(request.META.get("QUERY_STRING")).get(SHARD_PARAMETER)
     # The overview is Django's own view, so we can't redirect it to a URL that names the shard.
-    if alias is None and request.path != url_of_overview(request):
+    if alias is None and request.path != overview_url(request):
         origin, _mark, query = request.headers.get("Referer", "").partition("?")
-        alias = QueryDict(query).get(PARAMETER)
-        is_known = alias is not None or origin.endswith(url_of_overview(request))
+        alias = QueryDict(query).get(SHARD_PARAMETER)
+        is_known = alias is not None or origin.endswith(overview_url(request))
         if request.method == "POST" and not is_known:
             raise BadRequest(
                 "Cannot tell which shard this form is for. "
@@ -58,17 +58,19 @@ def shard_of_page(request: HttpRequest) -> str:
             )
     if alias is not None and alias not in get_shards():
         raise Http404(f"There is no shard {alias!r}.")
-    # If neither the URL nor the referrer names a shard, use that of the page's tenant, then that
-    # of the user's first tenant, and then the first shard.
-    if (
-        alias is None
-        and (tenant := tenant_in(request.GET.get("tenant", "")))
-        and _is_tenant_page(request)
-    ):
-        return shard_of_tenant(tenant)
-    if alias is None and (tenants := tenant_scope(request.user)):
-        return shard_of_tenant(min(tenants))
+    if alias is None:
+        return _default_shard(request)
     return alias or first_shard()
+
+
+def _default_shard(request: HttpRequest) -> str:
+    """Return the shard to show if neither the URL nor the referrer names one."""
+    page_tenant = tenant_in(request.GET.get("tenant", ""))
+    if page_tenant and _is_tenant_page(request):
+        return shard_of_tenant(page_tenant)
+    if user_tenants := tenant_scope(request.user):
+        return shard_of_tenant(min(user_tenants))
+    return first_shard()
 
 
 def _is_tenant_page(request: HttpRequest) -> bool:
@@ -78,9 +80,9 @@ def _is_tenant_page(request: HttpRequest) -> bool:
 def with_shard(url: str, alias: str) -> str:
     """Add the shard to a URL, unless it already names one."""
     parts = urlsplit(url)
-    if not get_settings().shards or PARAMETER in QueryDict(parts.query):
+    if not get_settings().shards or SHARD_PARAMETER in QueryDict(parts.query):
         return url
-    query = "&".join(filter(None, [parts.query, urlencode({PARAMETER: alias})]))
+    query = "&".join(filter(None, [parts.query, urlencode({SHARD_PARAMETER: alias})]))
     return parts._replace(query=query).geturl()
 
 
@@ -97,7 +99,7 @@ def shard_links(request: HttpRequest, section: str) -> list[tuple[str, str, bool
     return [(alias, with_shard(url, alias), alias == current) for alias in get_shards()]
 
 
-def on_its_shard(page: admin.ModelAdmin[Any], view: View) -> View:
+def run_on_requested_shard(page: admin.ModelAdmin[Any], view: View) -> View:
     """Wrap an admin view so that it runs on the shard that its request names."""
 
     @wraps(view)
@@ -106,7 +108,7 @@ def on_its_shard(page: admin.ModelAdmin[Any], view: View) -> View:
             return view(request, *args, **kwargs)
         try:
             alias = _shard_of_job(page, request, kwargs) or shard_of_page(request)
-            if request.GET.get(PARAMETER) != alias:
+            if request.GET.get(SHARD_PARAMETER) != alias:
                 # Redirect POST requests too, because the response may contain another form.
                 url = with_shard(_url_without_shard(request), alias)
                 return HttpResponseRedirect(url, preserve_request=request.method == "POST")
@@ -120,12 +122,12 @@ def on_its_shard(page: admin.ModelAdmin[Any], view: View) -> View:
                 # The view acts on all shards, and has succeeded on some of them.
                 text = _("This was only done on %(shards)s. Repeat it when all shards are up.")
                 messages.warning(request, text % {"shards": ", ".join(error.answers)})
-            return HttpResponseRedirect(url_of_overview(request))
+            return HttpResponseRedirect(overview_url(request))
 
     return sharded
 
 
-def unless_standby(view: View) -> View:
+def redirect_on_standby(view: View) -> View:
     """Wrap a view so that, if a standby can't serve it, the overview explains why."""
 
     @wraps(view)
@@ -135,7 +137,7 @@ def unless_standby(view: View) -> View:
         except NotSupportedError as error:
             if not is_unavailable(error):
                 raise
-            return HttpResponseRedirect(url_of_overview(request))
+            return HttpResponseRedirect(overview_url(request))
 
     return guarded
 
@@ -161,7 +163,7 @@ def _shard_of_job(
         return None
     text = str(kwargs.get("object_id") or request.GET.get("q", "")).strip()
     read_ids = getattr(page, "read_searched_ids", None)
-    ids = read_ids(text) if read_ids else [id_in(text)]
+    ids = read_ids(text) if read_ids else [parse_url_id(text)]
     aliases = {shard_of(job_id) for job_id in ids if job_id}
     return aliases.pop() if len(aliases) == 1 else None
 
@@ -176,11 +178,10 @@ def _rendered(response: HttpResponse) -> HttpResponse:
 
 def _query_without_shard(request: HttpRequest) -> QueryDict:
     query = request.GET.copy()
-    query.pop(PARAMETER, None)
+    query.pop(SHARD_PARAMETER, None)
     return query
 
 
 def _url_without_shard(request: HttpRequest) -> str:
-    return (
-        f"{request.get_full_path().partition('?')[0]}?{_query_without_shard(request).urlencode()}"
-    )
+    path = request.get_full_path().partition("?")[0]
+    return f"{path}?{_query_without_shard(request).urlencode()}"

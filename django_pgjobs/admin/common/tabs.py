@@ -20,7 +20,7 @@ from ...models.internal import JobPlace
 from ...schema.gate_names import GROUP
 from ...schema.mail_names import EMAIL_BREAKER
 from ...translation import gettext_lazy as _
-from .links import NO_PAGE, admin_url, is_on_site, url_of_overview
+from .links import NO_PAGE, admin_url, is_on_site, overview_url
 from .shards import shard_of_page, with_shard
 from .tenancy import shows_tenants
 from .timeouts import with_timeout
@@ -65,40 +65,50 @@ _JOB_NAME_PAGES: Final = ("_names", "_name", "_pause-job", "_resume-job", "_enqu
 
 def visible_tabs(request: HttpRequest) -> Iterator[ShownTab]:
     """Yield the tabs that the user may see, except those of unused features."""
-    overview = url_of_overview(request)
+    overview = overview_url(request)
     yield ShownTab(
         _("Overview"),
         with_shard(overview, shard_of_page(request)),
         _aria_current(request, overview, ("queueconfig",)),
     )
-    unused = _find_unused()
+    unused = _find_unused_tabs()
     for tab in TABS:
-        url = _tab_url(tab, request)
-        if url and ("tenantconfig" not in tab.models or shows_tenants(request)):
-            current = _aria_current(request, url, tab.models, is_job_names_tab=tab.page == "names")
-            if current or tab.models[0] not in unused:
-                yield ShownTab(tab.label, url, current)
+        url = _first_visible_url(request, tab.models, tab.page)
+        if not url:
+            continue
+        if "tenantconfig" in tab.models and not shows_tenants(request):
+            continue
+        current = _aria_current(request, url, tab.models, is_job_names_tab=tab.page == "names")
+        if current or tab.models[0] not in unused:
+            yield ShownTab(tab.label, url, current)
 
 
-def _find_unused() -> set[str]:
+def _find_unused_tabs() -> set[str]:
     """Return the first model of each tab that has nothing to show.
 
     If that can't be determined, return an empty set, so that every tab is shown.
     """
-    # Groups are shown on the Limits tab. ``JobPlace`` has the positions of their jobs.
-    sources: list[Any] = [("limit", JobPlace.objects.filter(gate__startswith=GROUP))]
-    sources += [
-        ("limit", rows) for rows in (_notable_limits(), _notable_breakers(), Quota.objects)
+    # Each is a tab's first model, and some rows that the tab shows.
+    sources: list[Any] = [
+        # Groups are shown on the Limits tab. ``JobPlace`` has the positions of their jobs.
+        ("limit", JobPlace.objects.filter(gate__startswith=GROUP)),
+        ("limit", _notable_limits()),
+        ("limit", _notable_breakers()),
+        ("limit", Quota.objects),
+        ("cronschedule", CronSchedule.objects),
+        ("jobbatch", JobBatch.objects),
     ]
-    sources += [("cronschedule", CronSchedule.objects), ("jobbatch", JobBatch.objects)]
     # One UNION query asks all tables at once. Each yields its tab's name if it has any row.
     first, *others = (
         rows.order_by().values_list(Value(tab), flat=True)[:1] for tab, rows in sources
     )
+    if get_settings().shards:
+        return set()
     # The database may be a standby or down, and the pages that explain that have tabs too.
     with suppress(DatabaseError):
-        used = None if get_settings().shards else with_timeout(lambda: set(first.union(*others)))
-        return set() if used is None else {tab for tab, _rows in sources} - used
+        used = with_timeout(lambda: set(first.union(*others)))
+        if used is not None:
+            return {tab for tab, _rows in sources} - used
     return set()
 
 
@@ -121,26 +131,30 @@ def _notable_breakers() -> QuerySet[Breaker]:
 
 def tenant_url(request: HttpRequest, tenant: int) -> str:
     """Return the URL of a tenant's page, or of its jobs if the user can't open that."""
-    page = _tab_url(Tab("", ("tenantconfig",), "tenant"), request)
-    url = page or _tab_url(Tab("", ("activejob", "completedjob")), request)
+    url = _first_visible_url(request, ("tenantconfig",), page="tenant")
+    if not url:
+        url = _first_visible_url(request, ("activejob", "completedjob"))
     return f"{url or NO_PAGE}?tenant={tenant}"
 
 
 def tenants_url(request: HttpRequest) -> str | None:
     """Return the URL of the Tenants tab, if the user can open it."""
-    return _tab_url(Tab("", ("tenantconfig",)), request) if shows_tenants(request) else None
+    return _first_visible_url(request, ("tenantconfig",)) if shows_tenants(request) else None
 
 
-def _tab_url(tab: Tab, request: HttpRequest) -> str | None:
-    for model in tab.models:
-        if _may_see(request, model) and is_on_site(request, model):
+def _first_visible_url(
+    request: HttpRequest, models: tuple[str, ...], page: str = "changelist"
+) -> str | None:
+    """Return the URL of ``page`` for the first of ``models`` that the user can open."""
+    for model in models:
+        if _may_view_model(request, model) and is_on_site(request, model):
             # A project's subclass may leave out a page.
             with suppress(NoReverseMatch):
-                return admin_url(request, model, tab.page)
+                return admin_url(request, model, page)
     return None
 
 
-def _may_see(request: HttpRequest, model: str) -> bool:
+def _may_view_model(request: HttpRequest, model: str) -> bool:
     # As everywhere in the admin, the change permission implies the view permission.
     return any(may(request.user, f"django_pgjobs.{verb}_{model}") for verb in ("view", "change"))
 
@@ -158,4 +172,5 @@ def _aria_current(
     page = (match and match.url_name) or ""
     if page.endswith(_JOB_NAME_PAGES) != is_job_names_tab:
         return ""
-    return "true" if page.startswith(tuple(f"django_pgjobs_{name}_" for name in models)) else ""
+    prefixes = tuple(f"django_pgjobs_{name}_" for name in models)
+    return "true" if page.startswith(prefixes) else ""

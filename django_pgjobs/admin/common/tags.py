@@ -19,7 +19,7 @@ from ..jobs.search import prefixed
 from ..overview.page import overview
 from . import markup
 from .base import may_see_payloads
-from .links import admin_url, url_of_overview, without_dead_links, without_forbidden_links
+from .links import admin_url, overview_url, without_dead_links, without_forbidden_links
 from .nonces import nonce_attribute
 from .shards import shard_links
 from .tabs import tenant_url, visible_tabs
@@ -51,7 +51,7 @@ register.simple_tag(tenant_url, name="pgjobs_tenant_url")
 
 _OVERVIEW: Final = "pgjobs_overview"
 
-_RELEASED_BLOCK_LABEL: Final = "Open…"
+_FORMER_BLOCK_LABEL: Final = "Open…"
 
 
 @register.simple_tag(takes_context=True)
@@ -69,9 +69,9 @@ def pgjobs_block_label() -> str:
     label, a site's translation of the earlier one is used.
     """
     label = _("Block jobs…")
-    released = _(_RELEASED_BLOCK_LABEL)
-    if label == "Block jobs…" and released != _RELEASED_BLOCK_LABEL:
-        return released
+    former_label = _(_FORMER_BLOCK_LABEL)
+    if label == "Block jobs…" and former_label != _FORMER_BLOCK_LABEL:
+        return former_label
     return label
 
 
@@ -91,7 +91,8 @@ def pgjobs_url(context: template.RequestContext, model: str, *page_and_args: Any
 def pgjobs_tabs(context: dict[str, Any]) -> dict[str, Any]:
     """Show the tabs that the user may see, and the shards."""
     tabs = list(visible_tabs(context["request"]))
-    section = next((tab for tab in tabs if tab.current), tabs[0]).url.partition("?")[0]
+    current_tab = next((tab for tab in tabs if tab.current), tabs[0])
+    section = current_tab.url.partition("?")[0]
     return {"tabs": tabs, "shards": shard_links(context["request"], section)}
 
 
@@ -99,7 +100,7 @@ def pgjobs_tabs(context: dict[str, Any]) -> dict[str, Any]:
 def pgjobs_breadcrumbs(context: dict[str, Any]) -> dict[str, Any]:
     """Show the overview, the context's ``parents``, and then its ``crumb`` or ``title``."""
     request = context["request"]
-    overview = url_of_overview(request)
+    overview = overview_url(request)
     return {
         "request": request,
         "overview": overview,

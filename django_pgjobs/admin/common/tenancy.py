@@ -14,7 +14,7 @@ from ...models import DatabaseState
 from ...store.maintenance.database_state import has_tenants
 from .timeouts import with_timeout
 
-_CACHE: Final = "_pgjobs_shows_tenants"
+_REQUEST_ATTRIBUTE: Final = "_pgjobs_shows_tenants"
 
 #: The maintenance process checks once a minute. An older answer means that it isn't running.
 _TRUSTED_FOR: Final = timedelta(minutes=5)
@@ -22,9 +22,13 @@ _TRUSTED_FOR: Final = timedelta(minutes=5)
 
 def shows_tenants(request: HttpRequest) -> bool:
     """Return whether the settings, the request or the database have tenants. If in doubt, True."""
-    if not hasattr(request, _CACHE):
-        setattr(request, _CACHE, _is_configured() or _is_requested(request) or _is_stored())
-    return bool(getattr(request, _CACHE))
+    if not hasattr(request, _REQUEST_ATTRIBUTE):
+        setattr(
+            request,
+            _REQUEST_ATTRIBUTE,
+            _is_configured() or _is_about_tenants(request) or _has_stored_tenants(),
+        )
+    return bool(getattr(request, _REQUEST_ATTRIBUTE))
 
 
 def _is_configured() -> bool:
@@ -34,13 +38,14 @@ def _is_configured() -> bool:
     )
 
 
-def _is_requested(request: HttpRequest) -> bool:
+def _is_about_tenants(request: HttpRequest) -> bool:
     page = request.resolver_match.view_name if request.resolver_match else ""
     return "_tenantconfig_" in page or bool(request.GET.get("tenant"))
 
 
-def _is_stored() -> bool:
+def _has_stored_tenants() -> bool:
     try:
+        # After a timeout the answer is None, which counts as having tenants.
         return with_timeout(_read_has_tenants) is not False
     except DatabaseError:
         # The database may be a standby or down, and the pages that explain that have tabs too.

@@ -1,4 +1,9 @@
-"""Tenants' names or keys in place of the hashed ids in a text, such as a breaker's name."""
+"""Show readable labels in place of the tenant ids in a text, such as a breaker's name.
+
+A tenant is stored as a number. If a project identifies its tenants by a UUID or a string (the
+tenant's *key*), that number is a hash, which means nothing to an operator. A *label* is the
+tenant's name, or else its key.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +17,7 @@ from ...observability.tenant_names import hashes_in, with_labels
 from .base import may_see_payloads
 
 
-def read_labels(
+def read_tenant_labels(
     request: HttpRequest, texts: Iterable[str], others: Iterable[int] = ()
 ) -> dict[int, str]:
     """Return the labels that the user may see, for the tenants in ``texts`` and in ``others``."""
@@ -25,4 +30,4 @@ def read_labels(
 
 def label_tenants(request: HttpRequest, text: str) -> str:
     """Return one text with its tenants' labels. A text without a hash costs no query."""
-    return with_labels(text, read_labels(request, [text]))
+    return with_labels(text, read_tenant_labels(request, [text]))

@@ -1,5 +1,12 @@
 """The flow of every confirmation page: a GET describes the action, and a valid POST performs it.
 
+The *subject* is what the action applies to, such as a job or a queue. A request goes through these
+methods of ``Confirmation``:
+
+1. ``view`` checks the permissions.
+2. ``respond`` finds the subject.
+3. ``confirm`` calls ``perform`` for a valid form, and otherwise renders what ``describe`` returns.
+
 There is one subclass per kind of subject: ``RowConfirmation`` below, ``BulkConfirmation``,
 ``JobAction`` and ``QueueConfirmation``. All render ``pgjobs/confirm.html`` or extend it.
 """

@@ -56,12 +56,12 @@ from ...states import JobStatus
 from ...translation import gettext as _
 from ...translation import gettext_lazy, ngettext
 from ..common.base import BIGINT, LinkedAdmin, may_see_payloads
-from ..common.links import admin_url, id_in
+from ..common.links import admin_url, parse_url_id
 from ..common.shards import ask_available_shards, shard_down_message, with_shard
 from ..common.tenancy import shows_tenants
 from ..jobs.columns import preview
 from ..jobs.filters import suggested_queues
-from ..jobs.tables import is_narrowed, ungrouped, visible_ids
+from ..jobs.tables import is_narrowed, visible_ids, without_group_by
 from . import bulk_texts as texts
 from .base import Confirmation
 from .bulk_forms import BulkForm, FilterForm, MoveForm, RedriveForm, RescheduleForm, parse_filter
@@ -75,6 +75,7 @@ class Selection:
     """The jobs that a request selects.
 
     Attributes:
+        wanted: the filter, or the ids of the selected jobs.
         query: the query string for the form to post to.
         previews: the matching jobs on each reachable shard.
     """
@@ -98,8 +99,11 @@ class Selection:
 
     def has_grown(self, posted: QueryDict) -> bool:
         """Return whether more jobs may match than the user confirmed."""
-        pairs = [text.rpartition(":") for text in posted.getlist("counted")]
-        confirmed = {alias: id_in(count) or 0 for alias, _colon, count in pairs}
+        confirmed = {}
+        # The form posts one ``counted`` for each shard, such as "default:143".
+        for text in posted.getlist("counted"):
+            alias, _colon, number = text.rpartition(":")
+            confirmed[alias] = parse_url_id(number) or 0
         if not confirmed:
             return False
         # The checkbox covers only the shards that were counted when the user confirmed.
@@ -117,7 +121,7 @@ class BulkConfirmation(Confirmation[Selection]):
     Attributes:
         explain: describes the effects on the matching jobs.
         warn: returns a warning and its detail, given some of the matching jobs.
-        is_direct: whether a script may post a filter without a confirmation.
+        allows_direct_post: whether a script may post a filter without a confirmation.
     """
 
     name: str
@@ -125,7 +129,7 @@ class BulkConfirmation(Confirmation[Selection]):
     filter: type[UnfinishedFilter | UnsuccessfulFilter]
     explain: Callable[[Preview], str]
     warn: Callable[[Sequence[Any]], tuple[str, str] | None] | None = None
-    is_direct: bool = False
+    allows_direct_post: bool = False
     form: type[BulkForm] = BulkForm
     template: str = "pgjobs/confirm_bulk.html"
 
@@ -136,7 +140,8 @@ class BulkConfirmation(Confirmation[Selection]):
         # The page's own form has its filter in the URL, and a reason in the body. Any other POST
         # with a filter in the body comes from a script.
         is_confirmation = bool(request.GET) and "reason" in request.POST
-        if self.is_direct and not is_confirmation and request.POST.keys() & FilterForm.base_fields:
+        has_filter_fields = bool(request.POST.keys() & FilterForm.base_fields)
+        if self.allows_direct_post and has_filter_fields and not is_confirmation:
             return self._run_directly(page, request)
         has_filter = any(request.POST.get(name) for name in ("id", *FilterForm.base_fields))
         # Ignoring that filter would apply the action to every job.
@@ -169,7 +174,7 @@ class BulkConfirmation(Confirmation[Selection]):
     ) -> dict[str, Any]:
         summary = Preview.sum(selection.previews.values())
         button = texts.button_text(self.name, summary.affected)
-        visible = ungrouped(page.get_queryset(request))
+        visible = without_group_by(page.get_queryset(request))
         samples = list(visible.filter(pk__in=summary.samples).order_by("-pk"))
         if may_see_payloads(request):
             for job in samples:
@@ -178,13 +183,7 @@ class BulkConfirmation(Confirmation[Selection]):
         conditions = [f"{key}:{query[key]}" for key in FilterForm.base_fields if query.get(key)]
         title = _("%(action)s?") % {"action": button} if summary.count else _("No matching jobs")
         effects, _unreachable = ask_available_shards(
-            lambda: [
-                text
-                for describe in (describe_dependents, describe_overlap)
-                for text in describe(
-                    self.name, selection.wanted, ungrouped(page.get_queryset(request))
-                )
-            ]
+            lambda: self._describe_side_effects(page, request, selection.wanted)
         )
         # On a site that shows no tenants, don't say how many are affected.
         explained = summary if shows_tenants(request) else replace(summary, tenants=0)
@@ -194,7 +193,7 @@ class BulkConfirmation(Confirmation[Selection]):
             "button": button,
             "back": admin_url(request, page.opts.model_name, status=query.get("status")),
             "address": f"{request.path}?{selection.query.urlencode()}",
-            "blocked_url": _blocked_url(request, selection.wanted),
+            "blocked_url": _url_of_blocked_jobs(request, selection.wanted),
             "seen": summary,
             # Whether every retry would only raise a step's recorded failure again.
             "is_futile": 0 < summary.affected <= summary.notes[REPEATS_FAILURE],
@@ -206,6 +205,16 @@ class BulkConfirmation(Confirmation[Selection]):
             "counted": selection.upper_bounds,
             "has_grown": selection.has_grown(request.POST),
         }
+
+    def _describe_side_effects(
+        self, page: LinkedAdmin, request: HttpRequest, wanted: JobFilter
+    ) -> list[str]:
+        """Return the paragraphs about dependents and overlapping runs on the current shard."""
+        paragraphs: list[str] = []
+        for describe in (describe_dependents, describe_overlap):
+            visible = without_group_by(page.get_queryset(request))
+            paragraphs += describe(self.name, wanted, visible)
+        return paragraphs
 
     def perform(
         self, page: LinkedAdmin, request: HttpRequest, selection: Selection, form: forms.Form
@@ -278,7 +287,7 @@ def _restrict(page: LinkedAdmin, request: HttpRequest, wanted: JobFilter) -> Job
     return wanted
 
 
-def _blocked_url(request: HttpRequest, wanted: JobFilter) -> str | None:
+def _url_of_blocked_jobs(request: HttpRequest, wanted: JobFilter) -> str | None:
     """Return the URL of the blocked jobs, whose retries a filter for retrying jobs leaves out."""
     if not isinstance(wanted, UnfinishedFilter) or wanted.status != JobStatus.FAILED:
         return None
@@ -318,7 +327,7 @@ CANCEL: Final = BulkConfirmation(
     label=gettext_lazy("Cancel jobs"),
     filter=UnfinishedFilter,
     explain=texts.explain_cancel,
-    is_direct=True,
+    allows_direct_post=True,
     is_dangerous=True,
 )
 REDRIVE: Final = BulkConfirmation(
@@ -327,7 +336,7 @@ REDRIVE: Final = BulkConfirmation(
     filter=UnsuccessfulFilter,
     explain=texts.explain_redrive,
     warn=texts.warn_of_redrive,
-    is_direct=True,
+    allows_direct_post=True,
     form=RedriveForm,
 )
 RESCHEDULE: Final = BulkConfirmation(

@@ -21,8 +21,8 @@ from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.base import BIGINT, is_storable, reason_field
 from ..common.fields import IntegerField, TenantField
-from ..common.links import id_in
-from ..common.shards import PARAMETER
+from ..common.links import parse_url_id
+from ..common.shards import SHARD_PARAMETER
 from ..jobs.filters import StatusField
 
 #: The number of jobs that a trial redrives before the rest.
@@ -70,9 +70,9 @@ class FilterForm(forms.Form):
         """Reject a list of names, which would match nothing. A job's name may have a comma."""
         job = self.cleaned_data.get("job", "")
         queue = self.cleaned_data.get("queue", "")
-        has_jobs = "," in job and any(registry.find(name.strip()) for name in job.split(","))
-        if has_jobs or "," in queue:
-            name = "job" if has_jobs else "queue"
+        lists_jobs = "," in job and any(registry.find(name.strip()) for name in job.split(","))
+        if lists_jobs or "," in queue:
+            name = "job" if lists_jobs else "queue"
             raise forms.ValidationError(_("Send only one value for %(name)s.") % {"name": name})
 
 
@@ -84,11 +84,11 @@ def parse_filter(query: QueryDict, kind: type[UnfinishedFilter | UnsuccessfulFil
     """
     if "id" in query:
         # The list always sends an empty id, so that an empty selection is not read as "no filter".
-        ids: list[Any] = [id_in(text) or text for text in query.getlist("id") if text]
+        ids: list[Any] = [parse_url_id(text) or text for text in query.getlist("id") if text]
         return ChosenJobs(tuple(wanted_ids(ids)))
     form = FilterForm(query)
     # Ignoring an unknown parameter would apply the action to more jobs than intended.
-    allowed_names = {PARAMETER, *(field.name for field in fields(kind))}
+    allowed_names = {SHARD_PARAMETER, *(field.name for field in fields(kind))}
     if unknown := sorted(name for name in query if query[name] and name not in allowed_names):
         raise OperationError(_("This action cannot filter by %(name)s.") % {"name": unknown[0]})
     if not form.is_valid():
@@ -125,7 +125,8 @@ class RescheduleForm(BulkForm):
 
     def arguments(self) -> dict[str, Any]:
         at = self.cleaned_data["at"]
-        return super().arguments() | {"options": {"at": local_time(at).isoformat()} if at else {}}
+        options = {"at": local_time(at).isoformat()} if at else {}
+        return super().arguments() | {"options": options}
 
 
 class RedriveForm(BulkForm):
@@ -166,7 +167,8 @@ class MoveForm(BulkForm):
 
     def clean(self) -> None:
         options = self._options()
-        if not (options or self.errors.keys() - {"reason"}):
+        has_invalid_destination = bool(self.errors.keys() - {"reason"})
+        if not options and not has_invalid_destination:
             raise forms.ValidationError(_("Choose a new queue, a new job name, or both."))
         if "queue" in options:
             try:

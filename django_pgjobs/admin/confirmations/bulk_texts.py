@@ -59,8 +59,10 @@ def explain_cancel(preview: Preview) -> str:
 def explain_redrive(preview: Preview) -> str:
     """Describe the effects of redriving the matching jobs."""
     effect = _("Each job will run again with a full set of attempts.")
-    # Leave that sentence out if some of the jobs would be cancelled again instead of running.
-    return _explain(preview, (0 if preview.notes[CANCELLED_AGAIN] else preview.affected, effect))
+    if preview.notes[CANCELLED_AGAIN]:
+        # Some of the jobs would be cancelled again instead of running, so leave that sentence out.
+        return _explain(preview)
+    return _explain(preview, (preview.affected, effect))
 
 
 def explain_reschedule(preview: Preview) -> str:
@@ -98,12 +100,13 @@ def warn_of_redrive(samples: Sequence[CompletedJob]) -> tuple[str, str] | None:
             else _("A worker is still running the release on which they failed: %(release)s.")
         )
         return text % {"release": Truncator(release).chars(13)}, detail
-    if not dead or (
-        get_settings().current_release
-        and _last_attempts(dead).exclude(release="").count() == len(dead)
-    ):
-        # They all failed on releases that have since been replaced.
+    if not dead:
         return None
+    if get_settings().current_release:
+        failed_on_a_release = _last_attempts(dead).exclude(release="").count()
+        if failed_on_a_release == len(dead):
+            # They all failed on releases that have since been replaced.
+            return None
     if (age := timezone.now() - max(job.completed_at for job in dead)) < _RECENT:
         return _("One of them failed only %(time)s ago.") % {"time": duration(age)}, detail
     return None
@@ -124,7 +127,11 @@ def _failing_release_in_use(dead: list[CompletedJob]) -> str | None:
 
 
 def _explain(preview: Preview, *effects: tuple[int, str]) -> str:
-    """Join the effects whose count is not zero, and say which jobs will be skipped."""
+    """Join ``effects`` into a paragraph, and add which jobs will be skipped.
+
+    Each effect is a number of jobs and a sentence, in which ``%(count)s`` stands for that number.
+    A sentence whose number is 0 is left out.
+    """
     tenants = ngettext(
         "This affects %(count)s tenant.", "This affects %(count)s tenants.", preview.tenants
     )

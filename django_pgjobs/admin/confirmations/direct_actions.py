@@ -17,7 +17,7 @@ from django.http import HttpRequest, HttpResponseRedirect
 from ...administration.access.actors import User, may
 from ...shards import on_shard
 from ...translation import gettext as _
-from ..common.base import GuardedAdmin, is_key
+from ..common.base import GuardedAdmin, is_valid_pk
 
 
 class DirectAction(NamedTuple):
@@ -56,7 +56,7 @@ class DirectActionAdmin(GuardedAdmin):
         if not (self.has_view_permission(request) and may(request.user, action.permission)):
             raise PermissionDenied
         selected = request.POST.getlist(ACTION_CHECKBOX_NAME)
-        if all(is_key(self.model, key) for key in selected):
+        if all(is_valid_pk(self.model, key) for key in selected):
             rows = self.get_queryset(request).filter(pk__in=selected)
             action.run(request.user, list(rows.values_list("pk", flat=True)))
         else:

@@ -1,8 +1,12 @@
 """The list of batches, and each batch's progress, jobs grouped by name, and callbacks.
 
-A *step* here is the jobs of a batch that have the same name, not a step of a handler. A *callback*
-is a job that depends on the batch. An *unneeded* job was cancelled without that counting as a
-failure, such as a fallback that had no reason to run.
+Terms in this module:
+
+- A *step* is the jobs of a batch that have the same name. It is not a step of a handler.
+- A *callback* is a job that depends on the batch.
+- An *unneeded* job was cancelled without that counting as a failure, such as a fallback that had
+  no reason to run.
+- The classes named ``*Line`` are rows of the pages' tables, not lines of blocked jobs.
 """
 
 from __future__ import annotations
@@ -36,7 +40,7 @@ from ...store.monitoring.lists import (
 from ...translation import gettext as _
 from ..common.base import BIGINT, may_see_payloads
 from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
-from ..common.links import id_in
+from ..common.links import parse_url_id
 from ..common.lists import ListPage
 from ..common.timeouts import with_timeout
 from .batch_actions import CANCEL
@@ -53,7 +57,7 @@ COUNT_AT_MOST: Final = 100_000
 
 #: A batch counts as stalled, and gets no estimate of its time left, once no job has finished for
 #: this long and for five times the average gap between its jobs.
-_QUIET_AT_MOST: Final = timedelta(seconds=30)
+_STALLED_AFTER: Final = timedelta(seconds=30)
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +102,7 @@ class BatchLine:
         if not self.finished or row.last_at is None or row.paused or not row.unfinished:
             return None
         time_per_job = (row.last_at - row.created_at) / self.finished
-        is_stalled = now - row.last_at > max(_QUIET_AT_MOST, 5 * time_per_job)
+        is_stalled = now - row.last_at > max(_STALLED_AFTER, 5 * time_per_job)
         return None if is_stalled else time_per_job * row.unfinished
 
     @property
@@ -129,7 +133,7 @@ class BatchLine:
 
 
 @dataclass(frozen=True, slots=True)
-class StepLine:
+class StepSummary:
     """A step: the jobs in a batch that have the same job name."""
 
     row: StepRow
@@ -175,8 +179,8 @@ class StepLine:
 def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     """Return a page of the unfinished batches, or of the finished ones."""
     are_finished = "finished" in request.GET
-    before_id = id_in(request.GET.get("before", "")) or BIGINT.stop - 1
-    read = _read_finished if are_finished else _read_open
+    before_id = parse_url_id(request.GET.get("before", "")) or BIGINT.stop - 1
+    read = _read_finished if are_finished else _read_unfinished
     batches, older = with_timeout(lambda: read(before_id)) or (None, None)
     return {
         "batches": batches and _with_tenants(request, batches),
@@ -208,12 +212,13 @@ def show_batch(page: ListPage, request: HttpRequest, object_id: str) -> HttpResp
 def _with_tenants(request: HttpRequest, lines: Sequence[BatchLine]) -> list[BatchLine]:
     tenants = [line.row.tenants[0] for line in lines if line.row.tenants]
     names = names_or_keys(tenants, shows_payloads=may_see_payloads(request))
-    return [
-        replace(line, tenant=format_tenant(line.row.tenants[0], names))
-        if line.row.tenants
-        else line
-        for line in lines
-    ]
+
+    def with_tenant(line: BatchLine) -> BatchLine:
+        if not line.row.tenants:
+            return line
+        return replace(line, tenant=format_tenant(line.row.tenants[0], names))
+
+    return [with_tenant(line) for line in lines]
 
 
 def _permissions(page: ListPage, request: HttpRequest) -> dict[str, Any]:
@@ -224,7 +229,7 @@ def _permissions(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     }
 
 
-def _read_open(before_id: int) -> tuple[list[BatchLine], int | None]:
+def _read_unfinished(before_id: int) -> tuple[list[BatchLine], int | None]:
     created_by_id = find_open_batches(
         get_connection(), before=before_id, walked=_SCANNED, limit=_UNFINISHED_SHOWN + 1
     )
@@ -245,9 +250,11 @@ def _read_page(
 
     An entry whose time is None is no batch. It marks the id at which the scan stopped early.
     """
-    page = {pk: created for pk, created in list(created_by_id.items())[:size] if created}
-    later_ids = created_by_id.keys() - page.keys()
-    return _read_lines(page), max(later_ids) + 1 if later_ids else None
+    first_entries = list(created_by_id.items())[:size]
+    page = {pk: created for pk, created in first_entries if created}
+    remaining_ids = created_by_id.keys() - page.keys()
+    next_before = max(remaining_ids) + 1 if remaining_ids else None
+    return _read_lines(page), next_before
 
 
 def _read_lines(created: dict[int, datetime]) -> list[BatchLine]:
@@ -255,13 +262,13 @@ def _read_lines(created: dict[int, datetime]) -> list[BatchLine]:
     return [BatchLine(row) for row in list_batches(connection, created, counted=COUNT_AT_MOST)]
 
 
-def _read_batch(batch: JobBatch) -> tuple[BatchLine | None, list[StepLine]]:
+def _read_batch(batch: JobBatch) -> tuple[BatchLine | None, list[StepSummary]]:
     lines = _read_lines({batch.pk: batch.created_at})
     steps = list_steps(get_connection(), batch.pk, made_at=batch.created_at, counted=COUNT_AT_MOST)
-    return next(iter(lines), None), [StepLine(row, batch.pk) for row in steps]
+    return next(iter(lines), None), [StepSummary(row, batch.pk) for row in steps]
 
 
-def draw_steps(steps: Sequence[StepLine]) -> Graph | None:
+def draw_steps(steps: Sequence[StepSummary]) -> Graph | None:
     """Lay out the graph. Return None if the steps have no dependencies or are too many."""
     if len(steps) > NODES_AT_MOST or not any(step.row.waits_for for step in steps):
         return None
@@ -269,6 +276,6 @@ def draw_steps(steps: Sequence[StepLine]) -> Graph | None:
     return draw_graph([_step_node(step) for step in steps])
 
 
-def _step_node(step: StepLine) -> Node:
+def _step_node(step: StepSummary) -> Node:
     name = step.row.job_name
     return Node(name, step.row.waits_for, name.rpartition(".")[2], step.text, step.state)

@@ -12,7 +12,7 @@ from ...administration.access.actors import User, may
 from ...models import Breaker
 from ...observability.tenant_names import with_labels
 from ...translation import gettext as _
-from ..common.tenant_labels import read_labels
+from ..common.tenant_labels import read_tenant_labels
 from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
 from ..errors import ErrorRow, read_recent_errors
@@ -69,7 +69,7 @@ def read_breaker(page: BreakerAdmin, request: HttpRequest, breaker: Breaker) -> 
     lines = with_timeout(lambda: describe_breakers([breaker]))
     names = lines[0].job_names if lines else breaker.job_names
     sees_errors = may(request.user, "django_pgjobs.view_jobattempt")
-    tenant_names = read_labels(request, [breaker.name])
+    tenant_names = read_tenant_labels(request, [breaker.name])
     return {
         "title": _("Breaker %(name)s") % {"name": with_labels(breaker.label, tenant_names)},
         "breaker": breaker,

@@ -39,8 +39,8 @@ from ..common.base import LinkedAdmin, is_storable, reason_field
 from ..common.fields import TenantField, count_field
 from ..common.links import admin_url
 from ..common.timeouts import with_timeout
-from .limit_pages import is_in_use, read_label
-from .limits import resume_field, without_pause
+from .limit_pages import is_in_use, read_key_label
+from .limits import pause_removals, resume_field
 from .typed_keys import read_key_part
 
 _HELP: Final = gettext_lazy("Leave empty for no override. 0 pauses these jobs.")
@@ -61,7 +61,7 @@ class OverrideForm(forms.Form):
     def read_numbers(self) -> dict[str, int | None]:
         """Return the numbers to write. None removes that number's override."""
         numbers: dict[str, int | None] = {option: self.cleaned_data[option] for option in COLUMNS}
-        return {**numbers, **without_pause(self, COLUMNS)}
+        return {**numbers, **pause_removals(self, COLUMNS)}
 
 
 class NewOverrideForm(OverrideForm):
@@ -101,7 +101,10 @@ class NewOverrideForm(OverrideForm):
         return stored_key(self._declaration, tenant=tenant, key=key)
 
     def read_numbers(self) -> dict[str, int | None]:
-        """Return only the filled fields. An empty one must not lift a pause the form hid."""
+        """Return only the filled fields.
+
+        This form doesn't show the key's existing override, so an empty field must not remove it.
+        """
         numbers = super().read_numbers()
         if all(number is None for number in numbers.values()):
             raise OperationError(_("Enter at least one number."))
@@ -183,7 +186,7 @@ def _save(page: LinkedAdmin, request: HttpRequest, limit: Limit, form: OverrideF
     with on_shard(None):
         override_key(request.user, limit.name, key, reason, resume=resume, **form.read_numbers())
     text = _("Limit %(name)s was changed only for %(key)s.")
-    values = {"name": limit.name, "key": read_label(request, key)}
+    values = {"name": limit.name, "key": read_key_label(request, key)}
     page.message_user(request, text % values, messages.SUCCESS)
     if resume:
         warn_if_paused(page, request, limit, key)
@@ -211,7 +214,9 @@ def warn_if_paused(page: LinkedAdmin, request: HttpRequest, limit: Limit, key: s
 def _describe(request: HttpRequest, limit: Limit, key: str) -> list[str]:
     """Say which jobs the form changes, and what applies to the others."""
     if key:
-        scope = _("This changes the limit only for %(key)s.") % {"key": read_label(request, key)}
+        scope = _("This changes the limit only for %(key)s.") % {
+            "key": read_key_label(request, key)
+        }
     else:
         scope = _("This changes the limit only for the jobs that you specify below.")
     # ``seats`` and ``uses`` are the limit's concurrency and its starts per period.

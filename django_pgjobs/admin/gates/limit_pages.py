@@ -2,8 +2,8 @@
 
 A limit with ``per_tenant`` or ``by`` is counted separately for each *key*: a tenant, the values of
 some arguments, or both, joined by commas. Each key has its own gate, ``NAME/KEY``, and its own row
-in the table. Rows are selected by *ranges* of these names, each from its first text up to, but not
-including, its second.
+in the table. Rows are selected by *ranges* of these names. A range is a pair of texts, like the
+bounds of ``range()``: it has the names from the first up to, but not including, the second.
 
 The classes named ``*Line`` are rows of the page's tables, not lines of blocked jobs.
 """
@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from django.db.models import Q, QuerySet
+from django.db.models import Model, Q, QuerySet
 from django.http import HttpRequest
 from django.utils import timezone
 
@@ -49,14 +49,14 @@ COUNT_AT_MOST: Final = 10_000
 _SCANNED: Final = 1_000
 
 #: Keys or breakers per page.
-_SHOWN: Final = 100
+_ROWS_PER_PAGE: Final = 100
 
 #: Groups per page.
-_GROUPS: Final = 20
+_GROUPS_PER_PAGE: Final = 20
 
 #: Gates sort by code point, so these bound the texts that start with a prefix.
-_LOWEST: Final = "\x01"
-_HIGHEST: Final = "\U0010ffff"
+_LOWEST_CHARACTER: Final = "\x01"
+_HIGHEST_CHARACTER: Final = "\U0010ffff"
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,10 +77,10 @@ class BreakerLine:
 
 @dataclass(frozen=True, slots=True)
 class LimitLine:
-    """A row of the limit table. ``part`` is the usage from 0 to 1; ``used`` spells it out."""
+    """A row of the limit table. ``used`` spells out its usage, such as "3 of 5 running"."""
 
     row: LimitRow
-    part: float
+    fraction_used: float
     used: str
     key_label: str
 
@@ -95,21 +95,26 @@ class LimitLine:
         return LIMIT + self.row.name + (f"/{self.row.key}" if self.row.key else "")
 
 
+class _BlockedGroup(NamedTuple):
+    """A group, and how many of its jobs wait for their turn."""
+
+    gate: str
+    tenant: int
+    key: str
+    jobs: int
+
+
 def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     """Return the template context, with the breakers and limits that the user may view."""
-    may_see = {
-        model: (other := page.admin_site._registry.get(model)) is not None
-        and other.has_view_permission(request)
-        for model in (Breaker, Limit, Quota)
-    }
+    may_see = {model: _may_view(page, request, model) for model in (Breaker, Limit, Quota)}
     text = search_text(request)
     limits = with_timeout(lambda: _search_limits(request, text)) if may_see[Limit] else None
     jobs = visible_jobs(page.admin_site, request).get(ActiveJob)
     groups = None if jobs is None else with_timeout(lambda: _read_groups(request, jobs, text))
     breakers = with_timeout(lambda: _read_breakers(request, text)) if may_see[Breaker] else None
     tenants = hashes_in(line.breaker.name for line in breakers or ())
-    tenants.update(tenant for _gate, tenant, _key, _jobs in groups or ())
-    names = _read_names(request, [row.key for row in limits or ()], tenants)
+    tenants.update(group.tenant for group in groups or ())
+    names = _read_tenant_labels(request, [row.key for row in limits or ()], tenants)
     return {
         "groups": None if groups is None else _label_groups(groups, names),
         "title": _("Limits"),
@@ -125,6 +130,11 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
         "may_change": may(request.user, CHANGE_LIMIT),
         "counted": COUNT_AT_MOST,
     }
+
+
+def _may_view(page: ListPage, request: HttpRequest, model: type[Model]) -> bool:
+    model_admin = page.admin_site._registry.get(model)
+    return model_admin is not None and model_admin.has_view_permission(request)
 
 
 def read_usage(request: HttpRequest, name: str) -> dict[str, Any]:
@@ -154,11 +164,11 @@ def _read_breakers(request: HttpRequest, text: str) -> Paged[BreakerLine]:
     matches = Q(name__icontains=text)
     if tenant := tenant_in(text):
         matches |= Q(name__contains=str(tenant))
-    rows = Breaker.objects.filter(
-        Q(keyed_by=None) | (Q(keyed_by__in=declared) & ~is_closed), matches
-    )
+    is_declared = Q(keyed_by=None)
+    is_unclosed_key = Q(keyed_by__in=declared) & ~is_closed
+    rows = Breaker.objects.filter(is_declared | is_unclosed_key, matches)
     ranked = rows.alias(is_closed=is_closed).order_by("is_closed", "name")
-    breakers = Pager(request, _SHOWN, "breakers").read(ranked)
+    breakers = Pager(request, _ROWS_PER_PAGE, "breakers").read(ranked)
     return breakers.with_rows(describe_breakers(breakers))
 
 
@@ -171,34 +181,33 @@ def describe_breakers(breakers: Sequence[Breaker]) -> list[BreakerLine]:
     return [
         BreakerLine(
             breaker,
-            names.get(breaker.keyed_by or breaker.pk, ()),
-            blocked_counts.get(breaker.pk, 0),
-            _chart(hours.get(breaker.pk)),
+            job_names=names.get(breaker.keyed_by or breaker.pk, ()),
+            held=blocked_counts.get(breaker.pk, 0),
+            chart=_chart(hours.get(breaker.pk)),
         )
         for breaker in breakers
     ]
 
 
-def _read_groups(
-    request: HttpRequest, jobs: QuerySet[Any], text: str
-) -> Paged[tuple[str, int, str, int]]:
-    """Return the groups with the most blocked jobs, each as its gate, tenant, key and count.
+def _read_groups(request: HttpRequest, jobs: QuerySet[Any], text: str) -> Paged[_BlockedGroup]:
+    """Return the groups with the most blocked jobs.
 
     Only the first ``COUNT_AT_MOST`` blocked jobs are counted.
     """
     blocked = jobs.filter(held_by__startswith=GROUP, held_by__icontains=text).order_by("held_by")
     counts = Counter(blocked.values_list("held_by", flat=True)[:COUNT_AT_MOST])
-    groups = Pager(request, _GROUPS, "groups").read(counts.most_common())
+    groups = Pager(request, _GROUPS_PER_PAGE, "groups").read(counts.most_common())
+    return groups.with_rows(_blocked_group(gate, count) for gate, count in groups)
+
+
+def _blocked_group(gate: str, jobs: int) -> _BlockedGroup:
     # A group's gate is named TENANT/KEY, after the prefix GROUP.
-    tenant_and_key = {gate: gate.removeprefix(GROUP).partition("/") for gate, _count in groups}
-    return groups.with_rows(
-        (gate, int(tenant_and_key[gate][0]), tenant_and_key[gate][2], jobs)
-        for gate, jobs in groups
-    )
+    tenant, _slash, key = gate.removeprefix(GROUP).partition("/")
+    return _BlockedGroup(gate, int(tenant), key, jobs)
 
 
 def _label_groups(
-    groups: Paged[tuple[str, int, str, int]], names: dict[int, str]
+    groups: Paged[_BlockedGroup], names: dict[int, str]
 ) -> Paged[tuple[str, str, str, int]]:
     return groups.with_rows(
         (gate, format_tenant(tenant, names), key, jobs) for gate, tenant, key, jobs in groups
@@ -233,21 +242,24 @@ def _tenant_ranges(tenant: int) -> list[tuple[str, str]]:
 
 
 def _ranges_with_subkeys(subject: str, separator: str) -> list[tuple[str, str]]:
-    """Return the ranges that cover one gate and the gates whose keys extend its key."""
-    return [(subject, subject + _LOWEST), _starting_with(subject + separator)]
+    """Return the ranges that cover one gate and the gates whose keys extend its key.
+
+    For ``api`` and the separator ``/``, they cover ``api`` and ``api/7``, but not ``api2``.
+    """
+    return [(subject, subject + _LOWEST_CHARACTER), _starting_with(subject + separator)]
 
 
 def _starting_with(prefix: str) -> tuple[str, str]:
-    return prefix, prefix + _HIGHEST
+    return prefix, prefix + _HIGHEST_CHARACTER
 
 
 def _read_limits(request: HttpRequest, ranges: Sequence[tuple[str, str]]) -> Paged[LimitLine]:
     rows = _read_rows(request, ranges)
-    return _label_limits(rows, _read_names(request, [row.key for row in rows]))
+    return _label_limits(rows, _read_tenant_labels(request, [row.key for row in rows]))
 
 
 def _read_rows(request: HttpRequest, ranges: Sequence[tuple[str, str]]) -> Paged[LimitRow]:
-    pager = Pager(request, _SHOWN)
+    pager = Pager(request, _ROWS_PER_PAGE)
     rows = list_limits(
         get_connection(),
         ranges,
@@ -273,7 +285,7 @@ def _label_limits(rows: Paged[LimitRow], names: dict[int, str]) -> Paged[LimitLi
     return rows.with_rows(_limit_line(row, label_key(row.key, names)) for row in rows)
 
 
-def _read_names(
+def _read_tenant_labels(
     request: HttpRequest, keys: Iterable[str], others: Iterable[int] = ()
 ) -> dict[int, str]:
     """Return the labels that the user may see, for the tenants in ``keys`` and in ``others``."""
@@ -281,13 +293,13 @@ def _read_names(
     return names_or_keys([*tenants, *others], shows_payloads=may_see_payloads(request))
 
 
-def read_label(request: HttpRequest, key: str) -> str:
+def read_key_label(request: HttpRequest, key: str) -> str:
     """Return how a limit's key is shown: with its tenant's name or key, if there is one."""
-    return label_key(key, _read_names(request, [key]))
+    return label_key(key, _read_tenant_labels(request, [key]))
 
 
 def label_key(key: str, names: dict[int, str]) -> str:
-    """Like ``read_label``, for tenant names that have already been read."""
+    """Like ``read_key_label``, for tenant names that have already been read."""
     tenant, arguments = split_key(key)
     if tenant is None or tenant not in names:
         return key
@@ -303,19 +315,17 @@ def _limit_line(row: LimitRow, key_label: str) -> LimitLine:
         (row.inside, row.at_a_time, _("%(used)d of %(most)d running")),
         (row.used, row.per_period, _("%(used)d of %(most)d in %(period)s")),
     ]
-    # For each bound that the limit has: the fraction in use, and its text. A bound of 0 is full.
-    usages = [
-        (
-            min(1.0, used / most) if most else 1.0,
-            text % {"used": used, "most": most, "period": period},
-        )
-        for used, most, text in bounds
-        if used is not None and most is not None
-    ]
+    # For each bound that the limit has: the fraction in use, and its text.
+    usages = []
+    for used, most, text in bounds:
+        if used is not None and most is not None:
+            # A bound of 0 is full.
+            fraction = min(1.0, used / most) if most else 1.0
+            usages.append((fraction, text % {"used": used, "most": most, "period": period}))
     # A job can report that the limit is used up for some time, whatever the counts say.
     if row.exhausted_for:
         until = f"{local_time(timezone.now() + row.exhausted_for):%H:%M:%S}"
         usages.append((1.0, _("reported as exhausted until %(time)s") % {"time": until}))
     fullest = max((fraction for fraction, _text in usages), default=0.0)
     usage = ", ".join(text for _fraction, text in usages) or _("unlimited")
-    return LimitLine(row, fullest, usage, key_label)
+    return LimitLine(row, fraction_used=fullest, used=usage, key_label=key_label)

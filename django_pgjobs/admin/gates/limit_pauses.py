@@ -1,4 +1,8 @@
-"""The confirmation that resumes a limit that is set to 0, for all jobs or for one key."""
+"""The confirmation page that resumes a paused limit, for all jobs or for one tenant or key.
+
+An operator pauses a limit by overriding its ``concurrency`` or its ``per_period`` with 0. Resuming
+removes those zeros.
+"""
 
 from __future__ import annotations
 
@@ -18,20 +22,20 @@ from ...models import Limit
 from ...shards import ask_each
 from ...translation import gettext as _
 from ..common.base import LinkedAdmin
-from ..common.links import url_of_overview
+from ..common.links import overview_url
 from ..confirmations.base import Confirmation
 from .limit_overrides import check_key, find_limit, read_override, warn_if_paused
-from .limit_pages import read_label
+from .limit_pages import read_key_label
 
 
-class Paused(NamedTuple):
+class PausedLimit(NamedTuple):
     """A limit, and one of its stored keys. The key is empty for all jobs."""
 
     limit: Limit
     key: str
 
-    def read_zeros(self) -> list[str]:
-        """Return the numbers that are overridden with 0 on the current shard."""
+    def read_zero_options(self) -> list[str]:
+        """Return the names of the options that are overridden with 0 on the current shard."""
         if self.key:
             numbers = read_override(self.limit, self.key)
         else:
@@ -41,16 +45,19 @@ class Paused(NamedTuple):
 
     def resume(self, actor: Actor, reason: str) -> bool:
         """Remove the zeros on the current shard, and return whether there were any."""
-        lifted: dict[str, Any] = dict.fromkeys(self.read_zeros())
-        if lifted and self.key:
-            override_key(actor, self.limit.name, self.key, reason, **lifted)
-        elif lifted:
-            override_limit(actor, self.limit.name, reason, **lifted)
-        return bool(lifted)
+        # Setting an option to None removes its override.
+        removals: dict[str, Any] = dict.fromkeys(self.read_zero_options())
+        if not removals:
+            return False
+        if self.key:
+            override_key(actor, self.limit.name, self.key, reason, **removals)
+        else:
+            override_limit(actor, self.limit.name, reason, **removals)
+        return True
 
 
-class _Resume(Confirmation[Paused]):
-    """Removes only the zeros, because the other number may be a customer's plan."""
+class _Resume(Confirmation[PausedLimit]):
+    """Removes only the overrides of 0. Another override may be what a customer's plan allows."""
 
     def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         limit = find_limit(page, request)
@@ -58,9 +65,11 @@ class _Resume(Confirmation[Paused]):
             raise PermissionDenied
         key = request.GET.get("key", "")
         check_key(key)
-        return self.confirm(page, request, Paused(limit, key))
+        return self.confirm(page, request, PausedLimit(limit, key))
 
-    def describe(self, page: LinkedAdmin, request: HttpRequest, subject: Paused) -> dict[str, Any]:
+    def describe(
+        self, page: LinkedAdmin, request: HttpRequest, subject: PausedLimit
+    ) -> dict[str, Any]:
         limit, key = subject
         if key:
             title = _("Resume limit %(name)s for %(key)s?")
@@ -69,14 +78,14 @@ class _Resume(Confirmation[Paused]):
             title = _("Resume limit %(name)s?")
             effect = _("This removes the override of 0. Paused tenants and keys stay paused.")
         return {
-            "title": title % {"name": limit.name, "key": read_label(request, key)},
+            "title": title % {"name": limit.name, "key": read_key_label(request, key)},
             "paragraphs": [effect],
             "button": _("Resume"),
-            "back": url_of_overview(request),
+            "back": overview_url(request),
         }
 
     def perform(
-        self, page: LinkedAdmin, request: HttpRequest, subject: Paused, form: forms.Form
+        self, page: LinkedAdmin, request: HttpRequest, subject: PausedLimit, form: forms.Form
     ) -> HttpResponse | None:
         limit, key = subject
         reason = form.cleaned_data["reason"]
@@ -90,7 +99,7 @@ class _Resume(Confirmation[Paused]):
         if not warn_if_paused(page, request, limit, key):
             text = _("The jobs were resumed.") if lifted else _("The jobs were not paused.")
             page.message_user(request, text, messages.SUCCESS if lifted else messages.INFO)
-        return HttpResponseRedirect(url_of_overview(request))
+        return HttpResponseRedirect(overview_url(request))
 
 
 RESUME: Final[_Resume] = _Resume(permission=CHANGE_LIMIT)

@@ -40,7 +40,8 @@ def find_prefixes(name: str, text: str) -> list[str]:
         *(key for limit in declarations for key in _possible_keys(limit, text)),
     }
     prefixes = [f"{name}/{start}" for start in starts]
-    if any(len(limit.by) + limit.per_tenant > 1 for limit in declarations):
+    has_several_parts = any(len(limit.by) + limit.per_tenant > 1 for limit in declarations)
+    if has_several_parts:
         # No index serves this search, so its timeout must not hide the other results.
         prefixes += with_timeout(partial(_search_later_parts, name, starts)) or []
     return prefixes

@@ -31,8 +31,11 @@ def resume_field() -> forms.BooleanField:
     )
 
 
-def without_pause(form: forms.BaseForm, names: Iterable[str]) -> dict[str, None]:
-    """Return None for each of these fields that "Resume now" clears: a 0 that was there before."""
+def pause_removals(form: forms.BaseForm, names: Iterable[str]) -> dict[str, None]:
+    """Return the changes that "Resume now" makes: ``{name: None}`` removes that field's override.
+
+    Only a 0 that the form was shown with is removed. A 0 that the user has just entered stays.
+    """
     if not form.cleaned_data.get("resume"):
         return {}
     zeros = [name for name in names if form.cleaned_data.get(name) == 0]
@@ -90,7 +93,7 @@ class LimitAdmin(ConfigAdmin, ListPage):
     def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
         """Override the limit on all shards."""
         values = self.values_for_all_shards(form)
-        values |= without_pause(form, views.limits.COLUMNS.values())
+        values |= pause_removals(form, views.limits.COLUMNS.values())
         numbers = {
             option: values[name] for option, name in views.limits.COLUMNS.items() if name in values
         }

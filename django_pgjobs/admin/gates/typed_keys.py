@@ -64,8 +64,8 @@ def read_keys(limit: Limit, name: str, text: str) -> dict[str, Any]:
 def _read_for(job: JobDefinition, name: str, text: str) -> dict[str, Any]:
     """Return each value that ``text`` could mean as one job's argument ``name``, by its key."""
     annotation = annotation_of(job.receiver_of(name), name)
-    if _needs_building(annotation):
-        values = [_build(text, annotation)]
+    if _is_entered_as_json(annotation):
+        values = [_parse_json_value(text, annotation)]
     else:
         values = read_alternatives(job.receiver_of(name), name, text)
     try:
@@ -76,17 +76,17 @@ def _read_for(job: JobDefinition, name: str, text: str) -> dict[str, Any]:
         raise ParseError("%(cause)s", cause=error) from None
 
 
-def _needs_building(annotation: Any) -> bool:
+def _is_entered_as_json(annotation: Any) -> bool:
     """Return whether the annotation is an object, tuple or set. People enter those as JSON."""
     annotation = unwrapped(annotation)
     if is_union(annotation):
         members = [member for member in get_args(annotation) if member is not NoneType]
-        return all(map(_needs_building, members))
+        return all(map(_is_entered_as_json, members))
     kind = get_origin(annotation) or annotation
     return kind in (tuple, set, frozenset) or any(map(has_fields, classes_in(annotation)))
 
 
-def _build(text: str, annotation: Any) -> Any:
+def _parse_json_value(text: str, annotation: Any) -> Any:
     """Parse ``text`` as JSON, and build a value of the annotated type from it."""
     data = read_json(text)
     try:

@@ -168,7 +168,8 @@ class _Enqueue(Confirmation[ArgumentsForm]):
         note = describe_input(job, values, options.get("at"))
         past_warnings = list(warn_of_start(options.get("at")))
         # Ask for confirmation of a past start time, because a warning after the job has run is too
-        # late. Scripts don't post this field, so they aren't asked.
+        # late. Once the page has asked, it posts that time as ``confirmed_at``; until then, "".
+        # Scripts don't post this field, so they aren't asked.
         if past_warnings and request.POST.get("confirmed_at") not in {None, request.POST["at"]}:
             form.add_error(
                 "at", " ".join([*past_warnings, _("Submit the form again to confirm."), note])

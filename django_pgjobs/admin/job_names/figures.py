@@ -13,7 +13,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from math import ceil
-from typing import Any, Final, Self
+from typing import Any, Final, NamedTuple, Self
 
 from django.db.models import Case, Count, Q, QuerySet, Sum, TextField, Value, When
 from django.db.models.functions import Cast
@@ -24,7 +24,7 @@ from ...observability.status.problems import COUNT_AT_MOST
 from ...states import JobStatus
 from ...store.monitoring.server import read_now
 from ...store.monitoring.statistics import MERGED_PERIOD, PERIODS_KEPT
-from ..jobs.lists import BY_STATUS, Suspension
+from ..jobs.lists import BY_STATUS, WorkflowState
 
 _COUNTS: Final = ("completed", "failed", "dead", "microseconds")
 
@@ -119,6 +119,13 @@ class Percentiles:
     p95: timedelta
 
 
+class UnfinishedCounts(NamedTuple):
+    """The newest unfinished jobs by name and state. ``has_more`` if older ones weren't counted."""
+
+    by_name: dict[str, Counter[str]]
+    has_more: bool
+
+
 def read_activity(name: str | None, visible: QuerySet[Any] | None, span: Span) -> Activity:
     """Return the figures of one job name by period or, without a name, the totals by name.
 
@@ -162,33 +169,39 @@ def read_percentiles(name: str, visible: QuerySet[Any], span: Span) -> Percentil
     return Percentiles(len(times), median, p95)
 
 
-def count_unfinished(
-    name: str | None, jobs: QuerySet[Any]
-) -> tuple[dict[str, Counter[str]], bool]:
-    """Count the newest jobs by name and status. Also return whether there are older ones."""
+def count_unfinished(name: str | None, jobs: QuerySet[Any]) -> UnfinishedCounts:
+    """Count the newest unfinished jobs: those with one name, or all if ``name`` is None."""
     ids = jobs.order_by("-pk").values_list("pk", flat=True)
     # The highest id that is left out of the count, or 0 if all jobs fit.
-    too_old = next(iter(ids[_UNFINISHED_AT_MOST : _UNFINISHED_AT_MOST + 1]), 0)
-    newest = jobs.filter(pk__gt=too_old, **({} if name is None else {"job_name": name}))
+    last_uncounted_id = next(iter(ids[_UNFINISHED_AT_MOST : _UNFINISHED_AT_MOST + 1]), 0)
+    of_name = {} if name is None else {"job_name": name}
+    newest = jobs.filter(pk__gt=last_uncounted_id, **of_name)
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
     # A suspended workflow is stored as snoozed, but is counted under the state of its own tab.
-    # ``part`` is the condition that tells that tab's jobs from other snoozed ones.
     suspended = (
-        When(Q(status=JobStatus.RETRYABLE) & BY_STATUS[suspension].part, Value(suspension.value))
-        for suspension in Suspension
+        When(
+            Q(status=JobStatus.RETRYABLE) & BY_STATUS[suspension].extra_filter,
+            Value(suspension.value),
+        )
+        for suspension in WorkflowState
     )
     state = Case(*suspended, default=Cast("status", TextField()), output_field=TextField())
     for job_name, status, count in (
         newest.order_by().values_list("job_name", state).annotate(Count("pk"))
     ):
         counts[job_name][status] = count
-    return dict(counts), bool(too_old)
+    return UnfinishedCounts(dict(counts), has_more=bool(last_uncounted_id))
 
 
 def sum_figures(groups: QuerySet[Any]) -> list[tuple[Any, Figures]]:
-    """Return each group of a ``values_list`` of periods with its figures."""
+    """Sum the figures of ``JobPeriod`` rows, grouped by the columns of their ``values_list()``.
+
+    For ``values_list("job_name")``, return pairs such as ``(("shop.mail",), Figures(…))``.
+    """
     rows = groups.annotate(**{f"all_{name}": Sum(name) for name in _COUNTS})
-    return [(row[: -len(_COUNTS)], Figures(*row[-len(_COUNTS) :])) for row in rows]
+    # Each row has the columns of its group, followed by the sums.
+    first_sum = -len(_COUNTS)
+    return [(row[:first_sum], Figures(*row[first_sum:])) for row in rows]
 
 
 def _newest(jobs: QuerySet[Any], name: str | None, span: Span, since: datetime) -> QuerySet[Any]:

@@ -32,7 +32,7 @@ from ..common.links import admin_url
 from ..common.pagers import Pager, search_text
 from ..common.timeouts import cached, with_timeout
 from ..confirmations.bulk import MOVE
-from ..jobs.lists import Suspension
+from ..jobs.lists import WorkflowState
 from ..jobs.tables import is_narrowed, visible_jobs
 from .actions import ENQUEUE, PAUSE_JOB, RESUME_JOB
 from .figures import (
@@ -41,6 +41,7 @@ from .figures import (
     Activity,
     Figures,
     Span,
+    UnfinishedCounts,
     count_unfinished,
     read_activity,
     read_percentiles,
@@ -60,13 +61,13 @@ class Sources:
     """What both pages read. Each part is None if its query timed out or isn't permitted.
 
     Attributes:
-        unfinished: the counts by name and status, and whether there are more.
+        activity: the figures of the finished jobs.
         history: the finished jobs that the user may see.
         sees_all: whether the user may see every job, and therefore what all tenants share.
     """
 
     activity: Activity | None
-    unfinished: tuple[dict[str, Counter[str]], bool] | None
+    unfinished: UnfinishedCounts | None
     pauses: dict[str, JobPauseState]
     history: QuerySet[Any] | None
     sees_all: bool
@@ -83,13 +84,13 @@ class Sources:
             "sees_history": self.history is not None,
             "sees_releases": self.sees_releases,
             "sees_all": self.sees_all,
-            "is_counted": self.unfinished is not None,
-            "more": "+" if self.unfinished and self.unfinished[1] else "",
+            "has_unfinished_counts": self.unfinished is not None,
+            "more": "+" if self.unfinished and self.unfinished.has_more else "",
         }
 
     def unfinished_counts(self, name: str) -> Counter[str]:
         """Return the number of unfinished jobs with a name, by status."""
-        return self.unfinished[0].get(name, Counter()) if self.unfinished else Counter()
+        return self.unfinished.by_name.get(name, Counter()) if self.unfinished else Counter()
 
 
 def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
@@ -103,13 +104,13 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         order = ""
     # Sorting by change needs the changes of all names. Otherwise, only those of the names on the
     # page are read, further down.
-    changes = _changes(request, sources, None) if order else {}
+    changes = _read_release_changes(request, sources, None) if order else {}
     totals = sources.activity.figures if sources.activity else {}
     names = {
         *(definition.name for definition in registry),
         *totals,
         *(changes or ()),
-        *(sources.unfinished[0] if sources.unfinished else ()),
+        *(sources.unfinished.by_name if sources.unfinished else ()),
         *(pause.job_name for pause in sources.pauses.values() if sources.sees_all),
     }
     rows: list[dict[str, Any]] = [
@@ -127,7 +128,7 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         rows.sort(key=lambda row: _rank((changes or {}).get(row["name"]), order), reverse=True)
     page_rows = Pager(request, _PAGE_SIZE).read(rows)
     if not order:
-        changes = _changes(request, sources, [row["name"] for row in page_rows])
+        changes = _read_release_changes(request, sources, [row["name"] for row in page_rows])
     for row in page_rows:
         row["change"] = (changes or {}).get(row["name"])
         # Some jobs are loaded on demand. SETTLE, the internal job that tells Celery of a task's
@@ -158,10 +159,8 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         raise Http404
     span = WEEK if request.GET.get("span") == "week" else DAY
     sources = _read_sources(page, request, name, span)
-    counts = sources.unfinished_counts(name)
     pause = sources.pauses.get(name)
     now = timezone.now()
-    has_uncounted_jobs = sources.unfinished and sources.unfinished[1]
     return page.render(
         request,
         "pgjobs/job_name.html",
@@ -170,30 +169,42 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         definition=registry.load(name),
         is_internal=name == SETTLE,
         default_queue=get_settings().default_queue,
-        **_retries(name),
+        **_retry_context(name),
         pause=pause,
         paused_at=pause and now - pause.paused_for,
         paused_until=pause and pause.resumes_in is not None and now + pause.resumes_in,
         resume=RESUME_JOB.is_allowed(request) and _url(request, "resume-job", name),
         buttons=list(_buttons(request, name, is_paused=pause is not None)),
-        # Link to running and pending, and to each other unfinished state that may have jobs.
-        states=[
-            (status.label, counts[status], _url(request, "changelist", name, status=status.value))
-            for status in (*JobStatus, *Suspension)
-            if status not in FINAL
-            and (counts[status] or has_uncounted_jobs or status in {"running", "pending"})
-        ],
+        states=_links_to_states(request, name, sources),
         completed=_url(request, "changelist", name, status=JobStatus.COMPLETED.value),
         dead=_url(request, "changelist", name, status=JobStatus.DEAD.value),
         errors=may(request.user, "django_pgjobs.view_jobattempt")
         and admin_url(request, "jobattempt", "errors", job=name),
         **sources.context(),
         is_week=span is WEEK,
-        **_trends(name, sources, span),
+        **_trend_context(name, sources, span),
     )
 
 
-def _changes(
+def _links_to_states(
+    request: HttpRequest, name: str, sources: Sources
+) -> list[tuple[Any, int, str]]:
+    """Return the label, the count and the URL of each unfinished state that may have jobs.
+
+    Running and pending are always included.
+    """
+    counts = sources.unfinished_counts(name)
+    has_uncounted_jobs = sources.unfinished is not None and sources.unfinished.has_more
+    links = []
+    for state in (*JobStatus, *WorkflowState):
+        may_have_jobs = counts[state] > 0 or has_uncounted_jobs
+        if state not in FINAL and (may_have_jobs or state in {"running", "pending"}):
+            url = _url(request, "changelist", name, status=state.value)
+            links.append((state.label, counts[state], url))
+    return links
+
+
+def _read_release_changes(
     request: HttpRequest, sources: Sources, names: list[str] | None
 ) -> dict[str, Change] | None:
     """Return the change of each of ``names``, or of all names for None. None after a timeout."""
@@ -203,7 +214,7 @@ def _changes(
 
 
 def _rank(change: Change | None, order: str) -> tuple[bool, bool, float]:
-    """Return a change's sort key. One with few samples ranks below all that have enough."""
+    """Return the sort key: whether there is a change, whether it has enough samples, its size."""
     if change is None:
         return False, False, 0
     if order == _SLOWER:
@@ -236,7 +247,7 @@ def _read_sources(
     )
 
 
-def _retries(name: str) -> dict[str, Any]:
+def _retry_context(name: str) -> dict[str, Any]:
     definition = registry.find(name)
     # A Celery task (``is_foreign``) has its own retry options.
     if definition is None or definition.is_foreign:
@@ -259,7 +270,7 @@ def _url(request: HttpRequest, page: str, name: str, **query: str) -> str:
     return admin_url(request, "activejob", page, job=name, **query)
 
 
-def _trends(name: str, sources: Sources, span: Span) -> dict[str, Any]:
+def _trend_context(name: str, sources: Sources, span: Span) -> dict[str, Any]:
     """Return the context for a job name's charts, percentiles and releases."""
     activity = sources.activity
     history = sources.history

@@ -101,6 +101,7 @@ def read_releases(names: Sequence[str] | None) -> dict[str, list[Release]]:
     current = release_or_checksum()
     groups = _periods(names).values_list("job_name", "release")
     sums = sum_figures(groups.annotate(first=Min("first_seen"), last=Max("period")))
+    # Each is a sort key for the order above, a job name, and one of its releases.
     ranked = [
         ((last, release == current, first), job_name, Release(release, first, figures))
         for (job_name, release, first, last), figures in sums

@@ -87,20 +87,21 @@ class JobAction(Confirmation[BaseJob]):
         statuses: the job's page offers the action in these statuses.
         run: performs it, given the user, the job and the form's cleaned data.
         paragraphs: shown above the form.
-        is_asking: whether its button opens the confirmation page instead of posting directly.
-        is_private: whether it also requires the permission to view payloads.
+        needs_confirmation: whether its button opens the confirmation page instead of posting.
+        needs_payloads: whether it also requires the permission to view payloads.
         is_main: whether its button stands out, although it opens the confirmation page.
         is_minor: whether it is left out of the buttons next to the headline.
+        is_step_action: whether it applies to one step, and so has its button next to that step.
     """
 
     statuses: frozenset[JobStatus]
     run: Callable[[User, BaseJob, dict[str, Any]], Result]
     paragraphs: tuple[object, ...] = ()
-    is_asking: bool = True
-    is_private: bool = False
+    needs_confirmation: bool = True
+    needs_payloads: bool = False
     is_main: bool = False
     is_minor: bool = False
-    is_for_steps: ClassVar[bool] = False
+    is_step_action: ClassVar[bool] = False
 
     @property
     def name(self) -> str:
@@ -108,7 +109,7 @@ class JobAction(Confirmation[BaseJob]):
         return next(name for name, find in JOB_ACTIONS.items() if find().label is self.label)
 
     def refusal(self, job: BaseJob) -> str:
-        """Say why the action would leave the job alone, although its status fits."""
+        """Say why a job can't be retried although its status fits, or return "" if it can."""
         return explain_refusal(job) if self.permission == operations.REDRIVE_JOB else ""
 
     def warnings(self, job: BaseJob) -> list[str]:
@@ -122,7 +123,9 @@ class JobAction(Confirmation[BaseJob]):
     def is_allowed(self, request: HttpRequest) -> bool:
         if self is RUN_AGAIN and not may(request.user, operations.REDRIVE_JOB):
             return False
-        return (not self.is_private or may_see_payloads(request)) and super().is_allowed(request)
+        if self.needs_payloads and not may_see_payloads(request):
+            return False
+        return super().is_allowed(request)
 
     def respond(self, page: LinkedAdmin, request: HttpRequest, object_id: int) -> HttpResponse:
         job = find_visible_job(page.admin_site, request, object_id)
@@ -152,10 +155,7 @@ class JobAction(Confirmation[BaseJob]):
             visible = visible_jobs(page.admin_site, request)[ActiveJob]
             # Say what happens to its dependents, after the first paragraph.
             paragraphs[1:1] = describe_dependents("cancel", ChosenJobs((job.pk,)), visible)
-            if task_id_of(job.meta):
-                paragraphs.append(_("In a chain or chord, the tasks after this one will not run."))
-                if job.status == JobStatus.RUNNING:
-                    paragraphs.append(_("But if it returns before it is stopped, they will."))
+            paragraphs += _describe_celery_cancellation(job)
             if job.status == JobStatus.RUNNING and RUN_AGAIN.is_allowed(request):
                 url = admin_url(request, "activejob", "act-run-again", job.pk)
                 alternative = {"label": RUN_AGAIN.label, "url": url}
@@ -164,7 +164,8 @@ class JobAction(Confirmation[BaseJob]):
         if self is REDRIVE:
             order = warn_of_order(is_grouped=job.group_key is not None)
             paragraphs += filter(None, [*describe_retry(job), order])
-            if is_futile := find_repeated_failure(job) is not None:
+            is_futile = find_repeated_failure(job) is not None
+            if is_futile:
                 url = admin_url(request, job._meta.model_name, "act-redrive-from", job.pk)
                 alternative = {"label": _("Retry from a step"), "url": url}
         if self is RUN and find_wait(job):
@@ -175,11 +176,12 @@ class JobAction(Confirmation[BaseJob]):
                     "deploy has removed the wait, it continues with the steps after it."
                 )
             )
-        refusal = self.refusal(job)
+        if refusal := self.refusal(job):
+            paragraphs = [refusal]
         return {
             "is_futile": is_futile,
             "title": _("%(action)s: %(job)s") % {"action": self.label, "job": job},
-            "paragraphs": [*self.warnings(job), *([refusal] if refusal else paragraphs)],
+            "paragraphs": [*self.warnings(job), *paragraphs],
             "alternative": alternative,
             "button": self.label,
             "back": back,
@@ -206,6 +208,16 @@ class JobAction(Confirmation[BaseJob]):
         return HttpResponseRedirect(admin_url(request, job._meta.model_name, "change", job_id))
 
 
+def _describe_celery_cancellation(job: ActiveJob) -> list[str]:
+    """Say what cancelling a Celery task does to the tasks after it. Empty for any other job."""
+    if not task_id_of(job.meta):
+        return []
+    paragraphs = [_("In a chain or chord, the tasks after this one will not run.")]
+    if job.status == JobStatus.RUNNING:
+        paragraphs.append(_("But if it returns before it is stopped, they will."))
+    return paragraphs
+
+
 def actions_for_job(
     job: BaseJob,
     request: HttpRequest,
@@ -217,33 +229,35 @@ def actions_for_job(
 ) -> Iterator[tuple[JobAction, str]]:
     """Yield the actions that the user may take on a job now, with their URLs.
 
-    The repairs of a workflow open their confirmation pages, which say what they will do. So does
-    the retry of a job whose work was restarted.
+    Args:
+        job: The job.
+        request: Identifies the user and the admin site.
+        is_suspended: The job is a workflow that is suspended at a wait.
+        has_steps: The job has reached a step.
+        repeats_failure: A plain retry would only raise a step's recorded failure again.
+        is_restarted: The job's unique key was enqueued again while it was being cancelled.
     """
     for action in (find() for find in JOB_ACTIONS.values()):
         # The actions on steps have their own buttons, and a Celery task can't be cloned.
-        if action.is_for_steps or (action is CLONE and task_id_of(job.meta)):
+        if action.is_step_action or (action is CLONE and task_id_of(job.meta)):
             continue
         # A wait keeps its deadline, so the job would only be suspended again.
         if is_suspended and action is RESCHEDULE:
             continue
-        if (
-            job.status in action.statuses
-            and action.is_allowed(request)
-            and not action.refusal(job)
-        ):
-            # A retry and "Run now" usually post at once. In these cases they ask for confirmation.
-            url = admin_url(request, job._meta.model_name, f"act-{action.name}", job.pk)
-            if action is REDRIVE and is_restarted:
-                # The job's unique key was enqueued again while the job was being cancelled, so a
-                # retry may duplicate the newer job's work.
-                yield replace(action, is_asking=True), url
-            elif action is REDRIVE and has_steps:
-                yield replace(action, is_asking=True, is_main=not repeats_failure), url
-            elif action is RUN and is_suspended:
-                yield replace(action, is_asking=True), url
-            else:
-                yield action, url
+        is_possible = job.status in action.statuses and action.is_allowed(request)
+        if not is_possible or action.refusal(job):
+            continue
+        url = admin_url(request, job._meta.model_name, f"act-{action.name}", job.pk)
+        # A retry and "Run now" usually post at once. In these cases they ask for confirmation.
+        if action is REDRIVE and is_restarted:
+            # A retry may duplicate the newer job's work.
+            yield replace(action, needs_confirmation=True), url
+        elif action is REDRIVE and has_steps:
+            yield replace(action, needs_confirmation=True, is_main=not repeats_failure), url
+        elif action is RUN and is_suspended:
+            yield replace(action, needs_confirmation=True), url
+        else:
+            yield action, url
 
 
 def _redrive(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
@@ -319,14 +333,14 @@ REDRIVE: Final[JobAction] = JobAction(
     permission=operations.REDRIVE_JOB,
     statuses=frozenset({JobStatus.DEAD, JobStatus.CANCELLED}),
     run=_redrive,
-    is_asking=False,
+    needs_confirmation=False,
 )
 RUN: Final[JobAction] = JobAction(
     label=gettext_lazy("Run now"),
     permission=RESCHEDULE_JOB,
     statuses=frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE}),
     run=_run_now,
-    is_asking=False,
+    needs_confirmation=False,
 )
 INSPECT: Final[JobAction] = JobAction(
     label=gettext_lazy("Show stack and log"),
@@ -334,7 +348,7 @@ INSPECT: Final[JobAction] = JobAction(
     statuses=frozenset({JobStatus.RUNNING}),
     run=_inspect,
     form=forms.Form,
-    is_asking=False,
+    needs_confirmation=False,
 )
 CANCEL: Final[JobAction] = JobAction(
     label=gettext_lazy("Cancel job"),
@@ -401,6 +415,6 @@ CLONE: Final[JobAction] = JobAction(
     statuses=frozenset(JobStatus),
     run=_clone,
     form=CloneForm,
-    is_private=True,
+    needs_payloads=True,
     is_minor=True,
 )

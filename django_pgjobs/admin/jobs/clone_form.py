@@ -33,7 +33,7 @@ class ArgumentsForm(forms.Form):
     prefix = "arg"
 
     #: Arguments that are too large to edit.
-    in_files: Collection[str] = ()
+    names_in_files: Collection[str] = ()
 
     def __init__(
         self,
@@ -50,14 +50,14 @@ class ArgumentsForm(forms.Form):
         if (
             isinstance(definition, DjangoTaskDefinition)
             and definition.is_editable_by_name(self.original)
-            and not self.in_files
+            and not self.names_in_files
         ):
             self.original = definition.by_name(self.original)
             signature = definition.call_signature
         # The arguments as they are shown, with ``REDACTED`` in place of secrets.
         self._masked = mask_arguments(definition.name if definition else "", self.original)
         for name in dict.fromkeys([*_parameter_names(signature), *self.original]):
-            if name not in self.in_files:
+            if name not in self.names_in_files:
                 self.fields[name] = _argument_field(name, self._masked, signature)
 
     def clean(self) -> dict[str, Any]:
@@ -67,12 +67,12 @@ class ArgumentsForm(forms.Form):
                 _("This job is not registered in this process. Is its app in INSTALLED_APPS?")
             )
         # Arguments that are stored in files have no field, and are copied unchanged.
-        in_files = self._read_files()
+        file_arguments = self._read_files()
         arguments: dict[str, Any] = {}
         for name in self.fields:
             if name not in self.errors:
                 try:
-                    arguments |= self._read(self.definition, name)
+                    arguments |= self._parse_argument(self.definition, name)
                 except ParseError as error:
                     self.add_error(name, error.translated)
                 except forms.ValidationError as error:
@@ -83,16 +83,17 @@ class ArgumentsForm(forms.Form):
                 # the entered values to the handler's types, and check them against its signature.
                 reject_blind_edits(arguments, self.original)
                 entered = self.definition.from_person(arguments, self.original)
-                arguments = in_files | entered
+                arguments = file_arguments | entered
                 self.definition.bind((), self.definition.rebuilt(arguments))
             except InvalidPayload as error:
                 raise forms.ValidationError(str(error)) from None
         return {"arguments": arguments}
 
     def _read_files(self) -> dict[str, Any]:
+        """Return the arguments that are stored in files. Only a clone has any."""
         return {}
 
-    def _read(self, definition: JobDefinition, name: str) -> dict[str, Any]:
+    def _parse_argument(self, definition: JobDefinition, name: str) -> dict[str, Any]:
         """Return the field's argument, or nothing if the handler's default applies."""
         text = self.cleaned_data[name].replace("\r\n", "\n")
         stored_value = self.original.get(name)
@@ -119,13 +120,13 @@ class CloneForm(ArgumentsForm):
 
     def __init__(self, job: BaseJob, data: QueryDict | None = None) -> None:
         self.job = job
-        self.in_files = referenced_files(job.payload).keys()
+        self.names_in_files = referenced_files(job.payload).keys()
         super().__init__(registry.load(job.job_name), _read_arguments(job), data)
 
     def _read_files(self) -> dict[str, Any]:
         """Return the arguments stored in files. They are too large to edit, so they are copied."""
         try:
-            stored = upcast_arguments(self.job) if self.in_files else {}
+            stored = upcast_arguments(self.job) if self.names_in_files else {}
         except AttemptError as error:
             raise forms.ValidationError(str(error)) from None
         return {name: value for name, value in stored.items() if name not in self.original}
@@ -157,10 +158,9 @@ def _argument_field(
     value = original.get(name)
     text = "" if value is None else format_input_text(value)
     parameter = signature.parameters.get(name)
-    has_default = parameter is not None and parameter.default is not inspect.Parameter.empty
-    attrs = (
-        {"placeholder": _format_default(parameter.default)} if parameter and has_default else {}
-    )
+    attrs = {}
+    if parameter is not None and parameter.default is not inspect.Parameter.empty:
+        attrs["placeholder"] = _format_default(parameter.default)
     is_long = len(text) > _LINE_LENGTH or "\n" in text
     widget = forms.Textarea({**attrs, "rows": 4}) if is_long else forms.TextInput(attrs)
     return forms.CharField(label=name, initial=text, required=False, strip=False, widget=widget)

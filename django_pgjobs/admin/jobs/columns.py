@@ -2,7 +2,7 @@
 
 Values from the database are never treated as markup: ``format_html`` escapes its arguments.
 
-A cell is a function of a job and the page's ``Facts``: what was read once for all jobs on the
+A cell is a function of a job and the page's ``RowDetails``: what was read once for all jobs on the
 page, such as their last attempts, the waits of workflows, and typical run times.
 """
 
@@ -37,9 +37,9 @@ from ...schema.mail_names import EMAIL_JOBS
 from ...states import EVENT_JOBS, JobStatus
 from ...translation import gettext as _
 from ...translation import gettext_lazy
-from ..common.markup import NONE, distance, error_location, moment, short_class, shorten
-from .facts import Facts, is_unusual
-from .lists import MEANINGS, State, Suspension, list_state
+from ..common.markup import NONE, distance, error_location, moment, short_class_name, shorten
+from .facts import RowDetails, is_unusual
+from .lists import MEANINGS, State, WorkflowState, list_state
 
 #: The number of characters of a job's arguments that the list shows.
 _PREVIEW_LENGTH: Final = 100
@@ -47,8 +47,9 @@ _PREVIEW_LENGTH: Final = 100
 #: The arguments that tell outbox events apart.
 _EVENT_ARGUMENTS: Final = ("type", "host", "target", "key")
 
-_RIGHT: Final = "pg-num"
-_RIGHT_2: Final = "pg-num pg-2"
+#: The CSS classes of a right-aligned column, and of one that narrow screens also hide.
+_NUMBER: Final = "pg-num"
+_NUMBER_IF_WIDE: Final = "pg-num pg-2"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +63,7 @@ class Column:
     """
 
     label: Any
-    cell: Callable[[Any, Facts], Any]
+    cell: Callable[[Any, RowDetails], Any]
     css: str = ""
 
 
@@ -123,7 +124,7 @@ def error_text(source: CompletedJob | JobAttempt, *, shows_payloads: bool) -> st
     """Return the error class, plus the first line of the message if the user may see it."""
     message = display_message(source.error_message) if shows_payloads else ""
     first = message.strip().partition("\n")[0]
-    return ": ".join(filter(None, (short_class(source.error_class), first)))
+    return ": ".join(filter(None, (short_class_name(source.error_class), first)))
 
 
 def progress_text(job: ActiveJob, *, shows_payloads: bool) -> str:
@@ -159,12 +160,12 @@ def running_for(job: ActiveJob, now: datetime) -> timedelta:
     return now - (job.locked_at or now)
 
 
-def took(job: CompletedJob) -> str:
+def format_run_time(job: CompletedJob) -> str:
     """Format the duration of a finished job's last attempt."""
     return duration(job.completed_at - job.locked_at) if job.locked_at else NONE
 
 
-def _error(job: ActiveJob | CompletedJob, facts: Facts) -> SafeString:
+def _error(job: ActiveJob | CompletedJob, facts: RowDetails) -> SafeString:
     attempt = facts.attempts.get(job.pk)
     source = job if isinstance(job, CompletedJob) else attempt
     text = error_text(source, shows_payloads=facts.shows_payloads) if source else ""
@@ -172,11 +173,11 @@ def _error(job: ActiveJob | CompletedJob, facts: Facts) -> SafeString:
     return format_html("{}<small>{}</small>", shorten(text) or NONE, location)
 
 
-def _attempts(job: ActiveJob | CompletedJob, facts: Facts) -> str:
+def _attempts(job: ActiveJob | CompletedJob, facts: RowDetails) -> str:
     return f"{job.attempt} / {job.max_attempts}"
 
 
-def _run_time(job: ActiveJob, facts: Facts) -> SafeString:
+def _run_time(job: ActiveJob, facts: RowDetails) -> SafeString:
     length = running_for(job, facts.now)
     html = moment(job.locked_at or facts.now, duration(length))
     if is_unusual(length, facts.usual.get(job.job_name)):
@@ -184,44 +185,42 @@ def _run_time(job: ActiveJob, facts: Facts) -> SafeString:
     return html
 
 
-def _usual(job: ActiveJob, facts: Facts) -> str:
+def _typical_run_time(job: ActiveJob, facts: RowDetails) -> str:
     usual = facts.usual.get(job.job_name)
     return duration(usual.median) if usual else NONE
 
 
-def _progress(job: ActiveJob, facts: Facts) -> SafeString:
+def _progress(job: ActiveJob, facts: RowDetails) -> SafeString:
     text = progress_text(job, shows_payloads=facts.shows_payloads)
-    return (
-        format_html("{}<small>{}</small>", progress_bar(job), shorten(text))
-        if text
-        else SafeString(NONE)
-    )
+    if not text:
+        return SafeString(NONE)
+    return format_html("{}<small>{}</small>", progress_bar(job), shorten(text))
 
 
-def _worker(job: ActiveJob, facts: Facts) -> SafeString:
+def _worker(job: ActiveJob, facts: RowDetails) -> SafeString:
     note = _("unresponsive") if job.locked_by in facts.unresponsive else ""
     name = NONE if facts.is_limited else job.locked_by or NONE
     return format_html("{}<small>{}</small>", name, note)
 
 
-def _obstacle(job: ActiveJob, facts: Facts) -> str:
+def _pending_reason(job: ActiveJob, facts: RowDetails) -> str:
     return facts.obstacles.get(job.pk, "")
 
 
-def _gate(job: ActiveJob, facts: Facts) -> str:
+def _gate(job: ActiveJob, facts: RowDetails) -> str:
     return with_labels(gate_label(job.held_by), facts.tenant_names)
 
 
-def _starts_in(job: ActiveJob, facts: Facts) -> str:
+def _starts_in(job: ActiveJob, facts: RowDetails) -> str:
     start = facts.waits[job.pk].deadline if job.pk in facts.waits else job.scheduled_at
     return distance(start) if start else "–"
 
 
-def _waiting_since(job: ActiveJob, facts: Facts) -> str:
+def _waiting_since(job: ActiveJob, facts: RowDetails) -> str:
     return _ago(facts.waits[job.pk].started_at) if job.pk in facts.waits else NONE
 
 
-def _delay(job: ActiveJob, facts: Facts) -> str:
+def _delay_reason(job: ActiveJob, facts: RowDetails) -> str:
     """Say why a job isn't due yet: its wait, its last attempt, or its scheduled time."""
     if wait := facts.waits.get(job.pk):
         return shorten(describe_wait(wait))
@@ -235,12 +234,12 @@ def _delay(job: ActiveJob, facts: Facts) -> str:
     return ": ".join(filter(None, (str(attempt.get_outcome_display()), shorten(reason))))
 
 
-def _retried_step(job: ActiveJob, facts: Facts) -> str:
+def _retried_step(job: ActiveJob, facts: RowDetails) -> str:
     step = facts.step_retries.get(job.pk)
     return shorten(step.name) if step else NONE
 
 
-def _finished(job: CompletedJob, facts: Facts) -> SafeString:
+def _finished(job: CompletedJob, facts: RowDetails) -> SafeString:
     return _ago(job.completed_at)
 
 
@@ -250,24 +249,29 @@ def _ago(instant: datetime) -> SafeString:
     return format_html("{}{}{}", before, distance(instant), after)
 
 
-def _state_detail(job: ActiveJob | CompletedJob, facts: Facts) -> str:
+def _state_detail(job: ActiveJob | CompletedJob, facts: RowDetails) -> str:
     """Return the text below a job's state: a duration, a reason or an error."""
     if isinstance(job, CompletedJob):
-        if job.status == JobStatus.COMPLETED:
-            text = _("completed without running") if completed_by(job) else _("took %(time)s")
-            return text % {"time": took(job)}
-        return error_text(job, shows_payloads=facts.shows_payloads)
+        return _finished_detail(job, facts)
     match job.status:
         case JobStatus.RUNNING:
             return _("for %(time)s") % {"time": duration(running_for(job, facts.now))}
         case JobStatus.PENDING:
-            return _obstacle(job, facts)
+            return _pending_reason(job, facts)
         case JobStatus.BLOCKED:
             return _("by %(gate)s") % {"gate": _gate(job, facts)}
+    if wait := facts.waits.get(job.pk):
+        return describe_wait(wait)
     is_retry = job.status == JobStatus.FAILED or job.pk in facts.step_retries
     text = _("retries in %(time)s") if is_retry else _("starts in %(time)s")
-    wait = facts.waits.get(job.pk)
-    return describe_wait(wait) if wait else text % {"time": duration(job.scheduled_at - facts.now)}
+    return text % {"time": duration(job.scheduled_at - facts.now)}
+
+
+def _finished_detail(job: CompletedJob, facts: RowDetails) -> str:
+    if job.status == JobStatus.COMPLETED:
+        text = _("completed without running") if completed_by(job) else _("took %(time)s")
+        return text % {"time": format_run_time(job)}
+    return error_text(job, shows_payloads=facts.shows_payloads)
 
 
 def state_badge(
@@ -275,12 +279,12 @@ def state_badge(
 ) -> SafeString:
     """Return a state's label in its color."""
     state = list_state(status, is_waiting=is_waiting, is_retrying_step=is_retrying_step)
-    color = JobStatus.FAILED if state == Suspension.STEP_RETRY else status
+    color = JobStatus.FAILED if state == WorkflowState.STEP_RETRY else status
     html = '<span class="pg-state pg-{}" title="{}">{}</span>'
     return format_html(html, color, MEANINGS[state], state.label)
 
 
-def _state(job: ActiveJob | CompletedJob, facts: Facts) -> SafeString:
+def _state(job: ActiveJob | CompletedJob, facts: RowDetails) -> SafeString:
     badge = state_badge(
         job.status, is_waiting=job.pk in facts.waits, is_retrying_step=job.pk in facts.step_retries
     )
@@ -289,11 +293,11 @@ def _state(job: ActiveJob | CompletedJob, facts: Facts) -> SafeString:
 
 _STATE: Final = Column(gettext_lazy("State"), _state)
 _ERROR: Final = Column(gettext_lazy("Error"), _error)
-_ATTEMPTS: Final = Column(gettext_lazy("Attempts"), _attempts, _RIGHT_2)
-_STARTS_IN: Final = Column(gettext_lazy("Starts in"), _starts_in, _RIGHT)
-_WHY: Final = Column(gettext_lazy("Reason"), _delay)
+_ATTEMPTS: Final = Column(gettext_lazy("Attempts"), _attempts, _NUMBER_IF_WIDE)
+_STARTS_IN: Final = Column(gettext_lazy("Starts in"), _starts_in, _NUMBER)
+_DELAY_REASON: Final = Column(gettext_lazy("Reason"), _delay_reason)
 _ENQUEUED: Final = Column(
-    gettext_lazy("Enqueued"), lambda job, facts: _ago(job.created_at), _RIGHT_2
+    gettext_lazy("Enqueued"), lambda job, facts: _ago(job.created_at), _NUMBER_IF_WIDE
 )
 
 #: The columns of jobs that have failed, and are now in any unfinished state.
@@ -303,32 +307,34 @@ RETRY_COLUMNS: Final = (_ERROR, _ATTEMPTS, _STATE)
 COLUMNS: Final[Mapping[State | None, tuple[Column, ...]]] = {
     None: (_STATE, _ENQUEUED),
     JobStatus.RUNNING: (
-        Column(gettext_lazy("Running for"), _run_time, _RIGHT),
-        Column(gettext_lazy("Typical"), _usual, f"{_RIGHT_2} pg-quiet"),
+        Column(gettext_lazy("Running for"), _run_time, _NUMBER),
+        Column(gettext_lazy("Typical"), _typical_run_time, f"{_NUMBER_IF_WIDE} pg-quiet"),
         Column(gettext_lazy("Progress"), _progress),
         Column(gettext_lazy("Worker"), _worker, "pg-2"),
     ),
     JobStatus.PENDING: (
-        Column(gettext_lazy("Pending for"), lambda job, facts: distance(job.scheduled_at), _RIGHT),
-        Column(gettext_lazy("Waiting because"), _obstacle),
-        Column(gettext_lazy("Priority"), lambda job, facts: job.priority, _RIGHT_2),
+        Column(
+            gettext_lazy("Pending for"), lambda job, facts: distance(job.scheduled_at), _NUMBER
+        ),
+        Column(gettext_lazy("Waiting because"), _pending_reason),
+        Column(gettext_lazy("Priority"), lambda job, facts: job.priority, _NUMBER_IF_WIDE),
     ),
-    JobStatus.SCHEDULED: (_STARTS_IN, _WHY),
-    JobStatus.RETRYABLE: (_STARTS_IN, _WHY),
-    Suspension.WAITING: (
-        _WHY,
-        Column(gettext_lazy("Since"), _waiting_since, _RIGHT),
-        Column(gettext_lazy("Deadline in"), _starts_in, _RIGHT_2),
+    JobStatus.SCHEDULED: (_STARTS_IN, _DELAY_REASON),
+    JobStatus.RETRYABLE: (_STARTS_IN, _DELAY_REASON),
+    WorkflowState.WAITING: (
+        _DELAY_REASON,
+        Column(gettext_lazy("Since"), _waiting_since, _NUMBER),
+        Column(gettext_lazy("Deadline in"), _starts_in, _NUMBER_IF_WIDE),
     ),
     JobStatus.FAILED: (
         _ERROR,
         _ATTEMPTS,
-        Column(gettext_lazy("Retries in"), _STARTS_IN.cell, _RIGHT),
+        Column(gettext_lazy("Retries in"), _STARTS_IN.cell, _NUMBER),
     ),
-    Suspension.STEP_RETRY: (
+    WorkflowState.STEP_RETRY: (
         _ERROR,
         Column(gettext_lazy("Step"), _retried_step, "pg-2"),
-        Column(gettext_lazy("Retries in"), _STARTS_IN.cell, _RIGHT),
+        Column(gettext_lazy("Retries in"), _STARTS_IN.cell, _NUMBER),
     ),
     JobStatus.BLOCKED: (
         Column(gettext_lazy("Blocked by"), _gate),
@@ -336,12 +342,12 @@ COLUMNS: Final[Mapping[State | None, tuple[Column, ...]]] = {
         _ENQUEUED,
     ),
     JobStatus.COMPLETED: (
-        Column(gettext_lazy("Duration"), lambda job, facts: took(job), _RIGHT),
-        Column(gettext_lazy("Finished"), _finished, _RIGHT_2),
+        Column(gettext_lazy("Duration"), lambda job, facts: format_run_time(job), _NUMBER),
+        Column(gettext_lazy("Finished"), _finished, _NUMBER_IF_WIDE),
     ),
-    JobStatus.DEAD: (_ERROR, _ATTEMPTS, Column(gettext_lazy("Died"), _finished, _RIGHT_2)),
+    JobStatus.DEAD: (_ERROR, _ATTEMPTS, Column(gettext_lazy("Died"), _finished, _NUMBER_IF_WIDE)),
     JobStatus.CANCELLED: (
         Column(gettext_lazy("Reason"), _error),
-        Column(gettext_lazy("Cancelled"), _finished, _RIGHT_2),
+        Column(gettext_lazy("Cancelled"), _finished, _NUMBER_IF_WIDE),
     ),
 }

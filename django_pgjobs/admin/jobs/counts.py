@@ -32,7 +32,7 @@ class Count:
 def count_jobs(
     rows: models.QuerySet[Any], condition: models.Q | None = None, *, roughly: bool = False
 ) -> Count:
-    """Count the first ``rows``, or those of them that meet ``condition``.
+    """Count ``rows`` up to ``COUNTED_AT_MOST``. With a ``condition``, count only its matches.
 
     With ``roughly``, stop ten times sooner.
     """
@@ -44,11 +44,13 @@ def count_jobs(
         # Compare ids instead of whole rows.
         rows = rows.values("pk")
     if condition:
-        examined, matches = (
-            rows.annotate(is_counted=models.Case(models.When(condition, then=True)))[:limit]
-            .aggregate(examined=models.Count("*"), found=models.Count("is_counted"))
-            .values()
+        # The flag is null for a row that doesn't match, and COUNT skips nulls.
+        flagged = rows.annotate(is_counted=models.Case(models.When(condition, then=True)))
+        totals = flagged[:limit].aggregate(
+            examined=models.Count("*"), found=models.Count("is_counted")
         )
+        examined = totals["examined"]
+        matches = totals["found"]
     else:
         examined = matches = rows[:limit].count()
     return Count(min(matches, max_count), is_cut=examined == limit or matches > max_count)

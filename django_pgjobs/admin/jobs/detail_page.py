@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from django.core.exceptions import PermissionDenied
 from django.db.models import QuerySet
@@ -24,13 +23,12 @@ from ...definitions.arguments.files import referenced_files
 from ...definitions.arguments.masking import mask, mask_arguments, show_arguments
 from ...definitions.arguments.payloads import decode_stored, unkept_reason
 from ...definitions.arguments.typed_text import display
-from ...definitions.attempts.encryption import CURSOR, RESULT, show_log
+from ...definitions.attempts.encryption import CURSOR, RESULT
 from ...definitions.attempts.typed_results import unwrapped
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
-from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor, JobWorker
-from ...models.jobs import completed_by
-from ...observability.diagnosis import diagnose_row
+from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor
+from ...observability.diagnosis import Condition, diagnose_row
 from ...observability.jobs.lock_waits import explain_lock_wait
 from ...observability.jobs.obstacles import attempts_of
 from ...observability.jobs.output import show_output
@@ -43,22 +41,23 @@ from ...store.monitoring.jobs import UsualTime, find_lock_holder, find_query
 from ...store.monitoring.server import read_only
 from ...translation import gettext as _
 from ..common.base import LinkedAdmin, may_see_payloads
-from ..common.links import admin_url, id_in
-from ..common.markup import short_class
+from ..common.links import admin_url, parse_url_id
+from ..common.markup import short_class_name
 from ..common.pagers import Pager
 from ..common.timeouts import with_timeout
 from ..confirmations.bulk import REDRIVE
 from ..overview.fixes import fix_for_job
 from ..overview.hosts import workers_with_liveness
-from ..steps.timeline import Row, send_url
+from ..steps.timeline import send_url
 from ..steps.workflow import Workflow, read_workflow
 from .actions import actions_for_job
 from .clone_form import CloneForm
-from .columns import error_text, progress_bar
+from .columns import progress_bar
 from .counts import Count, count_jobs
+from .events import link_workers, list_events
 from .facts import find_usual_times
-from .handler_state import read_handler_state
-from .headlines import is_task_retry, job_headline
+from .handler_state import HandlerState, read_handler_state
+from .headlines import job_headline
 from .list_page import TITLES
 from .relatives import find_schedule, link_jobs, read_relatives
 from .tables import find_visible_job, visible_jobs
@@ -68,9 +67,6 @@ ATTEMPTS_SHOWN: Final = 100
 
 #: The number of finished jobs with the same name that the typical run time is based on.
 _USUAL_SAMPLE_SIZE: Final = 1_000
-
-#: The state whose color an attempt's outcome gets. Other outcomes get the color of ``failed``.
-_COLORS: Final = {"released": "retryable", "snoozed": "retryable", "cancelled": "cancelled"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,31 +90,18 @@ class Failure:
     release: str
 
 
-@dataclass(frozen=True, slots=True)
-class Event:
-    """A past or upcoming event in a job's timeline.
+class _Explanation(NamedTuple):
+    """Why a job isn't running or, if it is, why it may be stuck.
 
     Attributes:
-        at: The time.
-        text: The description.
-        color: The state whose color to use, or empty for plain text.
-        detail: A second line of text.
-        took: The attempt's duration.
-        worker: The id of the worker that ran the attempt.
-        worker_url: Its page, if it is still running and the user may see it.
-        claim: The attempt's claim number, if it has an error to link to.
-        log: The handler's log, or None if the user may not see payloads.
+        reasons: Sentences for the headline.
+        conditions: What an unfinished job has to meet before it can start.
+        is_restarted: The job's unique key was enqueued again while it was being cancelled.
     """
 
-    at: datetime | None
-    text: str
-    color: str = ""
-    detail: str = ""
-    took: timedelta | None = None
-    worker: str = ""
-    claim: int | None = None
-    log: str | None = None
-    worker_url: str = ""
+    reasons: list[str]
+    conditions: list[Condition]
+    is_restarted: bool
 
 
 def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpResponse:
@@ -129,7 +112,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     """
     if not visible_jobs(page.admin_site, request):
         raise PermissionDenied
-    job = find_visible_job(page.admin_site, request, id_in(object_id) or 0)
+    job = find_visible_job(page.admin_site, request, parse_url_id(object_id) or 0)
     if job is None:
         redirect = page._get_obj_does_not_exist_redirect  # type: ignore[attr-defined]
         gone: HttpResponse = redirect(request, page.opts, object_id)
@@ -146,58 +129,22 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         output = show_output(job) if shows_payloads and job.claims else None
         workflow = read_workflow(request, job)
     wait = workflow.wait
-    steps = workflow.rows
     attempts = newest[::-1]
-    status = JobStatus(job.status)
     tenants = tenant_scope(request.user)
-    is_running = status == JobStatus.RUNNING
-    awaits_attempt = status not in FINAL and not is_running
-    # Collect the reasons why the job isn't running or, if it is, why it may be stuck.
-    diagnosis = (
-        diagnose_row(job, shows_errors=shows_payloads, tenants=tenants) if awaits_attempt else None
-    )
-    # Not empty if the job's unique key was enqueued again while the job was being cancelled.
-    restart_warning = warn_of_restart(job)
-    reasons = diagnosis.reasons if diagnosis else [*describe_predecessor(job), *restart_warning]
-    if is_running:
-        lock_holder = find_lock_holder(connection, job.pk)
-        reasons = explain_lock_wait(job.pk, lock_holder, is_limited=tenants is not None)
-    if (
-        is_running
-        and workers_with_liveness().filter(pk=job.locked_by, is_unresponsive=True).exists()
-    ):
-        reasons = [
-            _(
-                "Its worker is unresponsive. Unless the worker recovers, the job will run again "
-                "when its lease expires."
-            )
-        ]
-    conditions = diagnosis.conditions if diagnosis else []
-    texts = [*reasons, *(reason for condition in conditions for reason in condition.reasons)]
-    add_links = link_jobs(page.admin_site, request, job, texts)
-    reasons = [add_links(reason) for reason in reasons]
+    is_running = job.status == JobStatus.RUNNING
+    explanation = _explain_state(job, tenants, shows_payloads=shows_payloads)
+    explanation = _with_job_links(explanation, page, request, job)
     # Typical run times are based on the jobs of all tenants.
-    usual_run_time = _read_usual(job) if tenants is None else None
+    usual_run_time = _read_usual_run_time(job) if tenants is None else None
     actions = actions_for_job(
         job,
         request,
         is_suspended=wait is not None,
         has_steps=workflow.has_steps,
-        repeats_failure=workflow.repeated is not None,
-        is_restarted=bool(restart_warning),
+        repeats_failure=workflow.repeated_failure is not None,
+        is_restarted=explanation.is_restarted,
     )
-    # Build the timeline. Only its newest page ends with the job's current state.
-    events = list(
-        _past_events(
-            job,
-            attempt_page[::-1],
-            steps,
-            is_newest=not attempt_page.previous,
-            shows_payloads=shows_payloads,
-        )
-    )
-    if not (wait or attempt_page.previous):
-        events += _last_events(job, shows_payloads=shows_payloads)
+    events = list_events(workflow, attempt_page, shows_payloads=shows_payloads)
     return page.render(
         request,
         "pgjobs/job.html",
@@ -211,7 +158,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
             job,
             attempts,
             usual_run_time,
-            reasons,
+            explanation.reasons,
             shows_payloads=shows_payloads,
             fatal_step=workflow.find_fatal_step(),
         ),
@@ -219,24 +166,19 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         step_notes=workflow.notes,
         choose_step_url=workflow.url_to_choose_step(request),
         wait=wait,
-        steps=steps,
+        steps=workflow.rows,
         output=output,
         send_url=send_url(request, job, wait),
         fix=fix_for_job(job, request),
         bar=progress_bar(job) if isinstance(job, ActiveJob) else "",
-        conditions=[
-            replace(condition, reasons=[*map(add_links, condition.reasons)])
-            for condition in conditions
-        ],
-        others=_count_others(page, request, job),
+        conditions=explanation.conditions,
+        others=_count_dead_with_same_error(page, request, job),
         failure=_read_failure(
             workflow, attempt_page[::-1], request.GET.get("claim"), shows_payloads=shows_payloads
         ),
         query=find_query(connection, job.pk) if shows_payloads and is_running else None,
-        handler=read_handler_state(job)
-        if shows_payloads and isinstance(job, ActiveJob) and is_running
-        else None,
-        events=_link_workers(request, events),
+        handler=_read_running_handler(job) if shows_payloads else None,
+        events=link_workers(request, events),
         shows_workers=tenants is None,
         attempts=attempt_page,
         log_note=explain_missing_log(job, attempts) if shows_payloads else "",
@@ -244,11 +186,67 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         cursor=saved_cursor and CURSOR.show(job.pk, saved_cursor.cursor),
         relatives=read_relatives(page.admin_site, request, job),
         shows_payloads=shows_payloads,
-        **(_private_context(job) if shows_payloads else {}),
+        **(_payload_context(job) if shows_payloads else {}),
     )
 
 
-def _read_usual(job: ActiveJob | CompletedJob) -> UsualTime | None:
+def _explain_state(
+    job: ActiveJob | CompletedJob, tenants: frozenset[int] | None, *, shows_payloads: bool
+) -> _Explanation:
+    """Explain a job's state. ``tenants`` are those that the user may see; None means all."""
+    is_running = job.status == JobStatus.RUNNING
+    diagnosis = None
+    if job.status not in FINAL and not is_running:
+        diagnosis = diagnose_row(job, shows_errors=shows_payloads, tenants=tenants)
+    restart_warning = warn_of_restart(job)
+    reasons = diagnosis.reasons if diagnosis else [*describe_predecessor(job), *restart_warning]
+    if is_running:
+        reasons = _explain_stuck(job, is_limited=tenants is not None)
+    conditions = diagnosis.conditions if diagnosis else []
+    return _Explanation(reasons, conditions, is_restarted=bool(restart_warning))
+
+
+def _explain_stuck(job: ActiveJob | CompletedJob, *, is_limited: bool) -> list[str]:
+    """Say if a running job's worker is unresponsive, or else if the job waits for a lock."""
+    lock_holder = find_lock_holder(get_connection(), job.pk)
+    lock_reasons = explain_lock_wait(job.pk, lock_holder, is_limited=is_limited)
+    if workers_with_liveness().filter(pk=job.locked_by, is_unresponsive=True).exists():
+        return [
+            _(
+                "Its worker is unresponsive. Unless the worker recovers, the job will run again "
+                "when its lease expires."
+            )
+        ]
+    return lock_reasons
+
+
+def _with_job_links(
+    explanation: _Explanation,
+    page: LinkedAdmin,
+    request: HttpRequest,
+    job: ActiveJob | CompletedJob,
+) -> _Explanation:
+    """Turn each mention of another job, such as "#23", into a link."""
+    texts = list(explanation.reasons)
+    for condition in explanation.conditions:
+        texts += condition.reasons
+    add_links = link_jobs(page.admin_site, request, job, texts)
+    return explanation._replace(
+        reasons=[add_links(reason) for reason in explanation.reasons],
+        conditions=[
+            replace(condition, reasons=[add_links(reason) for reason in condition.reasons])
+            for condition in explanation.conditions
+        ],
+    )
+
+
+def _read_running_handler(job: ActiveJob | CompletedJob) -> HandlerState | None:
+    if isinstance(job, ActiveJob) and job.status == JobStatus.RUNNING:
+        return read_handler_state(job)
+    return None
+
+
+def _read_usual_run_time(job: ActiveJob | CompletedJob) -> UsualTime | None:
     if job.status not in {JobStatus.RUNNING, JobStatus.COMPLETED}:
         return None
     usual = with_timeout(lambda: find_usual_times({job.job_name}, most=_USUAL_SAMPLE_SIZE))
@@ -283,7 +281,7 @@ def _read_failure(
     text = attempt_rows.values_list("traceback", flat=True)[0] or ""
     message = display_message(attempt.error_message) if shows_payloads else None
     return Failure(
-        text=": ".join(filter(None, (short_class(attempt.error_class), message))),
+        text=": ".join(filter(None, (short_class_name(attempt.error_class), message))),
         frames=own_frames(text),
         traceback=text if shows_payloads else None,
         count=count_frames(text),
@@ -292,84 +290,7 @@ def _read_failure(
     )
 
 
-def _past_events(
-    job: ActiveJob | CompletedJob,
-    attempts: Sequence[JobAttempt],
-    steps: Sequence[Row],
-    *,
-    is_newest: bool,
-    shows_payloads: bool,
-) -> Iterator[Event]:
-    """Yield the timeline's events for the enqueue, each of ``attempts``, and each redrive.
-
-    ``attempts`` are oldest first, and ``is_newest`` says that they include the latest one.
-    """
-    yield Event(job.created_at, _("Enqueued"))
-    generation = 0
-    for attempt in attempts:
-        if attempt.generation > generation:
-            generation = attempt.generation
-            yield Event(attempt.started_at, _("Retried manually"))
-        values = {"attempt": attempt.attempt, "outcome": attempt.get_outcome_display()}
-        outcome = attempt.outcome
-        # A step's failure and a suspension are both stored as a snooze.
-        if outcome == "snoozed" and attempt.fingerprint:
-            outcome = "failed"
-            values["outcome"] = _("failed in a step")
-        elif outcome == "snoozed" and any(row.waits_at(attempt.finished_at) for row in steps):
-            values["outcome"] = _("suspended")
-        has_killed_job = is_newest and job.status == JobStatus.DEAD and attempt is attempts[-1]
-        color = "dead" if has_killed_job else _COLORS.get(outcome, "failed")
-        yield Event(
-            attempt.started_at,
-            _("the task asked for a retry")
-            if is_task_retry(job, attempt)
-            else _("attempt %(attempt)d %(outcome)s") % values,
-            color,
-            error_text(attempt, shows_payloads=shows_payloads),
-            attempt.duration,
-            attempt.worker_id,
-            attempt.claim if attempt.error_class else None,
-            show_log(job.pk, attempt.log) if shows_payloads else None,
-        )
-    if is_newest and job.generation > generation:
-        yield Event(job.locked_at or job.scheduled_at, _("Retried manually"))
-
-
-def _last_events(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> Iterator[Event]:
-    """Yield the event for the job's current state, if that has no row among the attempts."""
-    values = {"attempt": job.attempt, "next": job.attempt + 1, "most": job.max_attempts}
-    worker = job.locked_by or ""
-    match job:
-        case ActiveJob(status=JobStatus.RUNNING):
-            text = _("attempt %(attempt)d running") % values
-            yield Event(job.locked_at, text, "running", worker=worker)
-        case CompletedJob() if completed_by(job):
-            # Another job has done this job's work.
-            yield Event(job.completed_at, _("completed without running"), "completed")
-        case CompletedJob(status=JobStatus.COMPLETED):
-            text = _("attempt %(attempt)d completed") % values
-            took = job.completed_at - job.locked_at if job.locked_at else None
-            log = show_log(job.pk, job.log) if shows_payloads else None
-            yield Event(job.locked_at, text, "completed", took=took, worker=worker, log=log)
-        case CompletedJob(status=JobStatus.CANCELLED):
-            yield Event(job.completed_at, _("cancelled"), "cancelled")
-        case ActiveJob(status=JobStatus.SCHEDULED | JobStatus.FAILED | JobStatus.RETRYABLE):
-            yield Event(job.scheduled_at, _("Attempt %(next)d of %(most)d is due") % values)
-
-
-def _link_workers(request: HttpRequest, events: list[Event]) -> list[Event]:
-    ids = {event.worker for event in events if event.worker}
-    if not (ids and may(request.user, "django_pgjobs.view_jobworker")):
-        return events
-    urls = {
-        worker: admin_url(request, "jobworker", "change", worker)
-        for worker in JobWorker.objects.filter(pk__in=ids).values_list("pk", flat=True)
-    }
-    return [replace(event, worker_url=urls.get(event.worker, "")) for event in events]
-
-
-def _count_others(
+def _count_dead_with_same_error(
     page: LinkedAdmin, request: HttpRequest, job: ActiveJob | CompletedJob
 ) -> dict[str, Any] | None:
     """Return the number of other jobs that died of the same error, with links to them."""
@@ -385,18 +306,20 @@ def _count_others(
     if count is None or count.jobs <= 1:
         return None
     values = {"status": "dead", "fingerprint": job.fingerprint}
+    # Leave out this job, unless the count is only a lower bound.
     others = count if count.is_cut else Count(count.jobs - 1)
+    redrive_url = None
+    if may(request.user, REDRIVE.permission):
+        redrive_url = admin_url(request, "completedjob", REDRIVE.name, **values)
     return {
         "count": others.jobs,
         "text": str(others),
         "url": _list_url(request, job, status="dead", q=f"fingerprint:{job.fingerprint}"),
-        "redrive": admin_url(request, "completedjob", REDRIVE.name, **values)
-        if may(request.user, REDRIVE.permission)
-        else None,
+        "redrive": redrive_url,
     }
 
 
-def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+def _payload_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     """Return the context that requires the permission to view payloads."""
     meta = job.meta or {}
     context: dict[str, Any] = {
@@ -442,25 +365,29 @@ def _enqueue_code(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> s
         options = options_of_copy(job)
     except UndecodablePayload:
         return None
-    is_plain = Typed not in map(type, arguments.values()) and mask(options) == options
-    if not is_plain or mask_arguments(job.job_name, arguments) != arguments:
+    has_objects = Typed in map(type, arguments.values())
+    if has_objects or mask(options) != options:
+        return None
+    if mask_arguments(job.job_name, arguments) != arguments:
         return None
     return format_enqueue_code(job.job_name, registry.load(job.job_name), arguments, **options)
 
 
 def explain_missing_log(job: ActiveJob | CompletedJob, attempts: Sequence[JobAttempt]) -> str:
     """Return a note if the last attempt that ended has no log. ``attempts`` are oldest first."""
-    completed_job = (
-        job if isinstance(job, CompletedJob) and job.status == JobStatus.COMPLETED else None
-    )
-    last = completed_job or (attempts[-1] if attempts else None)
+    # A successful attempt's log is in the job's own row.
+    last: CompletedJob | JobAttempt | None = attempts[-1] if attempts else None
+    has_completed = False
+    if isinstance(job, CompletedJob) and job.status == JobStatus.COMPLETED:
+        last = job
+        has_completed = True
     if last is None or last.log or job.status == JobStatus.RUNNING:
         return ""
     definition = registry.load(job.job_name)
     job_setting = definition and definition.keep_logs
     keep_logs = job_setting or get_settings().keep_logs
     setting = '@job(keep_logs="{}")' if job_setting else 'PGJOBS["KEEP_LOGS"] = "{}"'
-    if keep_logs == "none" or (keep_logs == "failed" and completed_job):
+    if keep_logs == "none" or (keep_logs == "failed" and has_completed):
         text = _("No log was stored. To keep the log of every attempt, set %(setting)s.")
         return text % {"setting": setting.format("all")}
     text = _(

@@ -27,7 +27,7 @@ _AFTER_FAILURE: Final = frozenset(
 )
 
 #: Characters to read from the end of a traceback, where the innermost frames are.
-_END_OF_TRACEBACK: Final = 4_000
+_TRACEBACK_TAIL_LENGTH: Final = 4_000
 
 #: A step's failure is stored as a snooze. It is the only kind of snooze that has a fingerprint.
 _IS_STEP_FAILURE: Final = Q(outcome="snoozed", fingerprint__isnull=False)
@@ -35,11 +35,11 @@ _IS_STEP_FAILURE: Final = Q(outcome="snoozed", fingerprint__isnull=False)
 _RECENT: Final = timedelta(days=1)
 
 #: The smallest sample that gives a typical run time.
-_ENOUGH: Final = 10
+_MIN_SAMPLE_SIZE: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class RowDetails:
     """What the columns need to know about the jobs on a page.
 
     Attributes:
@@ -74,29 +74,28 @@ def read_facts(
     *,
     shows_payloads: bool,
     is_limited: bool,
-    have_failed: bool = False,
-) -> Facts:
+    with_last_failures: bool = False,
+) -> RowDetails:
     """Read the facts for a page of jobs, in a fixed number of queries.
 
-    With ``have_failed``, read each job's last failure, whatever has happened to it since.
+    With ``with_last_failures``, read each job's last failure, whatever has happened to it since.
     """
-    failed = [job for job in jobs if have_failed or job.status in _AFTER_FAILURE]
+    failed = [job for job in jobs if with_last_failures or job.status in _AFTER_FAILURE]
     pending = [job for job in jobs if job.status == JobStatus.PENDING]
     running = {job.job_name for job in jobs if job.status == JobStatus.RUNNING}
     workers = list(workers_with_liveness().only("queues", "is_draining"))
+    responsive = [worker for worker in workers if not worker.is_unresponsive]
     queues = list(QueueConfig.objects.only("paused"))
     attempts = _last_attempts(failed, shows_payloads=shows_payloads)
-    if have_failed:
+    if with_last_failures:
         attempts = attempts.filter(Q(outcome__in=FAILURES) | _IS_STEP_FAILURE)
-    return Facts(
+    return RowDetails(
         now=timezone.now(),
         shows_payloads=shows_payloads,
         is_limited=is_limited,
         attempts={attempt.job_id: attempt for attempt in attempts},
         usual={} if is_limited else find_usual_times(running),
-        obstacles=_find_obstacles(
-            pending, [worker for worker in workers if not worker.is_unresponsive], queues
-        ),
+        obstacles=_find_obstacles(pending, responsive, queues),
         waits=find_waits(jobs),
         step_retries=find_step_retries(jobs),
         unresponsive=frozenset(worker.pk for worker in workers if worker.is_unresponsive),
@@ -113,7 +112,7 @@ def _last_attempts(
         .order_by("job_id", "-claim")
         .distinct("job_id")
         .defer(*hidden)
-        .annotate(end_of_traceback=Right("traceback", _END_OF_TRACEBACK))
+        .annotate(end_of_traceback=Right("traceback", _TRACEBACK_TAIL_LENGTH))
     )
     return attempts
 
@@ -151,5 +150,6 @@ def find_usual_times(names: set[str], *, most: int = 100) -> dict[str, UsualTime
     """Return the typical run time for each job name, from its ``most`` newest finished jobs."""
     connection = get_connection()
     recent = read_usual_times(connection, names, most=most, within=_RECENT)
-    rare = names - {name for name, usual in recent.items() if usual.jobs >= _ENOUGH}
+    # For a name that had too few jobs in the last day, look further back.
+    rare = names - {name for name, usual in recent.items() if usual.jobs >= _MIN_SAMPLE_SIZE}
     return recent | read_usual_times(connection, rare, most=most, within=None)

@@ -21,7 +21,7 @@ from ...models import CompletedJob, JobWorker, QueueConfig
 from ...states import JobStatus
 from ...translation import gettext_lazy as _
 from ..common.fields import TenantField
-from .lists import BY_STATUS, State, Suspension
+from .lists import BY_STATUS, State, WorkflowState
 from .search import Search, SearchError, parse, read_status
 
 PERIODS: Final = {
@@ -75,11 +75,11 @@ class StatusField(forms.ChoiceField):
     """An optional status. As in a search, it may be a label, such as ``retrying``."""
 
     def __init__(self) -> None:
-        choices = [("", ""), *JobStatus.choices, *Suspension.choices]
+        choices = [("", ""), *JobStatus.choices, *WorkflowState.choices]
         super().__init__(required=False, widget=forms.HiddenInput, choices=choices)
 
     def to_python(self, value: Any) -> str:
-        if value in Suspension.values:
+        if value in WorkflowState.values:
             return str(value)
         try:
             return read_status(value) if value else ""
@@ -88,7 +88,7 @@ class StatusField(forms.ChoiceField):
 
 
 @dataclass(frozen=True, slots=True)
-class JobFilter:
+class JobListFilter:
     """A filter on jobs in any state.
 
     Attributes:
@@ -108,20 +108,20 @@ class JobFilter:
         jobs = jobs.filter(**self._conditions(jobs.model))
         return self.search.narrow(jobs, shows_payloads=self.shows_payloads)
 
-    def allows(self, status: JobStatus | None) -> bool:
+    def can_match_status(self, status: JobStatus | None) -> bool:
         """Return whether the list of a state can have any matches."""
         return status is None or self.search.columns.get("status", status) == status
 
-    def exact(self, model: type[models.Model]) -> dict[str, Any]:
+    def column_filters(self, model: type[models.Model]) -> dict[str, Any]:
         """Return the conditions on columns, which determine the index to use."""
         return self._conditions(model) | self.search.columns
 
-    def values(self) -> dict[str, Any] | None:
+    def as_bulk_parameters(self) -> dict[str, Any] | None:
         """Return the filter as bulk action parameters, or None if they can't express it."""
         column_values = self.columns | self.search.columns
         # The list adds its own state.
         column_values.pop("status", None)
-        if not (self.search.is_exact and column_values.keys() <= _BULK_PARAMETERS.keys()):
+        if not (self.search.has_only_columns and column_values.keys() <= _BULK_PARAMETERS.keys()):
             return None
         values = {_BULK_PARAMETERS[name]: value for name, value in column_values.items()}
         if self.period is not None:
@@ -164,7 +164,8 @@ class JobFilterForm(forms.Form):
         self.shows_payloads = shows_payloads
         fields: dict[str, Any] = self.fields
         # Only the user's own tenants can be found by name. None means all.
-        fields["tenant"].among = self._tenants = tenant_scope(user)
+        self._tenants = tenant_scope(user)
+        fields["tenant"].among = self._tenants
         fields["job"].offer(_("Any job"), sorted(registry.names), data.get("job"))
         for bound in self:
             bound.field.widget.attrs.setdefault("aria-label", bound.label)
@@ -179,11 +180,15 @@ class JobFilterForm(forms.Form):
             search = parse(self.cleaned_data["q"], self._tenants)
         except SearchError as error:
             raise forms.ValidationError(str(error)) from None
-        if self.shows_payloads or not search.is_private:
+        if self.shows_payloads or not search.needs_payloads:
             return search
         # The search needs payloads, which the user may not see. But if the text also mentions job
         # ids (``by_id``), and finding those needs no payloads, search only for them.
-        if search.by_id and search.by_id.is_exact and "idempotency_key" not in search.columns:
+        if (
+            search.by_id
+            and search.by_id.has_only_columns
+            and "idempotency_key" not in search.columns
+        ):
             return search.by_id
         raise forms.ValidationError(
             _("You need permission to view payloads to search by argument, tag or key.")
@@ -206,7 +211,7 @@ class JobFilterForm(forms.Form):
         return next((state for state in BY_STATUS if state == self.cleaned_data["status"]), None)
 
     @cached_property
-    def wanted(self) -> JobFilter:
+    def wanted(self) -> JobListFilter:
         """The filter that a valid form describes."""
         values = self.cleaned_data
         columns = {
@@ -214,9 +219,9 @@ class JobFilterForm(forms.Form):
             "job_name": values["job"],
             "tenant_id": values["tenant"],
         }
-        return JobFilter(
-            {name: value for name, value in columns.items() if value not in {"", None}},
-            values["q"],
-            PERIODS[values["since"]][0] if values["since"] else None,
-            self.shows_payloads,
+        return JobListFilter(
+            columns={name: value for name, value in columns.items() if value not in {"", None}},
+            search=values["q"],
+            period=PERIODS[values["since"]][0] if values["since"] else None,
+            shows_payloads=self.shows_payloads,
         )

@@ -22,8 +22,8 @@ from ...store.monitoring.jobs import UsualTime
 from ...translation import gettext as _
 from ...translation import ngettext
 from ..common.columns import local_time
-from ..common.markup import short_class
-from .columns import progress_text, running_for, took
+from ..common.markup import short_class_name
+from .columns import format_run_time, progress_text, running_for
 
 _LONGEST_ESTIMATE: Final = timedelta(days=365)
 
@@ -58,14 +58,14 @@ def job_headline(
     now = datetime.now(job.created_at.tzinfo)
     if isinstance(job, CompletedJob):
         if job.status == JobStatus.DEAD:
-            return _dead(job, attempts, fatal_step, now)
-        return _finished(job, usual, reasons, now)
+            return _dead_headline(job, attempts, fatal_step, now)
+        return _finished_headline(job, usual, reasons, now)
     match job.status:
         case JobStatus.RUNNING:
-            running = _running(job, usual, now, shows_payloads=shows_payloads)
+            running = _running_headline(job, usual, now, shows_payloads=shows_payloads)
             return Headline(running.text, [*reasons, *running.details])
         case JobStatus.FAILED:
-            return _retrying(job, attempts, now)
+            return _retrying_headline(job, attempts, now)
         case JobStatus.SCHEDULED | JobStatus.RETRYABLE:
             text = _("Starts in %(time)s.")
             if attempts and was_refused(attempts[-1].fingerprint):
@@ -102,7 +102,7 @@ def is_task_retry(job: ActiveJob | CompletedJob, attempt: JobAttempt) -> bool:
     return attempt.outcome == "snoozed" and bool(attempt.error_class and task_id_of(job.meta))
 
 
-def _running(
+def _running_headline(
     job: ActiveJob, usual: UsualTime | None, now: datetime, *, shows_payloads: bool
 ) -> Headline:
     time = running_for(job, now)
@@ -124,7 +124,10 @@ def _running(
 
 
 def _time_left(job: ActiveJob, progress: JobProgress, running: timedelta) -> timedelta | None:
-    """Estimate from this attempt's speed, since a resumed job starts with work already done."""
+    """Estimate how much longer a job will run, or return None if that can't be known.
+
+    A resumed job starts with work already done, so only this attempt's progress shows its speed.
+    """
     # The baseline is the progress from which to measure the speed, and when it was reported.
     baseline = job.baseline
     baseline_at = job.baseline_at
@@ -143,7 +146,7 @@ def _time_left(job: ActiveJob, progress: JobProgress, running: timedelta) -> tim
     return timedelta(seconds=seconds) if 0 < seconds < _LONGEST_ESTIMATE.total_seconds() else None
 
 
-def _retrying(job: ActiveJob, attempts: Sequence[JobAttempt], now: datetime) -> Headline:
+def _retrying_headline(job: ActiveJob, attempts: Sequence[JobAttempt], now: datetime) -> Headline:
     text = _("Attempt %(attempt)d of %(most)d failed. Retries in %(time)s.") % {
         "attempt": job.attempt,
         "most": job.max_attempts,
@@ -161,7 +164,7 @@ def _retrying(job: ActiveJob, attempts: Sequence[JobAttempt], now: datetime) -> 
     return Headline(text, details)
 
 
-def _dead(
+def _dead_headline(
     job: CompletedJob, attempts: Sequence[JobAttempt], fatal_step: JobStep | None, now: datetime
 ) -> Headline:
     values = {
@@ -205,28 +208,29 @@ def _explain_permanent_error(job: CompletedJob, fatal_step: JobStep | None) -> s
     if task_id_of(job.meta):
         return _("A Celery task is retried only if it asks for a retry and has retries left.")
     definition = registry.find(job.job_name)
-    if definition and _covers(definition.discard_on, job.error_class):
+    if definition and _includes_class(definition.discard_on, job.error_class):
         text = _("The job's discard_on option covers %(error)s.")
     elif fatal_step:
         text = _("Step '%(step)s' has used up its own attempts, or its error is permanent.")
         return text % {"step": fatal_step.name}
     else:
         text = _("This %(error)s counts as a permanent error, which a retry would only repeat.")
-    return text % {"error": short_class(job.error_class)}
+    return text % {"error": short_class_name(job.error_class)}
 
 
-def _covers(classes: Sequence[type], path: str | None) -> bool:
+def _includes_class(classes: Sequence[type], path: str | None) -> bool:
     """Return whether ``path`` names one of the classes or a subclass, without importing it."""
     return any(
-        f"{kind.__module__}.{kind.__qualname__}" == path or _covers(kind.__subclasses__(), path)
+        f"{kind.__module__}.{kind.__qualname__}" == path
+        or _includes_class(kind.__subclasses__(), path)
         for kind in classes
     )
 
 
-def _finished(
+def _finished_headline(
     job: CompletedJob, usual: UsualTime | None, reasons: Sequence[str], now: datetime
 ) -> Headline:
-    values = {"ago": duration(now - job.completed_at), "time": took(job)}
+    values = {"ago": duration(now - job.completed_at), "time": format_run_time(job)}
     if job.status == JobStatus.CANCELLED:
         return Headline(_("Cancelled %(ago)s ago.") % values, [*reasons, _at(job.completed_at)])
     if completed_by(job):

@@ -2,7 +2,7 @@
 
 Each tab lists one *state*. Most states are a value of the column ``status``. But snoozed jobs,
 waiting workflows and workflows that retry a step are three states that share one status.
-Despite its name, ``BY_STATUS`` is keyed by state. It has the ``JobList`` that queries each tab.
+``BY_STATUS`` maps each state to the ``JobList`` that queries its tab.
 
 Throughout, ``jobs`` maps each of the two job models to the rows that the user may see.
 """
@@ -44,9 +44,18 @@ from ..confirmations.bulk import (
 )
 from .columns import COLUMNS, Column, preview_arguments
 from .counts import Count, count_jobs
-from .facts import Facts, read_facts
-from .filters import JobFilter, JobFilterForm
-from .lists import ALL, ALWAYS_SHOWN, BY_STATUS, MEANINGS, JobList, State, Suspension, find_states
+from .facts import RowDetails, read_facts
+from .filters import JobFilterForm, JobListFilter
+from .lists import (
+    ALWAYS_SHOWN,
+    BY_STATUS,
+    MEANINGS,
+    WHOLE_TABLE_LISTS,
+    JobList,
+    State,
+    WorkflowState,
+    find_states,
+)
 from .paging import Page, read_page
 from .search_notes import explain_empty
 from .tables import visible_jobs
@@ -56,7 +65,7 @@ PAGE: Final = 100
 
 _FILTERS: Final = ("q", "queue", "job", "tenant", "since")
 
-_RETRYING: Final = frozenset({JobStatus.FAILED, Suspension.STEP_RETRY})
+_RETRYING: Final = frozenset({JobStatus.FAILED, WorkflowState.STEP_RETRY})
 
 TITLES: Final[dict[State | None, Any]] = {
     None: gettext_lazy("All jobs"),
@@ -64,9 +73,9 @@ TITLES: Final[dict[State | None, Any]] = {
     JobStatus.PENDING: gettext_lazy("Pending jobs"),
     JobStatus.SCHEDULED: gettext_lazy("Scheduled jobs"),
     JobStatus.FAILED: gettext_lazy("Retrying jobs"),
-    Suspension.STEP_RETRY: gettext_lazy("Workflows that are retrying a step"),
+    WorkflowState.STEP_RETRY: gettext_lazy("Workflows that are retrying a step"),
     JobStatus.RETRYABLE: gettext_lazy("Snoozed jobs"),
-    Suspension.WAITING: gettext_lazy("Waiting workflows"),
+    WorkflowState.WAITING: gettext_lazy("Waiting workflows"),
     JobStatus.BLOCKED: gettext_lazy("Blocked jobs"),
     JobStatus.COMPLETED: gettext_lazy("Completed jobs"),
     JobStatus.DEAD: gettext_lazy("Dead jobs"),
@@ -74,8 +83,9 @@ TITLES: Final[dict[State | None, Any]] = {
 }
 
 
+#: The labels of each bulk action's two buttons: for the selected jobs, and for all matching ones.
 #: Keyed by name, because the hash of a confirmation's lazy label depends on the language.
-_LABELS: Final = {
+_BULK_BUTTON_LABELS: Final = {
     "cancel": (gettext_lazy("Cancel selected…"), gettext_lazy("Cancel all %(count)s…")),
     "redrive": (gettext_lazy("Retry selected…"), gettext_lazy("Retry all %(count)s…")),
     "reschedule": (
@@ -114,10 +124,11 @@ def show_jobs(
     is_tenant_restricted = tenant_scope(request.user) is not None
     form = JobFilterForm(request.GET, shows_payloads=shows_payloads, user=request.user)
     error_message = _error_text(form)
+    # Without a valid form there is no filter, and no jobs are read.
     state = None if error_message else form.state
     job_filter = None if error_message else form.wanted
     if job_filter and "csv" in request.GET:
-        pages = partial(_pages, jobs, state, job_filter)
+        pages = partial(_export_pages, jobs, state, job_filter)
         return export_jobs(
             pages, shows_payloads=shows_payloads, shows_workers=not is_tenant_restricted
         )
@@ -136,16 +147,14 @@ def show_jobs(
     page_has_all_matches = (
         state is None and result is not None and result.next is None and not position
     )
-    counts = (
-        _count_by_state(
+    counts: dict[str, Count] = {}
+    if job_filter:
+        counts = _count_by_state(
             request, jobs, job_filter, result, page_has_all_matches=page_has_all_matches
         )
-        if job_filter
-        else {}
-    )
     tabs = list(_tabs(request, jobs, counts, state))
     count = next((tab.count for tab in tabs if tab.is_current), None)
-    shown_page = result or Page([], None, is_cut=False)
+    shown_page = result or Page(jobs=[], next=None, is_cut=False)
     # What the cells show besides a job's own row, such as its last error.
     row_details = with_timeout(
         lambda: read_facts(
@@ -165,16 +174,27 @@ def show_jobs(
         blocked_url=_blocked_url(request, counts) if state == JobStatus.FAILED else None,
         state=state and state.label,
         order_label=_order_label(request, state),
-        # The bulk buttons. There are none on the "All" tab, or on a tab that has no matches.
-        acts=list(
-            bulk_buttons_for(request, state, job_filter, count, _can_act_on_all(state, counts))
-        )
-        if state and job_filter and job_filter.allows(BY_STATUS[state].status) and count != "0"
-        else [],
+        acts=_offered_buttons(request, state, job_filter, count, counts),
         # True if a bulk action can't express the filter, so that it can't apply to all matches.
-        is_filter_inexact=job_filter and job_filter.values() is None,
+        is_filter_inexact=job_filter and job_filter.as_bulk_parameters() is None,
         **_rows_context(request, shown_page, state, row_details),
     )
+
+
+def _offered_buttons(
+    request: HttpRequest,
+    state: State | None,
+    job_filter: JobListFilter | None,
+    count: str | None,
+    counts: dict[str, Count],
+) -> list[BulkButtons]:
+    """Return the bulk buttons. There are none on the "All" tab, or on a tab without matches."""
+    if not state or not job_filter:
+        return []
+    if count == "0" or not job_filter.can_match_status(BY_STATUS[state].status):
+        return []
+    offers_all = _can_act_on_all(state, counts)
+    return list(bulk_buttons_for(request, state, job_filter, count, offers_all))
 
 
 def _blocked_url(request: HttpRequest, counts: dict[str, Count]) -> str | None:
@@ -189,10 +209,10 @@ def _can_act_on_all(state: State, counts: dict[str, Count]) -> bool:
 
     A bulk action selects by status. If other tabs share this one's status, they must be empty.
     """
-    # Only a tab that shares its status has a ``part``: the condition that selects its own jobs.
-    if not BY_STATUS[state].part:
+    shares_its_status = bool(BY_STATUS[state].extra_filter)
+    if not shares_its_status:
         return True
-    others = {JobStatus.RETRYABLE, *Suspension} - {state}
+    others = {JobStatus.RETRYABLE, *WorkflowState} - {state}
     if all(counts.get(other) == Count(0) for other in others):
         return True
     # Without stored steps there are no workflows, so all jobs with this status are snoozed.
@@ -202,7 +222,7 @@ def _can_act_on_all(state: State, counts: dict[str, Count]) -> bool:
 def read_page_in_time(
     jobs: dict[Any, models.QuerySet[Any]],
     state: State | JobList | None,
-    job_filter: JobFilter,
+    job_filter: JobListFilter,
     position: str | None,
     size: int,
 ) -> Page | None:
@@ -211,13 +231,15 @@ def read_page_in_time(
     return with_timeout(read) or with_timeout(partial(read, is_short=True))
 
 
-def _find_first_match(jobs: dict[Any, models.QuerySet[Any]], job_filter: JobFilter) -> list[Any]:
+def _find_first_match(
+    jobs: dict[Any, models.QuerySet[Any]], job_filter: JobListFilter
+) -> list[Any]:
     page = with_timeout(lambda: read_page(jobs, None, job_filter, position=None, size=1))
     return page.jobs if page else []
 
 
-def _pages(
-    jobs: dict[Any, models.QuerySet[Any]], state: State | None, job_filter: JobFilter
+def _export_pages(
+    jobs: dict[Any, models.QuerySet[Any]], state: State | None, job_filter: JobListFilter
 ) -> Iterator[list[Any]]:
     """Yield the jobs of each page."""
     position: str | None = None
@@ -236,7 +258,7 @@ def _error_text(form: JobFilterForm) -> str:
 def _count_by_state(
     request: HttpRequest,
     jobs: dict[Any, models.QuerySet[Any]],
-    job_filter: JobFilter,
+    job_filter: JobListFilter,
     page: Page | None,
     *,
     page_has_all_matches: bool,
@@ -252,8 +274,7 @@ def _count_by_state(
             for name, job_list in lists.items()
         }
 
-    compares_only_columns = job_filter.search.is_exact
-    if compares_only_columns:
+    if job_filter.search.has_only_columns:
         # Cached per user, because a project's get_queryset() can differ for each one.
         key = (request.user.pk, request.build_absolute_uri())
         return cached(request, count_tabs, "counts", key) or {}
@@ -265,12 +286,12 @@ def _count_by_state(
 
 
 def _count_tab(
-    job_list: JobList, visible_rows: models.QuerySet[Any], job_filter: JobFilter
+    job_list: JobList, visible_rows: models.QuerySet[Any], job_filter: JobListFilter
 ) -> Count:
     """Count the matching jobs in one state, among a limited number of rows from an index."""
-    column_filters = job_filter.exact(job_list.model)
-    matching = job_filter.narrow(job_list.of(visible_rows))
-    if matching.query.is_empty() or not job_filter.allows(job_list.status):
+    column_filters = job_filter.column_filters(job_list.model)
+    matching = job_filter.narrow(job_list.select(visible_rows))
+    if matching.query.is_empty() or not job_filter.can_match_status(job_list.status):
         return Count(0)
     if job_list.status in FINAL and not column_filters:
         # Stop after enough matches, which is cheap: dead and cancelled jobs have an index, and
@@ -278,18 +299,15 @@ def _count_tab(
         # would find no completed jobs if those rows happened to be all dead.
         return count_jobs(matching.order_by(), roughly=True)
     # Get the rows that the best index finds, or None if counting the matches directly is cheap.
-    # ``is_all`` says that ``column_filters`` is the whole filter: there is no text to search for.
-    rows_from_index = job_list.examined(visible_rows, column_filters, is_all=True)
+    rows_from_index = job_list.candidates(visible_rows, column_filters, has_search_terms=False)
     if rows_from_index is None:
         return count_jobs(matching.order_by())
     # The index may also find jobs that don't match. Read a limited number of its rows, and count
     # those that pass the filter and belong to this tab.
     # Order by the first column only. Breaking ties would sort all jobs that are due at one time.
     first_column = replace(job_list.keyset, columns=job_list.keyset.columns[:1])
-    return count_jobs(
-        first_column.order(rows_from_index),
-        Q(**column_filters | {"status": job_list.status}) & job_list.part,
-    )
+    belongs_to_tab = Q(**column_filters | {"status": job_list.status}) & job_list.extra_filter
+    return count_jobs(first_column.order(rows_from_index), belongs_to_tab)
 
 
 def _tabs(
@@ -298,16 +316,17 @@ def _tabs(
     counts: dict[str, Count],
     current: State | None,
 ) -> Iterator[Tab]:
-    yield Tab(_("All"), _query_string(request, status=None), None, current is None)
+    all_url = _query_string(request, status=None)
+    yield Tab(label=_("All"), url=all_url, count=None, is_current=current is None)
     for state, job_list in BY_STATUS.items():
         is_unused = state not in {current, *ALWAYS_SHOWN} and counts.get(str(state)) == Count(0)
         if job_list.model in jobs and state is not None and not is_unused:
             yield Tab(
-                state.label.capitalize(),
-                _query_string(request, status=state.value),
-                str(counts[str(state)]) if counts else None,
-                state == current,
-                MEANINGS[state],
+                label=state.label.capitalize(),
+                url=_query_string(request, status=state.value),
+                count=str(counts[str(state)]) if counts else None,
+                is_current=state == current,
+                meaning=MEANINGS[state],
             )
 
 
@@ -334,7 +353,7 @@ def _title(form: JobFilterForm, state: State | None, page: Page | None) -> str:
 
 
 def job_rows(
-    request: HttpRequest, jobs: list[Any], columns: tuple[Column, ...], facts: Facts | None
+    request: HttpRequest, jobs: list[Any], columns: tuple[Column, ...], facts: RowDetails | None
 ) -> list[tuple[Any, ...]]:
     """Return each job with its URL, its arguments and its cells."""
     shows_payloads = may_see_payloads(request)
@@ -363,7 +382,7 @@ def offers_retry(request: HttpRequest, jobs: list[Any]) -> bool:
 
 
 def _rows_context(
-    request: HttpRequest, page: Page, state: State | None, row_details: Facts | None
+    request: HttpRequest, page: Page, state: State | None, row_details: RowDetails | None
 ) -> dict[str, Any]:
     """Return the template context for the rows and the pagination links."""
     names = names_of_jobs(page.jobs, shows_payloads=may_see_payloads(request))
@@ -383,7 +402,7 @@ def _rows_context(
 def _order_label(request: HttpRequest, state: State | None) -> str:
     if state == JobStatus.PENDING and not shows_tenants(request):
         return str(_("in claim order for each queue"))
-    return str((BY_STATUS[state] if state else ALL[0]).order_label)
+    return str((BY_STATUS[state] if state else WHOLE_TABLE_LISTS[0]).order_label)
 
 
 @dataclass(frozen=True, slots=True)
@@ -402,29 +421,37 @@ class BulkButtons:
 
 
 def bulk_buttons_for(
-    request: HttpRequest, state: State, job_filter: JobFilter, count: str | None, offers_all: bool
+    request: HttpRequest,
+    state: State,
+    job_filter: JobListFilter,
+    count: str | None,
+    offers_all: bool,
 ) -> Iterator[BulkButtons]:
     """Yield the bulk actions that the user may take on jobs in a status, most likely first.
 
     ``count`` is the formatted number of matching jobs, or None if they were not counted.
     """
-    # The filter as URL parameters of a bulk action, or None if they can't express it.
-    bulk_filter = job_filter.values()
+    bulk_filter = job_filter.as_bulk_parameters()
     stored_status = str(BY_STATUS[state].status)
     model = "completedjob" if state in FINAL else "activejob"
     for action in _actions_for(state):
-        if action.is_allowed(request) and is_on_site(request, model):
-            is_retry = action is RESCHEDULE and state in _RETRYING
-            label, label_of_all = _LABELS["retry" if is_retry else action.name]
-            yield BulkButtons(
-                str(label),
-                admin_url(request, model, action.name),
-                label_of_all % {"count": count or ""},
-                None
-                if bulk_filter is None or not offers_all
-                else admin_url(request, model, action.name, status=stored_status, **bulk_filter),
-                is_primary=is_retry or action is REDRIVE,
+        if not (action.is_allowed(request) and is_on_site(request, model)):
+            continue
+        is_retry = action is RESCHEDULE and state in _RETRYING
+        label, label_of_all = _BULK_BUTTON_LABELS["retry" if is_retry else action.name]
+        url = admin_url(request, model, action.name)
+        url_of_all = None
+        if offers_all and bulk_filter is not None:
+            url_of_all = admin_url(
+                request, model, action.name, status=stored_status, **bulk_filter
             )
+        yield BulkButtons(
+            label=str(label),
+            address=url,
+            label_of_all=label_of_all % {"count": count or ""},
+            address_of_all=url_of_all,
+            is_primary=is_retry or action is REDRIVE,
+        )
 
 
 def _actions_for(state: State) -> tuple[BulkConfirmation, ...]:
@@ -434,7 +461,7 @@ def _actions_for(state: State) -> tuple[BulkConfirmation, ...]:
         return REDRIVE, PURGE_FINISHED
     if state == JobStatus.RUNNING:
         return (CANCEL,)
-    if state == Suspension.WAITING:
+    if state == WorkflowState.WAITING:
         return CANCEL, MOVE, PURGE_UNFINISHED
     if state in _RETRYING:
         return RESCHEDULE, CANCEL, MOVE, PURGE_UNFINISHED

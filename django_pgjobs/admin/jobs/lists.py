@@ -1,8 +1,9 @@
 """The job list's tabs: which table each one reads, in which order, and through which index.
 
-A page reads only its own rows if an index provides the sort order and covers the filter.
-Otherwise, ``JobList.examined`` says which rows the index does find, and ``keysets.Scan`` limits
-how many of them a page examines.
+Each tab has a ``JobList``. If its index provides the sort order and covers the user's filter, a
+page reads only the rows that it shows. Otherwise the index finds too many rows, the *candidates*,
+and each has to be checked against the filter. For example, a search for some text among the dead
+jobs has all dead jobs as its candidates. ``keysets.Scan`` limits how many of them a page checks.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from ...observability.jobs.steps import find_step_retries, find_waits, is_retryi
 from ...states import WAITING, JobStatus
 from ...translation import gettext_lazy as _
 from ..common.keysets import Keyset
-from .search import IDS
+from .search import ID_LOOKUP
 
 _NEWEST: Final = Keyset(("id",), descending=True)
 _NEWEST_OF_HISTORY: Final = Keyset(("id",), descending=True, partitioned_by="completed_at")
@@ -41,7 +42,7 @@ _INDEXED: Final = ("batch_id", "fingerprint", "status", "tenant_id", "job_name",
 _NOT_INDEXED: Final = {"status": JobStatus.COMPLETED.value, "tenant_id": 0}
 
 
-class Suspension(models.TextChoices):
+class WorkflowState(models.TextChoices):
     """The states of a workflow that is waiting, or is about to retry a step.
 
     Both are stored with the status of a snoozed job, ``JobStatus.RETRYABLE``.
@@ -52,14 +53,14 @@ class Suspension(models.TextChoices):
 
 
 #: What a tab lists.
-State: TypeAlias = JobStatus | Suspension
+State: TypeAlias = JobStatus | WorkflowState
 
 
 def list_state(status: str, *, is_waiting: bool, is_retrying_step: bool) -> State:
     """Return the state under which a job is listed: its status, unless it is suspended."""
     if is_waiting:
-        return Suspension.WAITING
-    return Suspension.STEP_RETRY if is_retrying_step else JobStatus(status)
+        return WorkflowState.WAITING
+    return WorkflowState.STEP_RETRY if is_retrying_step else JobStatus(status)
 
 
 def find_states(jobs: Sequence[BaseJob]) -> list[State]:
@@ -80,9 +81,9 @@ MEANINGS: Final[dict[State | None, Any]] = {
     JobStatus.PENDING: _("Ready to start as soon as a worker has a free slot."),
     JobStatus.SCHEDULED: _("Enqueued to start at a later time."),
     JobStatus.FAILED: _("The last attempt failed. The next one starts automatically."),
-    Suspension.STEP_RETRY: _("A step has failed. Its next try starts automatically."),
+    WorkflowState.STEP_RETRY: _("A step has failed. Its next try starts automatically."),
     JobStatus.RETRYABLE: _("Postponed after starting, without counting the attempt."),
-    Suspension.WAITING: _("A workflow that is waiting for a time, a message or other jobs."),
+    WorkflowState.WAITING: _("A workflow that is waiting for a time, a message or other jobs."),
     JobStatus.BLOCKED: _("Held back by a limit, breaker, group, pause or dependency."),
     JobStatus.COMPLETED: _("Finished successfully."),
     JobStatus.DEAD: _("Failed permanently. A retry runs the job again."),
@@ -99,31 +100,38 @@ class JobList:
         keyset: The sort order.
         order_label: The sort order in words.
         status: The state, or None for the whole table.
-        condition: A condition that all jobs in the state meet, so that the planner uses an index.
-        finds: The columns that the list's index can filter by.
-        is_implied: Only jobs in the state meet ``condition``. The status is then left out of the
-            query, so that an index-only scan can count the jobs.
-        is_short: The list has no more jobs than there are worker slots, so scans need no limit.
-        part: An extra filter, for when the status alone doesn't select this list's jobs.
+        index_condition: Lookups that all jobs in the state meet. They are in the query so that the
+            planner uses the list's index.
+        index_columns: The columns that the list's index can filter by.
+        is_status_implied: Only jobs in the state meet ``index_condition``. The status is then left
+            out of the query, so that an index-only scan can count the jobs.
+        has_few_rows: The list has no more jobs than there are worker slots, so scans need no
+            limit.
+        extra_filter: Selects this list's jobs if the status alone doesn't, as when several tabs
+            share a status.
     """
 
     model: type[models.Model]
     keyset: Keyset
     order_label: Any
     status: JobStatus | None = None
-    condition: Mapping[str, Any] = field(default_factory=dict)
-    finds: frozenset[str] = frozenset()
-    is_implied: bool = False
-    is_short: bool = False
-    part: models.Q = field(default_factory=models.Q)
+    index_condition: Mapping[str, Any] = field(default_factory=dict)
+    index_columns: frozenset[str] = frozenset()
+    is_status_implied: bool = False
+    has_few_rows: bool = False
+    extra_filter: models.Q = field(default_factory=models.Q)
 
-    def of(self, jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
+    def select(self, jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
         """Return those of ``jobs`` that belong in this list."""
-        status = {} if self.is_implied else self._status
-        return jobs.filter(self.part, **status, **self.condition)
+        status = {} if self.is_status_implied else self._status_filter
+        return jobs.filter(self.extra_filter, **status, **self.index_condition)
 
-    def examined(
-        self, jobs: models.QuerySet[Any], exact: Mapping[str, Any], *, is_all: bool
+    def candidates(
+        self,
+        jobs: models.QuerySet[Any],
+        column_filters: Mapping[str, Any],
+        *,
+        has_search_terms: bool,
     ) -> models.QuerySet[Any] | None:
         """Return the rows that a scan has to examine, or None if the scan needs no limit.
 
@@ -133,26 +141,28 @@ class JobList:
         Args:
             jobs: The jobs that the user may see.
             exact: The filter's conditions on columns.
-            is_all: The filter has no other conditions.
+            has_search_terms: The filter also has conditions that no index covers, such as text.
         """
         # A list of running jobs, or a lookup by ids, has few rows.
-        if self.is_short or IDS in exact:
+        if self.has_few_rows or ID_LOOKUP in column_filters:
             return None
-        conditions = {**exact, **self._status}
+        conditions = {**column_filters, **self._status_filter}
         # Find the conditions that an index covers. Unfinished jobs of a batch have their own
         # index.
         if self.model is CompletedJob:
             indexed = _best_history_condition(conditions)
-        elif "batch_id" in exact:
+        elif "batch_id" in column_filters:
             return None
         else:
-            indexed = {name: value for name, value in conditions.items() if name in self.finds}
-        if is_all and indexed == conditions:
+            indexed = {
+                name: value for name, value in conditions.items() if name in self.index_columns
+            }
+        if indexed == conditions and not has_search_terms:
             return None
-        return jobs.filter(**indexed, **self.condition)
+        return jobs.filter(**indexed, **self.index_condition)
 
     @property
-    def _status(self) -> dict[str, str]:
+    def _status_filter(self) -> dict[str, str]:
         return {} if self.status is None else {"status": self.status.value}
 
 
@@ -164,45 +174,46 @@ def _best_history_condition(conditions: Mapping[str, Any]) -> dict[str, Any]:
     return {}
 
 
-#: The arguments of each list are its model, order, order in words, status and ``condition``.
+def _not_due_list(status: JobStatus, extra_filter: models.Q) -> JobList:
+    """Return the list of a state whose jobs aren't due yet. Those states share one index."""
+    return JobList(
+        ActiveJob,
+        Keyset(("scheduled_at", "id")),
+        order_label=_("soonest first"),
+        status=status,
+        index_condition={"status__in": sorted(WAITING)},
+        extra_filter=extra_filter,
+    )
+
+
 UNFINISHED: Final = (
     JobList(
         ActiveJob,
         Keyset(("locked_at", "id")),
-        _("longest running first"),
-        JobStatus.RUNNING,
-        {"locked_at__isnull": False, "epoch__gte": _RUNNING_SINCE},
-        is_short=True,
+        order_label=_("longest running first"),
+        status=JobStatus.RUNNING,
+        index_condition={"locked_at__isnull": False, "epoch__gte": _RUNNING_SINCE},
+        has_few_rows=True,
     ),
     JobList(
         ActiveJob,
         Keyset(("epoch", "queue_name", "tenant_id", "claim_order", "id")),
-        _("in claim order for each queue and tenant"),
-        JobStatus.PENDING,
-        {"epoch__gte": _PENDING_SINCE},
-        finds=frozenset({"status", "queue_name", "tenant_id"}),
+        order_label=_("in claim order for each queue and tenant"),
+        status=JobStatus.PENDING,
+        index_condition={"epoch__gte": _PENDING_SINCE},
+        index_columns=frozenset({"status", "queue_name", "tenant_id"}),
     ),
-    *(
-        JobList(
-            ActiveJob,
-            Keyset(("scheduled_at", "id")),
-            _("soonest first"),
-            status,
-            {"status__in": sorted(WAITING)},
-            part=~is_waiting() & ~is_retrying_step()
-            if status == JobStatus.RETRYABLE
-            else models.Q(),
-        )
-        for status in (JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE)
-    ),
+    _not_due_list(JobStatus.SCHEDULED, models.Q()),
+    _not_due_list(JobStatus.FAILED, models.Q()),
+    _not_due_list(JobStatus.RETRYABLE, ~is_waiting() & ~is_retrying_step()),
     JobList(
         ActiveJob,
         Keyset(("held_by", "tenant_id", "claim_order", "id")),
-        _("in claim order for each gate"),
-        JobStatus.BLOCKED,
-        {"held_by__isnull": False},
-        finds=frozenset({"status", "held_by", "tenant_id"}),
-        is_implied=True,
+        order_label=_("in claim order for each gate"),
+        status=JobStatus.BLOCKED,
+        index_condition={"held_by__isnull": False},
+        index_columns=frozenset({"status", "held_by", "tenant_id"}),
+        is_status_implied=True,
     ),
 )
 
@@ -212,14 +223,16 @@ FINISHED: Final = tuple(
 )
 
 #: The list of each state, in the order of the tabs. Three states share the status RETRYABLE, and
-#: differ in ``part``: snoozed jobs, workflows that retry a step, and waiting workflows.
+#: differ in ``extra_filter``: snoozed jobs, workflows that retry a step, and waiting workflows.
 BY_STATUS: Final[dict[State | None, JobList]] = {
     job_list.status: job_list for job_list in UNFINISHED
 }
-BY_STATUS[Suspension.STEP_RETRY] = replace(
-    BY_STATUS[JobStatus.RETRYABLE], part=~is_waiting() & is_retrying_step()
+BY_STATUS[WorkflowState.STEP_RETRY] = replace(
+    BY_STATUS[JobStatus.RETRYABLE], extra_filter=~is_waiting() & is_retrying_step()
 )
-BY_STATUS[Suspension.WAITING] = replace(BY_STATUS[JobStatus.RETRYABLE], part=is_waiting())
+BY_STATUS[WorkflowState.WAITING] = replace(
+    BY_STATUS[JobStatus.RETRYABLE], extra_filter=is_waiting()
+)
 BY_STATUS.update({job_list.status: job_list for job_list in FINISHED})
 
 #: The unfinished jobs that have failed before, in any state. ``attempt`` includes a running
@@ -228,14 +241,14 @@ BY_STATUS.update({job_list.status: job_list for job_list in FINISHED})
 FAILED_BEFORE: Final = JobList(
     ActiveJob,
     Keyset(("id",)),
-    "",
-    part=models.Q(attempt__gt=1)
+    order_label="",
+    extra_filter=models.Q(attempt__gt=1)
     | (models.Q(attempt=1) & ~models.Q(status=JobStatus.RUNNING))
     | (models.Q(status=JobStatus.RETRYABLE) & is_retrying_step()),
 )
 
 #: Both tables, for a search.
-ALL: Final = (
+WHOLE_TABLE_LISTS: Final = (
     JobList(ActiveJob, _NEWEST, _("newest first")),
     JobList(CompletedJob, _NEWEST_OF_HISTORY, _("newest first")),
 )

@@ -15,7 +15,7 @@ from django.urls import URLPattern, path
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_among
 from ...translation import gettext
-from ..common.base import LinkedAdmin, ReadOnlyAdmin, is_key, may_see_payloads
+from ..common.base import LinkedAdmin, ReadOnlyAdmin, is_valid_pk, may_see_payloads
 from ..common.home_link import add_overview_link
 from ..common.shards import View
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin
@@ -52,13 +52,13 @@ class JobAdmin(ReadOnlyAdmin):
         self, request: HttpRequest, object_id: str, from_field: str | None = None
     ) -> Any:
         """Return a job from this table only, for Django's history and delete views."""
-        jobs = {self.model: views.tables.ungrouped(self.get_queryset(request))}
-        return find_among(jobs, int(object_id)) if is_key(self.model, object_id) else None
+        jobs = {self.model: views.tables.without_group_by(self.get_queryset(request))}
+        return find_among(jobs, int(object_id)) if is_valid_pk(self.model, object_id) else None
 
     def read_searched_ids(self, text: str) -> tuple[int, ...]:
         """Return the job ids that a search asks for, which identify its shard."""
         try:
-            ids: tuple[int, ...] = views.search.parse(text).columns.get(views.search.IDS, ())
+            ids: tuple[int, ...] = views.search.parse(text).columns.get(views.search.ID_LOOKUP, ())
         except views.search.SearchError:
             return ()
         return ids

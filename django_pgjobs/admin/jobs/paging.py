@@ -18,8 +18,8 @@ from ...models import ActiveJob, CompletedJob
 from ...schema.mail_names import EMAIL_JOBS
 from ...states import EVENT_JOBS
 from ..common.keysets import Key, Scan, ScanResult, read_position, write_position
-from .filters import JobFilter
-from .lists import ALL, BY_STATUS, JobList, State
+from .filters import JobListFilter
+from .lists import BY_STATUS, WHOLE_TABLE_LISTS, JobList, State
 
 #: The list doesn't read payloads of this many bytes or more.
 _LARGE: Final = 8_000
@@ -43,7 +43,7 @@ class Page:
 def read_page(
     jobs: dict[Any, models.QuerySet[Any]],
     status: State | JobList | None,
-    wanted: JobFilter,
+    job_filter: JobListFilter,
     *,
     position: str | None,
     size: int,
@@ -54,7 +54,7 @@ def read_page(
     Args:
         jobs: The jobs that the user may see, by model.
         status: A list or its state, or None for all jobs in both tables.
-        wanted: The filter.
+        job_filter: The filter.
         position: ``next`` of the previous page, or None for the first page.
         size: Jobs per page.
         is_short: Examine fewer rows than usual.
@@ -62,10 +62,9 @@ def read_page(
     # If the search text could also be job ids, read those jobs separately. They lead the first
     # page.
     jobs_by_id = []
-    if by_id := wanted.search.by_id:
-        jobs_by_id = read_page(
-            jobs, status, replace(wanted, search=by_id), position=None, size=size
-        ).jobs
+    if by_id := job_filter.search.by_id:
+        id_filter = replace(job_filter, search=by_id)
+        jobs_by_id = read_page(jobs, status, id_filter, position=None, size=size).jobs
         jobs = {
             model: rows.exclude(pk__in=[job.pk for job in jobs_by_id])
             for model, rows in jobs.items()
@@ -75,19 +74,17 @@ def read_page(
     lists = {
         name: job_list
         for name, job_list in lists.items()
-        if job_list.model in jobs and wanted.allows(job_list.status)
+        if job_list.model in jobs and job_filter.can_match_status(job_list.status)
     }
     tables = [(name, job_list.model, job_list.keyset) for name, job_list in lists.items()]
     starts = (read_position(position, tables) if position else None) or {}
-    results = {
-        name: replace(
-            _build_scan(job_list, jobs[job_list.model], wanted, starts.get(name)),
-            is_short=is_short,
-        ).read(size)
-        for name, job_list in lists.items()
+    is_first_page = not starts
+    results: dict[str, ScanResult] = {}
+    for name, job_list in lists.items():
         # A table that is missing from the position has been read to its end.
-        if not starts or name in starts
-    }
+        if is_first_page or name in starts:
+            scan = _build_scan(job_list, jobs[job_list.model], job_filter, starts.get(name))
+            results[name] = replace(scan, is_short=is_short).read(size)
     # Merge the results. If both tables were read, each is sorted by descending id.
     matches = [job for result in results.values() for job in result.rows]
     if len(lists) > 1:
@@ -97,36 +94,37 @@ def read_page(
         name: _next_start(lists[name], results[name], page_jobs, starts.get(name))
         for name in results
     }
+    if is_first_page:
+        page_jobs = jobs_by_id + page_jobs
     # Unless the scans share a snapshot, a job that finishes between them is found twice.
-    unique = list(
-        {job.pk: job for job in (page_jobs if starts else jobs_by_id + page_jobs)}.values()
+    unique_jobs = {job.pk: job for job in page_jobs}
+    return Page(
+        jobs=list(unique_jobs.values()),
+        next=write_position(ends),
+        is_cut=any(result.is_cut for result in results.values()),
     )
-    return Page(unique, write_position(ends), any(result.is_cut for result in results.values()))
 
 
 def _lists_to_read(state_or_list: State | JobList | None) -> tuple[JobList, ...]:
     if isinstance(state_or_list, JobList):
         return (state_or_list,)
-    return (BY_STATUS[state_or_list],) if state_or_list else ALL
+    return (BY_STATUS[state_or_list],) if state_or_list else WHOLE_TABLE_LISTS
 
 
 def _build_scan(
-    job_list: JobList, jobs: models.QuerySet[Any], job_filter: JobFilter, after: Key | None
+    job_list: JobList, jobs: models.QuerySet[Any], job_filter: JobListFilter, after: Key | None
 ) -> Scan:
     """Return the query for one table's part of the page."""
-    column_filters = job_filter.exact(job_list.model)
+    column_filters = job_filter.column_filters(job_list.model)
+    has_search_terms = not job_filter.search.has_only_columns
     return Scan(
-        job_filter.narrow(job_list.of(jobs)),
+        job_filter.narrow(job_list.select(jobs)),
         job_list.keyset,
         after,
-        # The rows that the best index finds, of which the scan looks at a limited number.
-        # If the search only compares columns (``is_exact``), ``column_filters`` is the whole
-        # filter (``is_all``).
-        examined=job_list.examined(jobs, column_filters, is_all=job_filter.search.is_exact),
-        # Without any filter, many of those rows are likely to match, so try a short scan first.
-        is_common=job_filter.search.is_exact and not column_filters,
-        # Selects the columns to read.
-        shown=partial(_without_large_columns, shows_payloads=job_filter.shows_payloads),
+        candidates=job_list.candidates(jobs, column_filters, has_search_terms=has_search_terms),
+        # Without any filter, many candidates are likely to match.
+        tries_short_first=not has_search_terms and not column_filters,
+        select_columns=partial(_without_large_columns, shows_payloads=job_filter.shows_payloads),
     )
 
 

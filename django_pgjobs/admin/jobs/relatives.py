@@ -29,6 +29,7 @@ from .tables import visible_jobs, visible_rows
 #: Dependencies and dependents per page.
 _RELATIVES_SHOWN: Final = 40
 
+#: A job's id in a sentence, such as "#23".
 _REFERENCE: Final = re.compile(r"(#[0-9]{1,18}\b)")
 
 
@@ -87,9 +88,8 @@ def read_relatives(
         # The page of a batch has its own graph.
         is_member = job.batch_id not in {None, job.pk}
         chain = [] if is_member else list_chain(connection, job.pk, limit=NODES_AT_MOST)
-    ids = {link.id for link in links} | {
-        job_id for edge in chain for job_id in (edge.job_id, edge.parent_id)
-    }
+    ids = {link.id for link in links}
+    ids = ids | {job_id for edge in chain for job_id in (edge.job_id, edge.parent_id)}
     jobs_by_id: dict[int, Any] = {}
     for rows in visible_jobs(site, request).values():
         jobs_by_id |= {row.pk: row for row in rows.filter(pk__in=ids).only("job_name", "status")}
@@ -97,17 +97,16 @@ def read_relatives(
     def page_url(key: int, is_batch: bool) -> str:
         return admin_url(request, "jobbatch" if is_batch else job._meta.model_name, "change", key)
 
-    direct = links.with_rows(
-        ShownRelative(
-            link,
-            jobs_by_id[link.id].job_name if link.id in jobs_by_id else "",
-            state_badge(jobs_by_id[link.id].status) if link.id in jobs_by_id else "",
-            page_url(link.id, link.is_batch),
-        )
-        for link in links
-    )
+    def show(link: Relative) -> ShownRelative:
+        url = page_url(link.id, link.is_batch)
+        if related := jobs_by_id.get(link.id):
+            return ShownRelative(link, related.job_name, state_badge(related.status), url)
+        return ShownRelative(link, name="", badge="", url=url)
+
+    direct = links.with_rows(map(show, links))
     nodes = _build_nodes(chain, jobs_by_id, job.pk, page_url)
-    return Relatives(direct, draw_graph(nodes) if nodes else None, len(nodes) >= NODES_AT_MOST)
+    graph = draw_graph(nodes) if nodes else None
+    return Relatives(direct, graph, is_cut=len(nodes) >= NODES_AT_MOST)
 
 
 def _read_links(request: HttpRequest, job_id: int) -> Paged[Relative]:
@@ -153,9 +152,8 @@ def link_jobs(
     Only other jobs in the same table are linked, and only those that the user may see. A batch is
     written the same way, but never has the id of a job.
     """
-    ids = {int(reference[1:]) for text in texts for reference in _REFERENCE.findall(text)} - {
-        job.pk
-    }
+    mentioned = {int(reference[1:]) for text in texts for reference in _REFERENCE.findall(text)}
+    ids = mentioned - {job.pk}
     jobs = visible_jobs(site, request).get(type(job))
     visible_ids = (
         [] if jobs is None or not ids else jobs.filter(pk__in=ids).values_list("pk", flat=True)

@@ -33,11 +33,11 @@ from ..common.base import BIGINT, is_storable
 from .search_terms import Argument, Error, ScheduleName, Tag, Term, Text, Time
 
 #: The lookup that selects jobs by a tuple of ids.
-IDS: Final = "id__in"
+ID_LOOKUP: Final = "id__in"
 
 #: The lookup that each search prefix filters by.
-WORDS: Final = {
-    "id": IDS,
+_PREFIX_COLUMNS: Final = {
+    "id": ID_LOOKUP,
     "job": "job_name",
     "queue": "queue_name",
     "tenant": "tenant_id",
@@ -53,14 +53,14 @@ _PREFIXES: Final = (
     *("error", "text", "status", "group", "gate", "schedule"),
 )
 #: The prefixes that stand for no column, with the class of their condition.
-_TERMS: Final[dict[str, Callable[[str], Term]]] = {
+_PREFIX_TERMS: Final[dict[str, Callable[[str], Term]]] = {
     "tag": Tag,
     "error": Error,
     "text": Text,
     "schedule": ScheduleName,
 }
 #: Other names for the prefixes, including the names of their columns.
-_ALIASES: Final = {column: prefix for prefix, column in WORDS.items()} | {
+_ALIASES: Final = {column: prefix for prefix, column in _PREFIX_COLUMNS.items()} | {
     "ids": "id",
     "job_id": "id",
     "pk": "id",
@@ -70,19 +70,19 @@ _ALIASES: Final = {column: prefix for prefix, column in WORDS.items()} | {
 }
 
 #: The prefixes that may also be followed by "=", as in a log line.
-_LOGGED: Final = frozenset({"id", "job", "queue", "tenant", "batch", "status"})
+_LOG_PREFIXES: Final = frozenset({"id", "job", "queue", "tenant", "batch", "status"})
 
 #: More words than this are a sentence, which is searched for as a whole.
 _WORDS_AT_MOST: Final = 3
 _TERMS_AT_MOST: Final = 20
 _IDS_AT_MOST: Final = 1_000
-_LONGEST: Final = 10_000
+_MAX_TEXT_LENGTH: Final = 10_000
 
 #: Straightens curly quotes, and removes invisible characters that come with pasted text.
 _TYPOGRAPHY: Final = str.maketrans("“”„\u2018\u2019", '"""\'\'', "\u200b\u200e\u200f\u2060\ufeff")
 _NUMBER: Final = r"#?[0-9]{1,19}"
 #: A number with thousands separators, such as ``1,317``.
-_GROUPED: Final = r"#?[1-9][0-9]{0,2}(?:[,.'_ \xa0\u202f][0-9]{3})+"
+_NUMBER_WITH_SEPARATORS: Final = r"#?[1-9][0-9]{0,2}(?:[,.'_ \xa0\u202f][0-9]{3})+"
 #: Nothing but numbers, perhaps in brackets or after a word: ``job #17``, ``[17, 18]``.
 _ID_LIST: Final = re.compile(
     r"[\[(\"']?(?:(?:jobs?[ _]?(?:ids?)?|ids?|pk)\s?[:#]?\s?)?"
@@ -92,7 +92,7 @@ _ID_LIST: Final = re.compile(
 #: A prefix and one value without the colon, such as ``queue email``.
 _WITHOUT_COLON: Final = re.compile(r"^(queue|tenant|batch|tag|status) (?=[^\s:=]\S*$)", re.I)
 #: The URL of a job, a batch or their lists in the admin.
-_PAGE: Final = re.compile(r"/django_pgjobs/(activejob|completedjob|jobbatch)/([0-9]{1,19})?")
+_ADMIN_URL: Final = re.compile(r"/django_pgjobs/(activejob|completedjob|jobbatch)/([0-9]{1,19})?")
 #: The job's id in a line of a worker's log.
 _LOG_LINE: Final = re.compile(
     r"\bid=([0-9]{1,19}) (?:name=\S+ (?:attempt|for_s|stuck)=|fence_token=)"
@@ -140,15 +140,18 @@ class SearchError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """Parsed search text. A job has to match the columns, and all terms or else the phrase.
+    """Parsed search text.
+
+    A job must match ``columns``. It must also match either all of ``terms``, or ``phrase``.
 
     Attributes:
         columns: Exact values by lookup.
         terms: The conditions that no index covers.
-        phrase: The terms as one text, if they may be a pasted error or value.
+        phrase: The terms as one text, if they may be a pasted error or value. For example,
+            ``Jane Doe`` may be two words to find separately, or the value of one argument.
         by_id: A second reading, for text that may also name jobs by id. Its jobs are looked up
             first, so they are found however old they are.
-        is_private: The search makes no sense without the permission to view payloads.
+        needs_payloads: The search makes no sense without the permission to view payloads.
         hint: What to tell the user if nothing is found.
     """
 
@@ -156,18 +159,20 @@ class Search:
     terms: tuple[Term, ...] = ()
     phrase: Text | None = None
     by_id: Search | None = None
-    is_private: bool = False
+    needs_payloads: bool = False
     hint: str = ""
 
     @property
-    def is_exact(self) -> bool:
+    def has_only_columns(self) -> bool:
         """True if the search has only exact column values."""
         return not self.terms
 
     def narrow(self, jobs: models.QuerySet[Any], *, shows_payloads: bool) -> models.QuerySet[Any]:
         """Return those of ``jobs`` that match."""
         model = jobs.model
-        if not self.columns.keys() <= {IDS, *(column.name for column in model._meta.fields)}:
+        table_columns = {ID_LOOKUP, *(column.name for column in model._meta.fields)}
+        # Some columns are in only one table. For example, no finished job is blocked by a gate.
+        if not self.columns.keys() <= table_columns:
             return jobs.none()
         condition = Q(
             *(term.condition(model, shows_payloads=shows_payloads) for term in self.terms)
@@ -179,33 +184,35 @@ class Search:
     def describe(self) -> list[str]:
         """Return how each part of the text was understood."""
         columns = [
-            f"{_ALIASES[name]}:{', '.join(map(str, value)) if name == IDS else value}"
+            f"{_ALIASES[name]}:{', '.join(map(str, value)) if name == ID_LOOKUP else value}"
             for name, value in self.columns.items()
         ]
         return [*columns, *map(str, self.terms)]
 
 
 def parse(text: str, tenants: Collection[int] | None = ()) -> Search:
-    """Parse a search such as ``queue:email order_id=88412``. Only ``tenants`` are found by name.
+    """Parse a search such as ``queue:email order_id=88412``.
+
+    ``tenants`` are those that ``tenant:`` may find by their name. None means all.
 
     Raises:
         SearchError: The text is invalid.
     """
-    if len(text) > _LONGEST or "\x00" in text:
+    if len(text) > _MAX_TEXT_LENGTH or "\x00" in text:
         raise SearchError(_("“%(text)s” is not a valid search.") % {"text": f"{text[:50]}…"})
     original_text = text
     text = text.translate(_TYPOGRAPHY).strip()
     if ids := _read_ids(text):
-        return Search({IDS: ids})
-    if admin_url_match := _PAGE.search(text):
+        return Search({ID_LOOKUP: ids})
+    if admin_url_match := _ADMIN_URL.search(text):
         return _read_url(admin_url_match, text, tenants)
     if logged_ids := _LOG_LINE.findall(text):
-        return Search({IDS: _parse_ids(logged_ids)})
+        return Search({ID_LOOKUP: _parse_ids(logged_ids)})
     if task := _CELERY_LOG_LINE.search(text):
         return Search(terms=(Text(task[1]),), phrase=Text(text))
     mentioned = _parse_ids([first or second for first, second in _MENTION.findall(text)])
     if error := _read_error(original_text.strip()):
-        return Search(terms=(error,), by_id=Search({IDS: mentioned}) if mentioned else None)
+        return Search(terms=(error,), by_id=Search({ID_LOOKUP: mentioned}) if mentioned else None)
     return _read_problem(text) or _read_terms(_WITHOUT_COLON.sub(r"\1:", text), mentioned, tenants)
 
 
@@ -221,7 +228,7 @@ def read_id(text: str) -> int:
         SearchError: The text doesn't name exactly one job.
     """
     search = parse(text)
-    ids: tuple[int, ...] = (search.by_id or search).columns.get(IDS, ())
+    ids: tuple[int, ...] = (search.by_id or search).columns.get(ID_LOOKUP, ())
     if len(ids) != 1:
         raise SearchError(_("“%(text)s” is not a valid id.") % {"text": text[:50]})
     return ids[0]
@@ -244,22 +251,28 @@ def _read_ids(text: str) -> tuple[int, ...]:
     numbers = match[1].rstrip(",;. ") if match else ""
     parts = re.split(r"[,;\s]+", numbers)
     listed = parts if all(re.fullmatch(_NUMBER, part) for part in parts) else []
-    if not re.fullmatch(_GROUPED, numbers):
+    if not re.fullmatch(_NUMBER_WITH_SEPARATORS, numbers):
         return _parse_ids(listed)
     # "101,102" and "17 123" can be one id or two, but nobody lists 1 and 317 as "1,317".
-    is_ambiguous = " " in numbers or len({len(part.lstrip("#")) for part in parts}) == 1
-    return _parse_ids([re.sub(r"\D", "", numbers), *(listed if is_ambiguous else [])])
+    have_same_length = len({len(part.lstrip("#")) for part in parts}) == 1
+    as_one_id = re.sub(r"\D", "", numbers)
+    if " " in numbers or have_same_length:
+        return _parse_ids([as_one_id, *listed])
+    return _parse_ids([as_one_id])
 
 
 def _read_url(page: re.Match[str], text: str, tenants: Collection[int] | None) -> Search:
     """Return the search for the job, batch or list that an admin URL shows."""
-    # The groups of ``_PAGE`` are the model's name and, if the URL has one, the id.
-    if page[2]:
-        column = "batch_id" if page[1] == "jobbatch" else IDS
-        return Search({column: _parse_value(column, page[2])})
-    query = parse_qs(urlsplit(text[page.start() :].split(maxsplit=1)[0]).query)
-    filters = [f'{name}:"{value}"' for name in WORDS for value in query.get(name, ())]
-    return _read_terms(" ".join([*filters, *query.get("q", ())]).replace("\x00", ""), (), tenants)
+    model_name, object_id = page.groups()
+    if object_id:
+        column = "batch_id" if model_name == "jobbatch" else ID_LOOKUP
+        return Search({column: _parse_value(column, object_id)})
+    # The URL of a list: turn its filters and its search back into one search text.
+    url = text[page.start() :].split(maxsplit=1)[0]
+    query = parse_qs(urlsplit(url).query)
+    filters = [f'{name}:"{value}"' for name in _PREFIX_COLUMNS for value in query.get(name, ())]
+    search_text = " ".join([*filters, *query.get("q", ())]).replace("\x00", "")
+    return _read_terms(search_text, mentioned=(), tenants=tenants)
 
 
 def _read_error(text: str) -> Error | None:
@@ -276,8 +289,9 @@ def _read_error(text: str) -> Error | None:
 def _read_problem(text: str) -> Search | None:
     """Return the search for the jobs that the text of a problem or an alert is about."""
     if dead := _DEAD_JOBS.search(text):
-        columns = {"job_name": dead[1], "status": JobStatus.DEAD.value}
-        return Search(columns, (Error(dead[2]),) if dead[2] else ())
+        job_name, error_class = dead.groups()
+        columns = {"job_name": job_name, "status": JobStatus.DEAD.value}
+        return Search(columns, terms=(Error(error_class),) if error_class else ())
     for column, pattern in (("job_name", _JOBS_OF_NAME), ("queue_name", _QUEUE)):
         if match := pattern.search(text):
             return Search({column: match[1]})
@@ -289,7 +303,7 @@ def _canonical_prefix(name: str) -> str:
 
 
 @dataclass(slots=True)
-class _Reading:
+class _TermCollector:
     """The parts of a search text that have been read so far."""
 
     tenants: Collection[int] | None
@@ -299,11 +313,11 @@ class _Reading:
     #: The terms whose prefix stands for no column, such as ``tag:x``.
     prefixed: list[Term] = field(default_factory=list)
     #: Each of ``terms`` as it was typed.
-    loose: list[str] = field(default_factory=list)
+    typed_terms: list[str] = field(default_factory=list)
     #: The plain words among ``terms``.
     words: list[str] = field(default_factory=list)
     #: Whether a term needs the permission to view payloads.
-    is_private: bool = False
+    needs_payloads: bool = False
     #: The message about a ``name:value`` whose name is no prefix. Empty if there is no such term.
     hint: str = ""
 
@@ -319,7 +333,7 @@ class _Reading:
         if term["sign"] == ":" and prefix in _PREFIXES and value.strip() and not is_prose:
             self._add_prefixed(prefix, value)
             return
-        self.loose.append(text)
+        self.typed_terms.append(text)
         if name:
             self._add_argument(term, value)
         elif term["time"] and not self.words:
@@ -330,32 +344,36 @@ class _Reading:
 
     def _add_prefixed(self, prefix: str, value: str) -> None:
         """Add a term such as ``queue:email`` as a column's value, or ``tag:x`` as a condition."""
-        self.is_private |= prefix in {"tag", "key"}
-        if prefix in WORDS:
-            parsed = _parse_value(WORDS[prefix], value, self.tenants)
-            if self.columns.setdefault(WORDS[prefix], parsed) != parsed:
+        if prefix in {"tag", "key"}:
+            self.needs_payloads = True
+        if prefix in _PREFIX_COLUMNS:
+            parsed = _parse_value(_PREFIX_COLUMNS[prefix], value, self.tenants)
+            if self.columns.setdefault(_PREFIX_COLUMNS[prefix], parsed) != parsed:
                 raise SearchError(_("The filter has two different values for one field."))
         else:
-            self.prefixed.append(_TERMS[prefix](value))
+            self.prefixed.append(_PREFIX_TERMS[prefix](value))
 
     def _add_argument(self, term: re.Match[str], value: str) -> None:
         """Add a term such as ``order_id=7``. A name like ``queue`` may also mean that column."""
         name = term["name"]
         column_prefix = _canonical_prefix(name)
         column = None
-        if column_prefix in _LOGGED:
+        if column_prefix in _LOG_PREFIXES:
             with suppress(SearchError):
-                column = WORDS[column_prefix], _parse_value(WORDS[column_prefix], value)
+                column = (
+                    _PREFIX_COLUMNS[column_prefix],
+                    _parse_value(_PREFIX_COLUMNS[column_prefix], value),
+                )
         # The name may be a mistyped prefix. Say so if the search finds nothing.
         if term["sign"] == ":":
             self.hint = _(
                 "“%(text)s” is not a valid search. Use one of these prefixes: %(words)s"
             ) % {"text": term[0].strip(), "words": ", ".join(f"{prefix}:" for prefix in _PREFIXES)}
-        else:
-            self.is_private |= column is None
-        values = (
-            [element.strip(" \"'") for element in value.split(",")] if term["items"] else [value]
-        )
+        elif column is None:
+            self.needs_payloads = True
+        values = [value]
+        if term["items"]:
+            values = [element.strip(" \"'") for element in value.split(",")]
         self.terms += [Argument(name, element, column) for element in values]
 
 
@@ -364,7 +382,7 @@ def _read_terms(text: str, mentioned: tuple[int, ...], tenants: Collection[int] 
 
     ``mentioned`` has the job ids that ``_MENTION`` has found in the text.
     """
-    collected = _Reading(tenants)
+    collected = _TermCollector(tenants)
     position = 0
     while term := _TERM.match(text, position):
         collected.add(term)
@@ -373,25 +391,31 @@ def _read_terms(text: str, mentioned: tuple[int, ...], tenants: Collection[int] 
     terms = tuple(collected.terms)
     words = collected.words
     prefixed_terms = tuple(collected.prefixed)
-    unprefixed_text = Text(" ".join(collected.loose))
+    unprefixed_text = Text(" ".join(collected.typed_terms))
     search = Search(
-        columns, prefixed_terms + terms, is_private=collected.is_private, hint=collected.hint
+        columns,
+        prefixed_terms + terms,
+        needs_payloads=collected.needs_payloads,
+        hint=collected.hint,
     )
+    has_unknown_prefix = bool(collected.hint)
+    has_word_among_terms = bool(words) and len(terms) > 1
     if len(words) > _WORDS_AT_MOST:
         # A sentence: search for it as a whole, instead of for each word.
         search = Search(
-            columns, (*prefixed_terms, unprefixed_text), is_private="idempotency_key" in columns
+            columns,
+            (*prefixed_terms, unprefixed_text),
+            needs_payloads="idempotency_key" in columns,
         )
-    elif not prefixed_terms and (collected.hint or (words and len(terms) > 1)):
-        # The text has an unknown prefix, or a plain word among several terms. It may be separate
-        # terms or one pasted text, so accept either.
+    elif not prefixed_terms and (has_unknown_prefix or has_word_among_terms):
+        # The text may be separate terms or one pasted text, so accept either.
         search = replace(search, phrase=unprefixed_text)
     elif text and not (columns or search.terms):
         # No term was recognized, so search for the text as it is.
         search = Search(terms=(Text(text),))
     if len(search.terms) > _TERMS_AT_MOST:
         raise SearchError(_("The search is too long. Use fewer ids or terms."))
-    return search if IDS in columns else _with_ids(search, words, mentioned)
+    return search if ID_LOOKUP in columns else _with_ids(search, words, mentioned)
 
 
 def _with_ids(search: Search, words: list[str], mentioned: tuple[int, ...]) -> Search:
@@ -403,13 +427,13 @@ def _with_ids(search: Search, words: list[str], mentioned: tuple[int, ...]) -> S
     if mentioned and (words != numbers or search.hint):
         # The text has a word that isn't a number, or an unknown prefix. So it is a message or log
         # line about a job, and the rest of it need not match anything.
-        return replace(search, by_id=Search(search.columns | {IDS: mentioned}))
+        return replace(search, by_id=Search(search.columns | {ID_LOOKUP: mentioned}))
     if not (ids := mentioned or _parse_ids(numbers)):
         return search
     # In the second search, the numbers are ids, and the other terms must still match.
     as_text: list[Term] = [Text(number) for number in numbers]
     rest = tuple(term for term in search.terms if term not in as_text)
-    return replace(search, by_id=Search(search.columns | {IDS: ids}, rest))
+    return replace(search, by_id=Search(search.columns | {ID_LOOKUP: ids}, rest))
 
 
 def _parse_value(column: str, text: str, tenants: Collection[int] | None = ()) -> Any:
@@ -421,14 +445,14 @@ def _parse_value(column: str, text: str, tenants: Collection[int] | None = ()) -
             raise SearchError(error.translated) from None
     if column == "status":
         return read_status(text)
-    if column == IDS and (ids := _read_ids(text)):
-        return ids
-    if column not in {IDS, "batch_id"}:
-        return text
-    if column != IDS and re.fullmatch(r"#?-?[0-9]{1,19}", text):
-        number = int(text.lstrip("#"))
-        if number in BIGINT:
+    if column == ID_LOOKUP:
+        if ids := _read_ids(text):
+            return ids
+    elif column == "batch_id":
+        if re.fullmatch(r"#?-?[0-9]{1,19}", text) and (number := int(text.lstrip("#"))) in BIGINT:
             return number
+    else:
+        return text
     raise SearchError(_("“%(text)s” is not a valid id.") % {"text": text[:50]})
 
 
@@ -453,5 +477,9 @@ def _read_time(text: str) -> Time:
     if not is_storable(start):
         raise SearchError(_("“%(text)s” is not a valid search.") % {"text": text})
     clock = re.search(r"\d:\d\d(:\d\d)?", text)
-    length = timedelta(days=1) if clock is None else timedelta(seconds=1 if clock[1] else 60)
+    if clock is None:
+        length = timedelta(days=1)
+    else:
+        has_seconds = clock[1] is not None
+        length = timedelta(seconds=1) if has_seconds else timedelta(minutes=1)
     return Time(text, start.replace(microsecond=0), length)

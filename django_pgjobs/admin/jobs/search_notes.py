@@ -19,9 +19,9 @@ from ...parsing.suggestions import nearest
 from ...translation import gettext as _
 from ..common.shards import with_shard
 from ..common.tabs import tenants_url
-from .filters import PERIODS, JobFilter, JobFilterForm, known_queues
+from .filters import PERIODS, JobFilterForm, JobListFilter, known_queues
 from .lists import find_states
-from .search import IDS, Search
+from .search import ID_LOOKUP, Search
 from .search_terms import Text
 
 
@@ -38,7 +38,7 @@ def explain_empty(
     request: HttpRequest,
     form: JobFilterForm,
     tables: dict[Any, Any],
-    find: Callable[[JobFilter], list[Any]],
+    find: Callable[[JobListFilter], list[Any]],
 ) -> list[Note]:
     """Explain why a search found nothing.
 
@@ -63,9 +63,10 @@ def explain_empty(
             return [*notes, Note(text, _("Search all jobs"), _search_url(typed))]
     elif len(tables) > 1:
         notes.append(Note(_("Searched in unfinished and finished jobs.")))
-    notes += [*_suggest(search, typed), *_list_gaps(request, form.wanted, tables)]
-    may_be_name = get_settings().tenant_names and search.terms
-    if (may_be_name or tenant_in(typed)) and not search.columns and (url := tenants_url(request)):
+    notes += [*_suggest(search, typed), *_describe_unsearched(request, form.wanted, tables)]
+    may_be_tenant_name = get_settings().tenant_names and search.terms
+    may_be_tenant = may_be_tenant_name or tenant_in(typed)
+    if may_be_tenant and not search.columns and (url := tenants_url(request)):
         notes.append(
             Note(_("It may also be a tenant."), _("Search tenants"), url + _search_url(typed))
         )
@@ -101,8 +102,10 @@ def _suggest(search: Search, typed: str) -> Iterator[Note]:
             )
             if suggestion := next(same_ending, None) or nearest(name, known_names):
                 text = _("Did you mean %(name)s?") % {"name": suggestion}
-                yield Note(text, _("Search"), _search_url(suggestion.join(typed.rsplit(name, 1))))
-    if IDS in search.columns and len(search.columns) == 1 and search.is_exact:
+                # Replace the last occurrence of the name.
+                corrected = suggestion.join(typed.rsplit(name, 1))
+                yield Note(text, _("Search"), _search_url(corrected))
+    if ID_LOOKUP in search.columns and len(search.columns) == 1 and search.has_only_columns:
         yield Note(
             _(
                 "A job can't be found before its transaction commits, or after it was deleted or "
@@ -115,7 +118,9 @@ def _suggest(search: Search, typed: str) -> Iterator[Note]:
         yield Note(text, _("Search for it as text"), _search_url(f'text:"{typed.strip()}"'))
 
 
-def _list_gaps(request: HttpRequest, wanted: JobFilter, tables: dict[Any, Any]) -> Iterator[Note]:
+def _describe_unsearched(
+    request: HttpRequest, wanted: JobListFilter, tables: dict[Any, Any]
+) -> Iterator[Note]:
     """Yield what the search could not look at."""
     if ActiveJob not in tables:
         yield Note(_("You don't have permission to view unfinished jobs."))
@@ -134,7 +139,7 @@ def _list_gaps(request: HttpRequest, wanted: JobFilter, tables: dict[Any, Any]) 
 def _list_other_shards(request: HttpRequest, search: Search) -> Iterator[Note]:
     settings = get_settings()
     # The search for one id is sent to the job's shard.
-    if settings.shards and len(search.columns.get(IDS, ())) != 1:
+    if settings.shards and len(search.columns.get(ID_LOOKUP, ())) != 1:
         for alias in get_shards():
             if alias != settings.database:
                 text = _("Shard %(shard)s was not searched.") % {"shard": alias}

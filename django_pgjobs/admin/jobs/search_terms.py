@@ -1,11 +1,14 @@
 """The search terms that no index covers, each with its condition on a job's row.
 
-Arguments are searched in two ways. A job's payload is jsonb, and is searched with an SQL/JSON
-path. A value of a type that JSON lacks is stored there under a type marker, as in
-``{"$uuid": "…"}``, so the path also looks below those markers.
+``search.parse`` builds the classes at the top. Most of the rest looks for an argument's value,
+which is stored in one of three ways. For a call with ``order_id=7``:
 
-A Celery task's payload has its arguments as JSON inside a string, the *body*, which is searched
-with a regular expression. The body is ``[args, kwargs, embed]``.
+- A ``@job`` has the jsonb payload ``{"order_id": 7}``, which is searched with an SQL/JSON path. A
+  value of a type that JSON lacks is stored under a *type marker*, as in ``{"$uuid": "…"}``, so the
+  path also looks below those markers.
+- One of Django's tasks has it under "args" or "kwargs", and is searched in the same way.
+- A Celery task has it as JSON inside a string, the *body*, which is searched with a regular
+  expression. The body is ``[args, kwargs, embed]``, such as ``[[], {"order_id": 7}, {…}]``.
 """
 
 from __future__ import annotations
@@ -39,20 +42,21 @@ from ..common.base import is_storable
 from ..common.columns import local_time
 
 #: The characters of an error that are compared. Its start is enough to identify it.
-_COMPARED: Final = 200
+_MAX_ERROR_LENGTH: Final = 200
 
 #: The types that a payload stores as text, such as ``{"$uuid": "…"}``.
 _TYPES_STORED_AS_TEXT: Final = ("uuid", "decimal", "date", "datetime", "time")
 
 _CONSTANTS: Final = {"true": True, "false": False, "none": None, "null": None}
 
-_STRING: Final = r'"(?:[^"\\]|\\.)*"'
+_JSON_STRING: Final = r'"(?:[^"\\]|\\.)*"'
 
 #: Any JSON text that ends outside a string.
-_TOKENS: Final = rf'(?:[^"]|{_STRING})*'
+_ANY_JSON: Final = rf'(?:[^"]|{_JSON_STRING})*'
 
-#: A positional argument of a Celery task is found if none before it is nested more deeply.
-_DEPTH: Final = 3
+#: To find a Celery task's positional argument, the pattern skips the arguments before it. It can
+#: skip lists and dicts that are nested up to this deep.
+_MAX_NESTING: Final = 3
 
 #: Celery's "embed" object, which follows a task's own arguments. It holds the arguments of the
 #: other tasks in a chain, which must not match.
@@ -102,11 +106,11 @@ class Error:
     def condition(self, model: type[Model], *, shows_payloads: bool) -> Q:
         text = self.text.removesuffix("…").removesuffix("...") or self.text
         # A search field drops line breaks or turns them into spaces.
-        pattern = r"\s*".join(map(re.escape, text[:_COMPARED].split()))
+        pattern = r"\s*".join(map(re.escape, text[:_MAX_ERROR_LENGTH].split()))
         # Match whole numbers only, so that a search for "order 12" doesn't find "order 123".
         if text[:1].isdecimal():
             pattern = f"(?<![0-9]){pattern}"
-        if self.text[-1:].isdecimal() and len(text) <= _COMPARED:
+        if self.text[-1:].isdecimal() and len(text) <= _MAX_ERROR_LENGTH:
             pattern += "(?![0-9])"
         whole = Concat("error_class", Value(": "), "error_message", output_field=TextField())
         matches = Q(IRegex(whole if shows_payloads else F("error_class"), pattern))
@@ -207,19 +211,21 @@ def _has_value(names: Sequence[str], text: str) -> Q:
     """
     values = _possible_values(text)
     datetime_prefixes = list(_instant_prefixes(text))
-    condition = has_task_argument(names, values, datetime_prefixes)
-    # Try each place where the argument may be stored. The second item of each pair selects the
-    # jobs that store it there, and is empty if any job may.
-    for path, is_stored_there in [*((path, Q()) for path in _paths(names)), *_task_paths(names)]:
+    condition = _has_celery_argument(names, values, datetime_prefixes)
+    # Each is a path at which the argument may be stored, and the condition for the jobs that store
+    # it there. An empty condition means any job.
+    locations = [(path, Q()) for path in _paths(names)]
+    locations += _django_task_paths(names)
+    for path, is_stored_there in locations:
         tests = " || ".join(dict.fromkeys(_filter_comparisons(values, datetime_prefixes, path)))
         if names:
             # Also look among the items of a tuple or a set, which are stored under a type marker.
             tests += "".join(f' || exists(@."{marker}" ? ({tests}))' for marker in ARRAY_TAGS)
-        condition |= is_stored_there & _matches(f"{path} ? ({tests})")
+        condition |= is_stored_there & _payload_matches(f"{path} ? ({tests})")
     return condition
 
 
-def _task_paths(names: Sequence[str]) -> Iterator[tuple[str, Q]]:
+def _django_task_paths(names: Sequence[str]) -> Iterator[tuple[str, Q]]:
     """Yield where Django's tasks store an argument, with the condition for those tasks."""
     if not names:
         return
@@ -262,9 +268,11 @@ def _paths(names: Sequence[str]) -> list[str]:
     if not names:
         # Every value in the payload, at any depth.
         return ["strict $.**"]
-    through_int_keys = [
-        key for name in names for key in ([INT_KEYS, name] if name.isdecimal() else [name])
-    ]
+    through_int_keys = []
+    for name in names:
+        if name.isdecimal():
+            through_int_keys.append(INT_KEYS)
+        through_int_keys.append(name)
     paths = (
         names,
         through_int_keys,
@@ -274,7 +282,7 @@ def _paths(names: Sequence[str]) -> list[str]:
     return sorted({".".join(["$", *map(json.dumps, keys)]) for keys in paths})
 
 
-def _matches(query: str) -> Q:
+def _payload_matches(query: str) -> Q:
     """Return the condition that the SQL/JSON path ``query`` finds something in the payload."""
     return Q(
         Func(
@@ -298,24 +306,23 @@ def _possible_values(text: str) -> list[Any]:
     return [*values, *_dates(text)]
 
 
-def _filter_comparisons(values: list[Any], starts: list[str], path: str) -> Iterator[str]:
+def _filter_comparisons(values: list[Any], prefixes: list[str], path: str) -> Iterator[str]:
     """Yield the comparisons of an SQL/JSON filter, in which ``@`` is the value at ``path``.
 
-    Each compares with one of ``values``, or checks for one of the prefixes in ``starts``. They are
-    written as JSON literals, which are valid there.
+    Each compares with one of ``values``, or checks for one of ``prefixes``. They are written as
+    JSON literals, which are valid there.
     """
     numbers = [value for value in values if type(value) in {int, float}]
+    operands = ["@"]
     # The recursive path reaches the text inside {"$uuid": …} by itself.
-    operands = (
-        ["@"]
-        if path.endswith("**")
-        else ["@", *(f'@."${name}"' for name in _TYPES_STORED_AS_TEXT)]
-    )
+    is_recursive = path.endswith("**")
+    if not is_recursive:
+        operands += [f'@."${name}"' for name in _TYPES_STORED_AS_TEXT]
     for operand in operands:
         yield from (f"{operand} == {json.dumps(value)}" for value in values)
-        yield from (f"{operand} starts with {json.dumps(start)}" for start in starts)
+        yield from (f"{operand} starts with {json.dumps(start)}" for start in prefixes)
     # A decimal is stored as text, so also compare it as a number: 1.5 must find "1.50".
-    if len(operands) > 1:
+    if not is_recursive:
         yield from (f'@."$decimal".double() == {json.dumps(number)}' for number in numbers)
 
 
@@ -338,6 +345,7 @@ def _instant_prefixes(text: str) -> Iterator[str]:
 
 
 def _read_instant(text: str) -> Iterator[datetime]:
+    """Yield the datetime that ``text`` spells, or nothing if it isn't one."""
     with suppress(ParseError):
         if ":" in text and is_storable(instant := parse_datetime(text)):
             yield instant
@@ -348,8 +356,10 @@ def has_task_id(text: str) -> Q:
     return Q(meta__contains={TASK_ID: text})
 
 
-def has_task_argument(names: Sequence[str], values: Iterable[Any], starts: Iterable[str]) -> Q:
-    """Return the condition that a task has one of these values, alone or in a list.
+def _has_celery_argument(
+    names: Sequence[str], values: Iterable[Any], prefixes: Iterable[str]
+) -> Q:
+    """Return the condition that a Celery task has one of these values, alone or in a list.
 
     A task's arguments are JSON inside a string. They are matched with a regular expression,
     because a cast to jsonb would fail the whole search on one message with NaN or a NUL character.
@@ -357,23 +367,23 @@ def has_task_argument(names: Sequence[str], values: Iterable[Any], starts: Itera
     Args:
         names: A parameter and the keys below it, or none for any argument.
         values: Whole values.
-        starts: The beginnings of strings.
+        prefixes: The beginnings of strings.
     """
     forms = [re.escape(json.dumps(value)) for value in values]
-    forms += [re.escape(json.dumps(start)[:-1]) + '[^"]*"' for start in starts]
+    forms += [re.escape(json.dumps(start)[:-1]) + '[^"]*"' for start in prefixes]
     keys = [f"{re.escape(json.dumps(name))}: ?" for name in names]
     # From the start of a dict to one of its own keys.
-    into_dict = rf'\{{(?:[^"{{}}]|{_STRING})*'
+    into_dict = rf'\{{(?:[^"{{}}]|{_JSON_STRING})*'
     # Optionally, from the start of a list to one of its items.
-    in_list = rf'(?:\[(?:(?:[^]"[]|{_STRING})*, ?)?)?'
+    in_list = rf'(?:\[(?:(?:[^]"[]|{_JSON_STRING})*, ?)?)?'
     # One of the values, complete, and before the "embed" object.
     value = rf"(?:{'|'.join(forms)})[],}}].*{_EMBED}"
     if not names:
-        return _has_body(rf"^(?=\[){_TOKENS}(?:[[,:] ?){value}")
+        return _has_body(rf"^(?=\[){_ANY_JSON}(?:[[,:] ?){value}")
     # What follows the parameter: the keys below it, and then the value.
     below = "".join(into_dict + key for key in keys[1:]) + in_list + _WRAPPER + value
     # The parameter was passed either by keyword, or at its position in the task's signature.
-    condition = _has_body(rf"^(?=\[){_TOKENS}{keys[0]}{below}")
+    condition = _has_body(rf"^(?=\[){_ANY_JSON}{keys[0]}{below}")
     for position, tasks in _find_positions(names[0], is_celery=True).items():
         condition |= tasks & _has_body(rf"^\[\[(?:{_argument_pattern()}, ?){{{position}}}{below}")
     return condition
@@ -382,9 +392,9 @@ def has_task_argument(names: Sequence[str], values: Iterable[Any], starts: Itera
 def _argument_pattern() -> str:
     """Return a pattern for one JSON value. A regular expression can't count brackets."""
     nested = ""
-    for _level in range(_DEPTH):
-        nested = rf'|[[{{](?:[^][{{}}"]|{_STRING}{nested})*[]}}]'
-    return rf'(?:[^][{{}}",]+|{_STRING}{nested})'
+    for _level in range(_MAX_NESTING):
+        nested = rf'|[[{{](?:[^][{{}}"]|{_JSON_STRING}{nested})*[]}}]'
+    return rf'(?:[^][{{}}",]+|{_JSON_STRING}{nested})'
 
 
 def _has_body(pattern: str) -> Q:

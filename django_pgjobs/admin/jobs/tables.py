@@ -27,7 +27,7 @@ from ..common.base import is_storable
 def visible_jobs(site: AdminSite, request: HttpRequest) -> dict[Any, models.QuerySet[Any]]:
     """Return the jobs that the user may see, by model, with unfinished jobs first."""
     tables = {model: visible_rows(site, request, model) for model in (ActiveJob, CompletedJob)}
-    return {model: ungrouped(rows) for model, rows in tables.items() if rows is not None}
+    return {model: without_group_by(rows) for model, rows in tables.items() if rows is not None}
 
 
 def visible_rows(
@@ -38,7 +38,7 @@ def visible_rows(
     return page.get_queryset(request) if page and page.has_view_permission(request) else None
 
 
-def ungrouped(jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
+def without_group_by(jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
     """Return the same rows without GROUP BY.
 
     Django groups by the id alone, but the history's real primary key has more columns.

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from django.http import HttpRequest
 from django.utils import timezone
@@ -45,13 +45,13 @@ from ...translation import gettext_lazy
 from ..common.links import admin_url, is_on_site, optional_url
 from ..common.shards import with_shard
 from ..job_names.actions import PAUSE_JOB
-from ..jobs.lists import Suspension
+from ..jobs.lists import WorkflowState
 
 #: Jobs count as still dying for this long after the latest death.
 _DYING_FOR: Final = timedelta(minutes=5)
 
 #: The model that a user must be allowed to view to see a problem. For other subjects, it is the
-#: model of their page in ``_PAGES``, if they have one.
+#: model of their page in ``_SUBJECT_PAGES``, if they have one.
 _VIEW_PERMISSION_MODELS: Final[Mapping[Subject, str]] = {
     Subject.PAUSED_QUEUE: "activejob",
     Subject.QUEUE: "activejob",
@@ -62,54 +62,82 @@ _VIEW_PERMISSION_MODELS: Final[Mapping[Subject, str]] = {
     Subject.TENANT_MOVE: "databasestate",
 }
 
-#: The page that shows each subject: the button's label, the model and the page name.
-_PAGES: Final[Mapping[Subject, tuple[Any, str, str]]] = {
-    Subject.PAUSED_QUEUE: (gettext_lazy("View queue"), "queueconfig", "change"),
-    Subject.QUEUE: (gettext_lazy("View queue"), "queueconfig", "change"),
-    Subject.CAPPED_QUEUE: (gettext_lazy("View queue"), "queueconfig", "change"),
-    Subject.JOB: (gettext_lazy("View jobs"), "activejob", "changelist"),
-    Subject.REFUSED_JOBS: (gettext_lazy("View jobs"), "activejob", "changelist"),
-    Subject.DEAD_JOBS: (gettext_lazy("View jobs"), "completedjob", "changelist"),
-    Subject.OPEN_BREAKER: (gettext_lazy("View breakers"), "breaker", "changelist"),
-    Subject.BREAKER: (gettext_lazy("View breakers"), "breaker", "changelist"),
-    Subject.WORKER: (gettext_lazy("View workers"), "jobworker", "changelist"),
-    Subject.DRAINS: (gettext_lazy("View workers"), "jobworker", "changelist"),
-    Subject.PENDING_JOBS: (gettext_lazy("View jobs"), "activejob", "changelist"),
-    Subject.SCHEDULE: (gettext_lazy("View schedules"), "cronschedule", "changelist"),
-    Subject.DATABASE: (gettext_lazy("How to fix it"), "databasestate", "changelist"),
-    Subject.UNSERVED_QUEUE: (gettext_lazy("View queue"), "queueconfig", "change"),
-    Subject.RUNNING_JOB: (gettext_lazy("View job"), "activejob", "change"),
-    Subject.BLOCKING_JOB: (gettext_lazy("View job"), "activejob", "change"),
-    Subject.FAILING_JOBS: (gettext_lazy("View jobs"), "activejob", "changelist"),
-    Subject.PAUSED_JOB: (gettext_lazy("View jobs"), "activejob", "changelist"),
-    Subject.LIMIT: (gettext_lazy("View limit"), "limit", "change"),
-    Subject.EXPIRED_JOBS: (gettext_lazy("View jobs"), "completedjob", "changelist"),
-    Subject.CANCELLED_JOB: (gettext_lazy("View job"), "completedjob", "change"),
-    Subject.AWAITED_MESSAGE: (gettext_lazy("View job"), "activejob", "change"),
+
+class _SubjectPage(NamedTuple):
+    """An admin page that shows a problem's subject, and the label of the link to it."""
+
+    label: Any
+    model: str
+    page: str
+
+
+class _RemedyPage(NamedTuple):
+    """The confirmation page of a remedy, with the label and the permissions of its button."""
+
+    label: Any
+    permissions: tuple[str, ...]
+    model: str
+    page: str
+
+
+_SUBJECT_PAGES: Final[Mapping[Subject, _SubjectPage]] = {
+    Subject.PAUSED_QUEUE: _SubjectPage(gettext_lazy("View queue"), "queueconfig", "change"),
+    Subject.QUEUE: _SubjectPage(gettext_lazy("View queue"), "queueconfig", "change"),
+    Subject.CAPPED_QUEUE: _SubjectPage(gettext_lazy("View queue"), "queueconfig", "change"),
+    Subject.JOB: _SubjectPage(gettext_lazy("View jobs"), "activejob", "changelist"),
+    Subject.REFUSED_JOBS: _SubjectPage(gettext_lazy("View jobs"), "activejob", "changelist"),
+    Subject.DEAD_JOBS: _SubjectPage(gettext_lazy("View jobs"), "completedjob", "changelist"),
+    Subject.OPEN_BREAKER: _SubjectPage(gettext_lazy("View breakers"), "breaker", "changelist"),
+    Subject.BREAKER: _SubjectPage(gettext_lazy("View breakers"), "breaker", "changelist"),
+    Subject.WORKER: _SubjectPage(gettext_lazy("View workers"), "jobworker", "changelist"),
+    Subject.DRAINS: _SubjectPage(gettext_lazy("View workers"), "jobworker", "changelist"),
+    Subject.PENDING_JOBS: _SubjectPage(gettext_lazy("View jobs"), "activejob", "changelist"),
+    Subject.SCHEDULE: _SubjectPage(gettext_lazy("View schedules"), "cronschedule", "changelist"),
+    Subject.DATABASE: _SubjectPage(gettext_lazy("How to fix it"), "databasestate", "changelist"),
+    Subject.UNSERVED_QUEUE: _SubjectPage(gettext_lazy("View queue"), "queueconfig", "change"),
+    Subject.RUNNING_JOB: _SubjectPage(gettext_lazy("View job"), "activejob", "change"),
+    Subject.BLOCKING_JOB: _SubjectPage(gettext_lazy("View job"), "activejob", "change"),
+    Subject.FAILING_JOBS: _SubjectPage(gettext_lazy("View jobs"), "activejob", "changelist"),
+    Subject.PAUSED_JOB: _SubjectPage(gettext_lazy("View jobs"), "activejob", "changelist"),
+    Subject.LIMIT: _SubjectPage(gettext_lazy("View limit"), "limit", "change"),
+    Subject.EXPIRED_JOBS: _SubjectPage(gettext_lazy("View jobs"), "completedjob", "changelist"),
+    Subject.CANCELLED_JOB: _SubjectPage(gettext_lazy("View job"), "completedjob", "change"),
+    Subject.AWAITED_MESSAGE: _SubjectPage(gettext_lazy("View job"), "activejob", "change"),
 }
 
-#: The confirmation that applies each remedy: its label, permissions, model and page name.
-_BUTTONS: Final[Mapping[Action, tuple[Any, tuple[str, ...], str, str]]] = {
-    Action.CANCEL_JOB: (gettext_lazy("Cancel job…"), (CANCEL_JOB,), "activejob", "act-cancel"),
-    Action.CAP_TENANT: (
+_REMEDY_BUTTONS: Final[Mapping[Action, _RemedyPage]] = {
+    Action.CANCEL_JOB: _RemedyPage(
+        gettext_lazy("Cancel job…"), (CANCEL_JOB,), "activejob", "act-cancel"
+    ),
+    Action.CAP_TENANT: _RemedyPage(
         gettext_lazy("Cap this tenant…"),
         (ADD_TENANT, CHANGE_TENANT),
         "tenantconfig",
         "cap",
     ),
-    Action.CHANGE_CAP: (gettext_lazy("Change cap…"), (CHANGE_TENANT,), "tenantconfig", "cap"),
-    Action.FORCE_STOP: (gettext_lazy("Force stop…"), (CANCEL_JOB,), "activejob", "act-force-stop"),
-    Action.MOVE_JOBS: (gettext_lazy("Move jobs…"), (MOVE_JOB,), "activejob", "move"),
-    Action.REDRIVE_FROM_STEP: (
+    Action.CHANGE_CAP: _RemedyPage(
+        gettext_lazy("Change cap…"), (CHANGE_TENANT,), "tenantconfig", "cap"
+    ),
+    Action.FORCE_STOP: _RemedyPage(
+        gettext_lazy("Force stop…"), (CANCEL_JOB,), "activejob", "act-force-stop"
+    ),
+    Action.MOVE_JOBS: _RemedyPage(gettext_lazy("Move jobs…"), (MOVE_JOB,), "activejob", "move"),
+    Action.REDRIVE_FROM_STEP: _RemedyPage(
         gettext_lazy("Retry from a step…"),
         (REDRIVE_JOB,),
         "completedjob",
         "act-redrive-from",
     ),
-    Action.REDRIVE_JOB: (gettext_lazy("Retry…"), (REDRIVE_JOB,), "completedjob", "act-redrive"),
-    Action.RESUME_JOBS: (gettext_lazy("Resume…"), (PAUSE_QUEUE,), "activejob", "resume-job"),
-    Action.RESUME_LIMIT: (gettext_lazy("Resume…"), (CHANGE_LIMIT,), "limit", "resume"),
-    Action.RETRY_JOBS: (gettext_lazy("Retry now…"), (RESCHEDULE_JOB,), "activejob", "reschedule"),
+    Action.REDRIVE_JOB: _RemedyPage(
+        gettext_lazy("Retry…"), (REDRIVE_JOB,), "completedjob", "act-redrive"
+    ),
+    Action.RESUME_JOBS: _RemedyPage(
+        gettext_lazy("Resume…"), (PAUSE_QUEUE,), "activejob", "resume-job"
+    ),
+    Action.RESUME_LIMIT: _RemedyPage(gettext_lazy("Resume…"), (CHANGE_LIMIT,), "limit", "resume"),
+    Action.RETRY_JOBS: _RemedyPage(
+        gettext_lazy("Retry now…"), (RESCHEDULE_JOB,), "activejob", "reschedule"
+    ),
 }
 
 
@@ -165,8 +193,8 @@ class Fix:
 
 def is_visible(problem: Problem, request: HttpRequest) -> bool:
     """Return whether the user may see a problem."""
-    page = _PAGES.get(problem.subject)
-    model = _VIEW_PERMISSION_MODELS.get(problem.subject, page and page[1])
+    page = _SUBJECT_PAGES.get(problem.subject)
+    model = _VIEW_PERMISSION_MODELS.get(problem.subject, page.model if page else None)
     return model is None or may(request.user, f"django_pgjobs.view_{model}")
 
 
@@ -182,14 +210,15 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
     # A remedy that has no button, or one that the user may not press, leaves None in this list.
     buttons = [_remedy_button(remedy, request) for remedy in problem.remedies]
     # The main button is the usual one for the subject, or else that of the first remedy.
-    main = _redrive_button(problem, request) or _subject_button(
-        problem.subject, problem.name, request
-    )
+    main = _redrive_button(problem, request)
+    if main is None:
+        main = _subject_button(problem.subject, problem.name, request)
     if main is None and buttons:
         main = buttons.pop(0)
     buttons.append(_delete_button(problem, request))
     # Without a main button, lead with an alternative, or else with the link to the subject.
-    first, *others = [button for button in (main, *buttons) if button] or [link]
+    available = [button for button in (main, *buttons) if button]
+    first, *others = available or [link]
     return replace(
         first,
         about=link.url,
@@ -209,11 +238,11 @@ def _url_to_retry(problem: Problem, request: HttpRequest) -> str:
     failing = next((caused for caused in problem.consequences if caused.key == problem.key), None)
     if not (problem.job_name and failing and may(request.user, RESCHEDULE_JOB)):
         return ""
-    status = JobStatus.RETRYABLE if _is_in_steps(failing) else JobStatus.FAILED
+    status = JobStatus.RETRYABLE if _is_retried_by_steps(failing) else JobStatus.FAILED
     return admin_url(request, "activejob", "reschedule", status=status.value, job=problem.job_name)
 
 
-def _is_in_steps(problem: Problem) -> bool:
+def _is_retried_by_steps(problem: Problem) -> bool:
     """Return whether most of a problem's failing jobs are retried by their steps."""
     # A workflow that retries a step has the status RETRYABLE, which the remedy then selects.
     return any(
@@ -221,7 +250,7 @@ def _is_in_steps(problem: Problem) -> bool:
     )
 
 
-def name_to_pause(problem: Problem, request: HttpRequest) -> str:
+def job_name_to_pause(problem: Problem, request: HttpRequest) -> str:
     """Return the name of a problem's jobs if they are dying now and the user may pause them."""
     # ``last_age`` is the time since the latest of its jobs died.
     is_dying = problem.last_age is not None and problem.last_age < _DYING_FOR
@@ -244,9 +273,9 @@ def _redrive_button(problem: Problem, request: HttpRequest) -> Fix | None:
     """Return the button that redrives a problem's jobs, if they are dead or expired."""
     is_dead_or_expired = problem.subject in {Subject.DEAD_JOBS, Subject.EXPIRED_JOBS}
     # ``is_final`` means that a redrive is certain to fail again.
-    if problem.is_final or not (
-        is_dead_or_expired and problem.name and may(request.user, REDRIVE_JOB)
-    ):
+    if problem.is_final or not is_dead_or_expired:
+        return None
+    if not (problem.name and may(request.user, REDRIVE_JOB)):
         return None
     query = _filter_of_dead_or_expired(problem, request)
     return Fix(_("Retry…"), admin_url(request, "completedjob", "redrive", **query))
@@ -288,7 +317,8 @@ def _subject_button(subject: Subject, name: str, request: HttpRequest) -> Fix | 
         case Subject.WORKER if may(user, MANAGE_WORKER):
             return Fix(_("Recover jobs now…"), admin_url(request, "jobworker", "run", id=name))
         case Subject.OPEN_BREAKER if may(user, MANAGE_BREAKER) and is_on_site(request, "breaker"):
-            return Fix(_("Probe now"), admin_url(request, "breaker"), "probe_breakers", name)
+            url = admin_url(request, "breaker")
+            return Fix(_("Probe now"), url, action="probe_breakers", key=name)
     return None
 
 
@@ -296,10 +326,11 @@ def _remedy_button(remedy: Remedy, request: HttpRequest) -> Fix | None:
     """Return the button that applies a remedy, if it has one that the user may press."""
     if remedy.action is None:
         return None
-    label, permissions, model, page = _BUTTONS[remedy.action]
+    label, permissions, model, page = _REMEDY_BUTTONS[remedy.action]
     if not all(may(request.user, permission) for permission in permissions):
         return None
     query = dict(remedy.arguments)
+    # An ``id`` goes into the URL's path, and the other arguments into its query string.
     row = [query.pop("id")] if "id" in query else []
     url = optional_url(request, model, page, *row, **query)
     return Fix(str(label), url) if url else None
@@ -307,14 +338,14 @@ def _remedy_button(remedy: Remedy, request: HttpRequest) -> Fix | None:
 
 def _subject_link(problem: Problem, request: HttpRequest) -> Fix | None:
     """Return the link to the page that shows a problem's subject, or None if there is none."""
-    if problem.subject not in _PAGES:
+    if problem.subject not in _SUBJECT_PAGES:
         return None
-    label, model, page = _PAGES[problem.subject]
+    label, model, page = _SUBJECT_PAGES[problem.subject]
     if model in {"jobworker", "limit"} and not may(request.user, f"django_pgjobs.view_{model}"):
         return None
     row = problem.job_id if model in {"activejob", "completedjob"} else problem.name
     args = [row] if page == "change" else []
-    retrying = Suspension.STEP_RETRY if _is_in_steps(problem) else JobStatus.FAILED
+    retrying = WorkflowState.STEP_RETRY if _is_retried_by_steps(problem) else JobStatus.FAILED
     query = {
         Subject.JOB: {"job": problem.name},
         Subject.REFUSED_JOBS: {"job": problem.name},

@@ -1,4 +1,9 @@
-"""Whether the alert heartbeat has stopped, so that the outside monitor raises the alarm."""
+"""Tells the overview whether the alert heartbeat has been stopped on purpose.
+
+This isn't a worker's heartbeat. It is a periodic request to ``ALERT_HEARTBEAT_URL``, where an
+outside monitor raises the alarm if the requests stop. They are withheld while no channel can
+deliver an alert, so that somebody still finds out.
+"""
 
 from __future__ import annotations
 

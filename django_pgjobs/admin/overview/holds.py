@@ -96,23 +96,22 @@ def read_with_holds(
     queues_with_pending = [queue for queue in health.queues if queue.pending]
     # The health check reads the occupancy of workers only for queues that are late.
     late_queues = [queue for queue in queues_with_pending if queue.queue_name in health.occupancy]
+    waiting_gates: set[str] = set()
+    late_gates: set[str] = set()
+    for jobs in blocked_by_limits:
+        gates = _gate_and_its_parents(jobs.gate)
+        waiting_gates |= gates
+        if is_late(jobs):
+            late_gates |= gates
+    # A queue's ``tenants`` don't include 0, which stands for jobs without a tenant.
+    waiting_tenants = {0, *(tenant for queue in queues_with_pending for tenant in queue.tenants)}
     # ``walked``, ``counted`` and ``most`` bound the gates that are scanned, the pending jobs that
     # are counted, and the holds of each kind.
     holds = list_holds(
         connection,
-        waiting_gates={
-            gate for jobs in blocked_by_limits for gate in _applicable_overrides(jobs.gate)
-        },
-        late_gates={
-            gate
-            for jobs in filter(is_late, blocked_by_limits)
-            for gate in _applicable_overrides(jobs.gate)
-        },
-        # A queue's tenants don't include 0.
-        waiting_tenants={
-            0,
-            *(tenant for queue in queues_with_pending for tenant in queue.tenants),
-        },
+        waiting_gates=waiting_gates,
+        late_gates=late_gates,
+        waiting_tenants=waiting_tenants,
         late_tenants={tenant for queue in late_queues for tenant in queue.tenants},
         queues=[queue.queue_name for queue in queues_with_pending],
         walked=GATES_EACH,
@@ -122,7 +121,7 @@ def read_with_holds(
     return HealthDataWithHolds(**vars(health), holds=holds)
 
 
-def _applicable_overrides(gate: str) -> set[str]:
+def _gate_and_its_parents(gate: str) -> set[str]:
     """Return the gates whose overrides apply at a gate: its own, its tenant's and its limit's."""
     limit, _slash, key = gate.partition("/")
     tenant, _arguments = split_key(key)
@@ -150,9 +149,8 @@ def describe_holds(
         return []
     notices: list[HoldNotice] = []
     if may(request.user, "django_pgjobs.view_activejob"):
-        notices += _pause_notices(
-            request, health, {(problem.kind, problem.name) for problem in problems}
-        )
+        reported = {(problem.kind, problem.name) for problem in problems}
+        notices += _pause_notices(request, health, reported)
     holds = visible_holds(request, health)
     # A limit's hold has the ``subject`` NAME, or NAME/KEY if it is for a tenant or a key. With the
     # prefix LIMIT, that is the name of its gate. Only a tenant's cap has a ``tenant_id``.
@@ -160,12 +158,14 @@ def describe_holds(
         LIMIT + hold.subject for hold in holds if hold.is_pause and "/" in hold.subject
     }
     for hold in holds:
-        gate = LIMIT + hold.subject
         if hold.tenant_id is not None:
             notices.append(_tenant_notice(request, hold, format_tenant(hold.tenant_id, names)))
+            continue
+        gate = LIMIT + hold.subject
+        parent_gates = _gate_and_its_parents(gate) - {gate}
         # Leave out a key whose tenant is paused. The key inherits that pause, which only the
         # tenant's button ends.
-        elif paused_key_gates.isdisjoint(_applicable_overrides(gate) - {gate}):
+        if paused_key_gates.isdisjoint(parent_gates):
             notices.append(_limit_notice(request, hold, health.backlog.blocked, names))
     return sorted(notices, key=lambda notice: -notice.jobs)
 
@@ -175,7 +175,7 @@ def _may_view(request: HttpRequest, hold: StoredHold) -> bool:
     return may(request.user, f"django_pgjobs.view_{model}")
 
 
-def hold_tenant(hold: StoredHold) -> int | None:
+def tenant_of_hold(hold: StoredHold) -> int | None:
     """Return the tenant that a hold applies to, if any."""
     tenant, _arguments = split_key(hold.subject.partition("/")[2])
     return hold.tenant_id or tenant
@@ -229,7 +229,7 @@ def _limit_notice(
 ) -> HoldNotice:
     name, _slash, key = hold.subject.partition("/")
     blocked = [
-        jobs for jobs in all_blocked if LIMIT + hold.subject in _applicable_overrides(jobs.gate)
+        jobs for jobs in all_blocked if LIMIT + hold.subject in _gate_and_its_parents(jobs.gate)
     ]
     if not key:
         text = _("Limit %(name)s is paused for all jobs.")

@@ -90,13 +90,13 @@ def read_hosts() -> Hosts:
 def _summarize_host(name: str, workers: list[Any]) -> Host:
     alive = [worker for worker in workers if not worker.is_unresponsive]
     return Host(
-        name,
-        len(workers),
-        sum(worker.is_unresponsive for worker in workers),
-        sum(worker.is_draining for worker in alive),
-        sum(worker.running for worker in workers),
-        sum(count_slots(worker) for worker in alive if not worker.is_draining),
-        min(worker.heartbeat_at for worker in workers),
+        name=name,
+        workers=len(workers),
+        unresponsive=sum(worker.is_unresponsive for worker in workers),
+        draining=sum(worker.is_draining for worker in alive),
+        running=sum(worker.running for worker in workers),
+        slots=sum(count_slots(worker) for worker in alive if not worker.is_draining),
+        last_seen=min(worker.heartbeat_at for worker in workers),
     )
 
 
@@ -105,11 +105,14 @@ def worker_slots(worker: JobWorker) -> list[Slots]:
     queues: dict[tuple[int, int], list[str]] = {}
     for queue in worker.queues:
         total = int(worker.slots.get(queue, {}).get("all", worker.concurrency))
-        queues.setdefault((total - worker.free_for(queue), total), []).append(queue)
-    slots = [Slots(names, *numbers) for numbers, names in queues.items()]
+        busy = total - worker.free_for(queue)
+        queues.setdefault((busy, total), []).append(queue)
+    slots = [Slots(names, busy, total) for (busy, total), names in queues.items()]
     return slots or [Slots([], worker.running, worker.concurrency)]
 
 
 def count_slots(worker: JobWorker) -> int:
     """Estimate how many slots a worker's queues can use in all. It errs toward ``concurrency``."""
-    return min(int(worker.concurrency), sum({slots.total for slots in worker_slots(worker)}))
+    # Queues with the same number of slots are assumed to share them.
+    distinct_totals = {slots.total for slots in worker_slots(worker)}
+    return min(int(worker.concurrency), sum(distinct_totals))

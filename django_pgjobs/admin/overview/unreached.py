@@ -1,5 +1,8 @@
 """The overview's notice of workflows that completed without reaching an unfinished step.
 
+For example, a job waits to retry its step "charge", and a deploy then removes that step from the
+handler. The next replay returns without calling it, so the job completes with the step undone.
+
 A correct handler may end early too, so this is not reported as a problem, and sends no alert.
 """
 
@@ -52,11 +55,12 @@ def _read(request: HttpRequest) -> list[UnreachedSteps]:
     since = read_now(get_connection()) - DEAD_WITHIN
     recent = within(unreached_steps(), tenant_scope(request.user)).filter(unreached_at__gt=since)
     rows = list(recent.order_by("-unreached_at").values_list("job_id", "name")[:_STEPS_READ])
-    if not (steps := dict(rows)):
+    step_by_job = dict(rows)
+    if not step_by_job:
         return []
     # A job that is dead instead is reported as a problem.
     jobs = CompletedJob.objects.filter(
-        pk__in=steps, status=JobStatus.COMPLETED, completed_at__gt=since
+        pk__in=step_by_job, status=JobStatus.COMPLETED, completed_at__gt=since
     )
     by_name: dict[str, list[int]] = {}
     for pk, name in jobs.order_by("-completed_at").values_list("pk", "job_name"):
@@ -64,10 +68,12 @@ def _read(request: HttpRequest) -> list[UnreachedSteps]:
     settings = get_settings()
     return [
         UnreachedSteps(
-            settings.database if settings.shards else "",
-            _describe(name, ids, steps[ids[0]], has_more=len(rows) == _STEPS_READ),
-            advise_on_unreached(),
-            with_shard(admin_url(request, "completedjob", "change", ids[0]), settings.database),
+            shard=settings.database if settings.shards else "",
+            text=_describe(name, ids, step_by_job[ids[0]], has_more=len(rows) == _STEPS_READ),
+            advice=advise_on_unreached(),
+            url=with_shard(
+                admin_url(request, "completedjob", "change", ids[0]), settings.database
+            ),
         )
         for name, ids in list(by_name.items())[:_NOTICES]
     ]

@@ -105,6 +105,7 @@ def show_queue(page: QueueConfigAdmin, request: HttpRequest, name: str) -> HttpR
 
 def _read_sections(name: str, request: HttpRequest) -> dict[str, Any]:
     row = with_timeout(lambda: _read_row(name, request))
+    # Each section has the model that the user must be allowed to view, and a function to read it.
     sections: dict[str, tuple[str, Callable[[], Any]]] = {
         "pending": ("activejob", lambda: _read_pending(name, request)),
         "workers": ("jobworker", lambda: _read_workers(name)),
@@ -155,9 +156,9 @@ def _read_pending(name: str, request: HttpRequest) -> list[PendingRow]:
     return [
         PendingRow(
             jobs,
-            usual[jobs.job_name].median if jobs.job_name in usual else None,
-            list(zip(jobs.tenants, jobs.tenant_jobs, strict=True)),
-            admin_url(request, "activejob", status="pending", queue=name, job=jobs.job_name),
+            usual=usual[jobs.job_name].median if jobs.job_name in usual else None,
+            tenants=list(zip(jobs.tenants, jobs.tenant_jobs, strict=True)),
+            url=admin_url(request, "activejob", status="pending", queue=name, job=jobs.job_name),
         )
         for jobs in pending
     ]

@@ -25,7 +25,7 @@ from ...store.monitoring.statistics import read_history
 from ...translation import gettext as _
 from ...translation import gettext_lazy, ngettext
 from ..common.base import LinkedAdmin, reason_field
-from ..common.links import url_of_overview
+from ..common.links import overview_url
 from ..common.shards import ask_available_shards, shard_down_message
 from ..confirmations.base import Confirmation, ReasonForm
 from ..jobs.filters import suggested_queues
@@ -64,7 +64,7 @@ class QueueConfirmation(Confirmation[str]):
             messages.warning(request, shard_down_message(alias))
         return {
             "parents": (),
-            "back": url_of_overview(request),
+            "back": overview_url(request),
             "name": name,
             "pending": sum(state.pending for state, _rate in shards.values()),
             "running": sum(state.running for state, _rate in shards.values()),
@@ -86,7 +86,7 @@ class QueueConfirmation(Confirmation[str]):
             has_changed, text = self.run(request.user, data)
         level = messages.SUCCESS if has_changed else messages.WARNING
         page.message_user(request, text % {"queue": data["queue"]}, level)
-        return HttpResponseRedirect(url_of_overview(request))
+        return HttpResponseRedirect(overview_url(request))
 
     def run(self, user: User, data: dict[str, str]) -> tuple[bool, str]:
         """Run the operation. Return whether it changed the queue, and a message template."""

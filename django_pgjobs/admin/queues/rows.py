@@ -56,9 +56,9 @@ class QueueRow:
     Attributes:
         hour: its statistics for the last hour, if there are any.
         address: the URL of its page.
-        pending: the URL of its pending jobs. Likewise ``running``, ``retried`` (retrying jobs)
-            and ``dead_url`` (dead jobs).
-        switch: the URL of the page that pauses or resumes it.
+        pending: the URL of its pending jobs.
+        running: the URL of its running jobs.
+        pause_or_resume_url: the URL of the page that pauses or resumes it.
         blocked: the number of jobs blocked by a gate, which do not count as pending.
     """
 
@@ -67,9 +67,9 @@ class QueueRow:
     address: str
     pending: str
     running: str
-    retried: str
+    retrying_url: str
     dead_url: str
-    switch: str
+    pause_or_resume_url: str
     blocked: Count
 
     @property
@@ -78,7 +78,7 @@ class QueueRow:
         return (self.state.oldest_pending_age or timedelta(0)) > self.state.target
 
     @property
-    def came(self) -> float | None:
+    def enqueued_per_minute(self) -> float | None:
         """Jobs enqueued per minute, or None if unknown."""
         return self.hour.arrived_per_minute if self.hour else 0
 
@@ -130,9 +130,9 @@ def queue_row(state: QueueState, figures: QueueFigures, request: HttpRequest) ->
         address=admin_url(request, "queueconfig", "change", name),
         pending=admin_url(request, "activejob", status="pending", queue=name),
         running=admin_url(request, "activejob", status="running", queue=name),
-        retried=admin_url(request, "activejob", status="failed", queue=name),
+        retrying_url=admin_url(request, "activejob", status="failed", queue=name),
         dead_url=admin_url(request, "activejob", status="dead", queue=name),
-        switch=admin_url(
+        pause_or_resume_url=admin_url(
             request, "queueconfig", "resume" if state.is_paused else "pause", queue=name
         ),
     )

@@ -151,7 +151,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         # The time zone that the cron expression itself names, as with a CRON_TZ= prefix.
-        self._zone: str | None = None
+        self._zone_in_expression: str | None = None
         if "enabled" in self.fields:
             # Compare with the checkbox as it was shown, so that saving doesn't undo a later pause.
             has_hidden_initial = (
@@ -162,14 +162,14 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             self.initial[name] = f"{value:%Y-%m-%d %H:%M:%S}" if value else ""
         self._offer_one_at_a_time()
         stored = self.instance.payload
-        self._encrypted = encrypted_names(stored) if isinstance(stored, dict) else set()
+        self._encrypted_names = encrypted_names(stored) if isinstance(stored, dict) else set()
         # The stored arguments in their current form, and the error if they can't all be read.
-        self._payload, self._problem = _current_payload(self.instance)
+        self._stored_arguments, self._payload_error = _current_payload(self.instance)
         # The field is missing for users who may not view payloads.
         if "payload" in self.fields:
             if self.instance.pk:
-                self.initial["payload"] = self._payload
-        elif self._encrypted:
+                self.initial["payload"] = self._stored_arguments
+        elif self._encrypted_names:
             # Such a user must not have the arguments decrypted for another job or tenant either.
             for name in self.fields.keys() & {"job_name", "tenant_id"}:
                 self.fields[name].disabled = True
@@ -206,7 +206,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
     def clean_cron_expression(self) -> str:
         expression: str = self.cleaned_data["cron_expression"]
         try:
-            expression, self._zone = read_timing(expression, None)
+            expression, self._zone_in_expression = read_timing(expression, None)
         except InvalidSchedule as error:
             raise ValidationError(str(error)) from None
         return expression
@@ -216,15 +216,17 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             zone = parse_time_zone(self.cleaned_data["timezone"]).key
         except ParseError as error:
             raise ValidationError(error.translated) from None
+        if self._zone_in_expression is None:
+            return zone
         # A CRON_TZ= prefix replaces the zone that the form was shown with, but not a typed one.
         initial_zone = self.instance.timezone if self.instance.pk else settings.TIME_ZONE
-        if self._zone not in {None, zone} and zone != initial_zone:
+        if zone not in {self._zone_in_expression, initial_zone}:
             text = _("The cron expression names another time zone: %(zone)s.")
-            raise ValidationError(text % {"zone": self._zone})
-        if self._zone not in {None, initial_zone} and "timezone" not in self.changed_data:
+            raise ValidationError(text % {"zone": self._zone_in_expression})
+        if self._zone_in_expression != initial_zone and "timezone" not in self.changed_data:
             # Only changed fields are saved.
             self.changed_data.append("timezone")
-        return self._zone or zone
+        return self._zone_in_expression or zone
 
     def clean_queue_name(self) -> str:
         name: str = self.cleaned_data["queue_name"]
@@ -276,8 +278,9 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         start = dates["start_at"]
         # Only changed fields are saved.
         changed = [name for name in self.changed_data if name not in _DATES]
-        if interval and not interval.start_at and start and start != stored["start_at"]:
-            first = start.astimezone(parse_time_zone(values["timezone"]))
+        new_start = start if start != stored["start_at"] else None
+        if new_start and interval and not interval.start_at:
+            first = new_start.astimezone(parse_time_zone(values["timezone"]))
             options = ScheduleOptions(every=interval.every, start_at=first)
             values["cron_expression"] = stored_expression(options)
             dates = dates | {"start_at": None}
@@ -292,42 +295,30 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         This also encrypts the payload, and may take the tenant from the arguments.
         """
         # A user who may not view the payload has no field for it, but can still change the job.
-        payload = values.get("payload", self._payload)
+        payload = values.get("payload", self._stored_arguments)
         # If the stored arguments couldn't be read, report that error, unless they were replaced.
-        if self._problem and payload == self._payload:
-            raise ValidationError(self._problem)
+        if self._payload_error and payload == self._stored_arguments:
+            raise ValidationError(self._payload_error)
         definition = registry.find(values["job_name"])
         if definition is None:
             # Without a job definition to say what to encrypt, keep the same arguments encrypted.
-            if names_to_encrypt := self._encrypted - encrypted_names(payload):
+            if names_to_encrypt := self._encrypted_names - encrypted_names(payload):
                 owner = {name: values[name] for name in ("job_name", "tenant_id")}
                 payload = encrypt_arguments(payload, names_to_encrypt, **owner)
             warn_of_arguments(values["job_name"], payload)
             self._set_payload(payload, values)
             return
         try:
-            arguments = decode_payload(json.dumps(payload))
-            if "payload" in self.changed_data:
-                # Start again from the payload, because the JSON round trip above has lost digits
-                # of decimals. Here and below, ``receiver`` has the arguments' annotations.
-                entered = {name: decode_stored(payload[name]) for name in arguments}
-                arguments = read_arguments(definition.receiver, entered)
-            is_same_job = self.instance.job_name == definition.name and not self._problem
-            previous_arguments = decode_payload(json.dumps(self._payload)) if is_same_job else {}
-            # Refuse, or warn of, values that are meant to be generated for each job, because every
-            # run would get the same one.
-            check_scheduled(definition.receiver, arguments)
-            # Convert what the user entered to the handler's types.
-            arguments = from_person(definition.receiver, arguments, previous_arguments)
-            # ``bind_again`` validates the arguments, without converting the unedited ones a second
-            # time. ``from_schedule`` turns them into the form that a schedule stores.
-            arguments = from_schedule(
-                definition.receiver, definition.bind_again(arguments, previous_arguments)
+            arguments = self._decode_arguments(definition, payload)
+            is_same_job = self.instance.job_name == definition.name and not self._payload_error
+            previous_arguments = (
+                decode_payload(json.dumps(self._stored_arguments)) if is_same_job else {}
             )
+            arguments = _convert_arguments(definition, arguments, previous_arguments)
             self._check_tenant_access(definition, arguments, previous_arguments)
             values["tenant_id"] = self._choose_tenant(definition, arguments, previous_arguments)
             limit = get_settings().max_payload_bytes
-            # bind_again() may have converted the arguments according to the job's schema.
+            # Encode them again, because the job's schema may have converted them.
             encoded = json.loads(encode_payload(arguments, max_bytes=limit))
             columns = {"job_name": definition.name, "payload": encoded}
             payload_to_store = encrypted_columns(columns, values["tenant_id"])["payload"]
@@ -338,6 +329,16 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         self._set_payload(payload_to_store, values)
         self.instance.payload_version = definition.payload_version
 
+    def _decode_arguments(self, definition: JobDefinition, payload: Any) -> dict[str, Any]:
+        """Return the arguments in a payload. If it was edited, parse them by their annotations."""
+        arguments = decode_payload(json.dumps(payload))
+        if "payload" not in self.changed_data:
+            return arguments
+        # Start again from the payload, because the JSON round trip has lost digits of decimals.
+        entered = {name: decode_stored(payload[name]) for name in arguments}
+        # ``receiver`` is the function or schema that has the annotations.
+        return read_arguments(definition.receiver, entered)
+
     def _check_tenant_access(
         self,
         definition: JobDefinition,
@@ -346,9 +347,9 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
     ) -> None:
         """Refuse a new value of the ``tenant_by`` argument if the user can't access its tenant."""
         name = definition.tenant_by
-        if name is None or (
-            name in previous_arguments and previous_arguments[name] == arguments.get(name)
-        ):
+        if name is None:
+            return
+        if name in previous_arguments and previous_arguments[name] == arguments.get(name):
             return
         if find_foreign_tenant(self.actor, definition, arguments) is not None:
             raise PermissionDenied(_("You don't have access to this tenant."))
@@ -376,6 +377,20 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         if "payload" in values:
             values["payload"] = payload
         self.instance.payload = payload
+
+
+def _convert_arguments(
+    definition: JobDefinition, arguments: dict[str, Any], previous_arguments: dict[str, Any]
+) -> dict[str, Any]:
+    """Validate the entered arguments, and return them in the form that a schedule stores."""
+    # Refuse, or warn of, values that are meant to be generated for each job, because every run
+    # would get the same one.
+    check_scheduled(definition.receiver, arguments)
+    # Convert what the user entered to the handler's types.
+    typed = from_person(definition.receiver, arguments, previous_arguments)
+    # Validate the arguments, without converting the unedited ones a second time.
+    validated = definition.bind_again(typed, previous_arguments)
+    return from_schedule(definition.receiver, validated)
 
 
 def _current_payload(schedule: CronSchedule) -> tuple[Any, str | None]:

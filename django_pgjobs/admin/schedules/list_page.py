@@ -40,13 +40,13 @@ from .waiting_runs import describe_waiting_runs, warn_of_waiting_runs
 
 SHOWN: Final = 100
 
-_RUNS: Final = 20
+_RUNS_IN_CHART: Final = 20
 
 #: How many scheduled times are shown after the next one.
-_FURTHER: Final = 3
+_FURTHER_TIMES: Final = 3
 
 #: The width of a bar in the chart, including its gap, in pixels.
-_STEP: Final = 6
+_BAR_WIDTH: Final = 6
 
 _FAILED: Final = frozenset({JobStatus.DEAD.value, JobStatus.CANCELLED.value})
 
@@ -118,7 +118,9 @@ def _matching(rows: models.QuerySet[CronSchedule], text: str) -> Q:
 def read_schedules(rows: models.QuerySet[CronSchedule], pager: Pager) -> Paged[ScheduleLine]:
     """Return a page of schedules, each with its recent runs."""
     page = pager.read(rows.order_by(_urgency(), "next_run_at", "name", "tenant_id"))
-    last_runs = list_runs(get_connection(), [schedule.pk for schedule in page], limit=_RUNS)
+    last_runs = list_runs(
+        get_connection(), [schedule.pk for schedule in page], limit=_RUNS_IN_CHART
+    )
     entries = _read_pause_entries([schedule.name for schedule in page if not schedule.enabled])
     runs = {key: list(group) for key, group in groupby(last_runs, attrgetter("schedule_id"))}
     pauses = {
@@ -149,13 +151,15 @@ def _read_pause_entries(names: Sequence[str]) -> models.QuerySet[Any]:
 def _schedule_line(
     schedule: CronSchedule, runs: Sequence[RunRow], pauses: Mapping[tuple[str, int], AuditEntry]
 ) -> ScheduleLine:
-    is_live = is_active(schedule)
+    is_firing = is_active(schedule)
     due_at: datetime | None = schedule.next_run_at
     return ScheduleLine(
         schedule,
         describe_cron(schedule.cron_expression),
-        is_late=is_live and due_at is not None and due_at < timezone.now() - LATE_AFTER,
-        further=_format_further_times(schedule, due_at) if is_live and due_at is not None else "",
+        is_late=is_firing and due_at is not None and due_at < timezone.now() - LATE_AFTER,
+        further=_format_further_times(schedule, due_at)
+        if is_firing and due_at is not None
+        else "",
         last=Run(runs[0], _run_label(runs[0])) if runs else None,
         chart=_chart(schedule.name, runs) if runs else None,
         pause=None if schedule.enabled else pauses.get((schedule.name, schedule.tenant_id)),
@@ -168,7 +172,7 @@ def _format_further_times(schedule: CronSchedule, due_at: datetime) -> str:
     # Without USE_TZ, the datetime is naive.
     due_at = due_at.astimezone()
     try:
-        slots = list_upcoming(schedule, _FURTHER, due_at)
+        slots = list_upcoming(schedule, _FURTHER_TIMES, due_at)
     except InvalidSchedule:
         return ""
     times = [local_time(slot.at) for slot in slots]
@@ -188,9 +192,11 @@ def _chart(name: str, runs: Sequence[RunRow]) -> RunChart:
     failed = [run.status in _FAILED for run in in_order]
     axis = HEIGHT - 8 if any(failed) else HEIGHT - 1
     longest = max((run.took for run in in_order if run.took), default=timedelta(0))
-    up = down = ""
+    # SVG path data. Each bar moves to its x on the axis, and draws a vertical line from there.
+    up = ""
+    down = ""
     for index, run in enumerate(in_order):
-        start = f"M{_STEP * index + 2}.5"
+        start = f"M{_BAR_WIDTH * index + 2}.5"
         if failed[index]:
             down += f"{start} {axis + 1}v7"
         elif run.took is not None:
@@ -202,7 +208,9 @@ def _chart(name: str, runs: Sequence[RunRow]) -> RunChart:
         "completed": completed,
         "count": len(runs),
     }
-    return RunChart(_STEP * _RUNS, f"M0 {axis}.5h{_STEP * _RUNS}", up, down, label)
+    return RunChart(
+        _BAR_WIDTH * _RUNS_IN_CHART, f"M0 {axis}.5h{_BAR_WIDTH * _RUNS_IN_CHART}", up, down, label
+    )
 
 
 def _pause_prompt(schedule: CronSchedule) -> Prompt:

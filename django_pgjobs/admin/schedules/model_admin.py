@@ -45,7 +45,11 @@ _UPCOMING: Final = 10
 _RECENT: Final = 20
 
 #: What a read-only page shows in place of the fields whose columns would mislead.
-_READ_ONLY: Final = {"start_at": "start_date", "end_at": "end_date", "overlap": "overlap_policy"}
+_READ_ONLY_SUBSTITUTES: Final = {
+    "start_at": "start_date",
+    "end_at": "end_date",
+    "overlap": "overlap_policy",
+}
 
 
 @admin.register(CronSchedule)
@@ -80,17 +84,16 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     def get_fields(self, request: HttpRequest, obj: Any = None) -> Any:
         """Return the fields. The payload requires the permission to view payloads."""
-        status = [
-            name
-            for name in self.readonly_fields
-            if obj and (name != "warnings" or list_schedule_warnings(obj))
-        ]
+        # A new schedule has no state or runs to show yet.
+        status = list(self.readonly_fields) if obj else []
+        if "warnings" in status and not list_schedule_warnings(obj):
+            status.remove("warnings")
         fields = [*status, *ScheduleForm.Meta.fields]
         if obj and not self.has_change_permission(request, obj):
-            fields = [_READ_ONLY.get(name, name) for name in fields]
-        return (
-            fields if may_see_payloads(request) else [name for name in fields if name != "payload"]
-        )
+            fields = [_READ_ONLY_SUBSTITUTES.get(name, name) for name in fields]
+        if may_see_payloads(request):
+            return fields
+        return [name for name in fields if name != "payload"]
 
     def get_form(
         self, request: HttpRequest, obj: Any = None, change: bool = False, **kwargs: Any
@@ -122,7 +125,9 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
         """Also require the permission to run schedules. Those declared in code are read-only."""
         may_change = super().has_change_permission(request, obj)
-        return may_change and self.has_run_permission(request) and not (obj and obj.owner)
+        # ``owner`` names the codebase that declares a schedule.
+        is_declared = bool(obj and obj.owner)
+        return may_change and self.has_run_permission(request) and not is_declared
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
         """Forbid deleting a schedule declared in code: the next deploy would restore it."""
@@ -180,17 +185,17 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     @admin.display(description=gettext_lazy("created at"))
     def created(self, schedule: CronSchedule) -> str:
         """Return when the schedule was created."""
-        return _moment(schedule.created_at)
+        return _local_with_zone(schedule.created_at)
 
     @admin.display(description=gettext_lazy("last run"))
     def last_run(self, schedule: CronSchedule) -> str:
         """Return when the schedule last enqueued a job."""
-        return _moment(schedule.last_run_at)
+        return _local_with_zone(schedule.last_run_at)
 
     @admin.display(description=gettext_lazy("next run"))
     def next_run(self, schedule: CronSchedule) -> str:
         """Return when the schedule is due next."""
-        return _moment(schedule.next_run_at) if is_active(schedule) else NOTHING
+        return _local_with_zone(schedule.next_run_at) if is_active(schedule) else NOTHING
 
     @admin.display(description=gettext_lazy("upcoming runs"))
     def upcoming(self, schedule: CronSchedule) -> str:
@@ -208,11 +213,11 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     def recent(self, schedule: CronSchedule) -> str:
         """Return the latest scheduled times, each with its job."""
         runs = views.monitoring_lists.list_runs(get_connection(), [schedule.pk], limit=_RECENT)
-        return _lines((_moment(run.slot_at), self._link(run)) for run in runs) or NOTHING
+        return _lines((_local_with_zone(run.slot_at), self._link(run)) for run in runs) or NOTHING
 
     def _link(self, run: RunRow) -> str:
         if run.status is None or run.is_deleted:
-            return _describe(run)
+            return _describe_run(run)
         model = "completedjob" if run.status in FINAL else "activejob"
         try:
             url = reverse(
@@ -220,8 +225,11 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
             )
         except NoReverseMatch:
             url = NO_PAGE
-        facts = [duration(run.took) if run.took else "", views.markup.short_class(run.error_class)]
-        return format_html('<a href="{}">{}</a> {}', url, _describe(run), " ".join(facts))
+        facts = [
+            duration(run.took) if run.took else "",
+            views.markup.short_class_name(run.error_class),
+        ]
+        return format_html('<a href="{}">{}</a> {}', url, _describe_run(run), " ".join(facts))
 
     # Saving
 
@@ -308,7 +316,7 @@ def _with_zone(instant: datetime | None) -> str:
     return NOTHING if instant is None else date_format(instant, "Y-m-d H:i:s T")
 
 
-def _moment(instant: datetime | None) -> str:
+def _local_with_zone(instant: datetime | None) -> str:
     """Format a time with its zone, because the upcoming runs are in that of the schedule."""
     return _with_zone(instant and local_time(instant))
 
@@ -317,7 +325,7 @@ def _lines(pairs: Iterable[tuple[object, object]]) -> str:
     return format_html_join("", "<div>{} {}</div>", pairs)
 
 
-def _describe(record: RunRow) -> str:
+def _describe_run(record: RunRow) -> str:
     if record.job_id is None:
         return _("skipped because the previous job had not finished")
     status = JobStatus(record.status).label if record.status else _("deleted")

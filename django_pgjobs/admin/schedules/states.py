@@ -36,9 +36,8 @@ def in_state(rows: models.QuerySet[CronSchedule], state: str) -> models.QuerySet
         return rows.filter(removed_at__isnull=False)
     if state == "paused":
         return rows.filter(removed_at=None, enabled=False)
-    rows = rows.filter(
-        _HAS_ENDED if state == "ended" else ~_HAS_ENDED, removed_at=None, enabled=True
-    )
+    ended_filter = _HAS_ENDED if state == "ended" else ~_HAS_ENDED
+    rows = rows.filter(ended_filter, removed_at=None, enabled=True)
     return rows.filter(_is_failing(rows)) if state == "failing" else rows
 
 

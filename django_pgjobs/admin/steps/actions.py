@@ -62,9 +62,10 @@ class StepAction(JobAction):
     """An action whose form starts with the step that ``?step=`` names."""
 
     step: str = ""
-    is_for_steps = True
+    is_step_action = True
 
     def confirm(self, page: LinkedAdmin, request: HttpRequest, job: BaseJob) -> HttpResponse:
+        # The actions are shared by all requests, so the step is set on a copy.
         action = replace(self, step=request.GET.get("step", ""))
         return JobAction.confirm(action, page, request, job)
 
@@ -83,8 +84,11 @@ class RedriveFromStep(StepAction):
         step = None if name_problem(name) else steps_of(job).filter(name=name).first()
         details = describe_retry_from(job, step) if step else []
         effect, plain_retry = self.paragraphs
-        others = [] if find_repeated_failure(job) else [plain_retry]
-        action = replace(self, paragraphs=(effect, *details, *others))
+        paragraphs = [effect, *details]
+        # Don't suggest a plain retry if it would only raise a step's recorded failure again.
+        if not find_repeated_failure(job):
+            paragraphs.append(plain_retry)
+        action = replace(self, paragraphs=tuple(paragraphs))
         return StepAction.confirm(action, page, request, job)
 
     def _offer_steps(self, page: LinkedAdmin, request: HttpRequest, job: BaseJob) -> HttpResponse:
@@ -104,9 +108,10 @@ class RedriveFromStep(StepAction):
 
 
 def _send(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    if not send_message(
+    is_sent = send_message(
         user, job.pk, data["step"], data["value"], key=data["key"], reason=data["reason"]
-    ):
+    )
+    if not is_sent:
         raise OperationError(
             _(
                 "The message was not sent. The job has finished, already has a message with this "

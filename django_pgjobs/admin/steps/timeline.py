@@ -25,7 +25,7 @@ from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.base import may_see_payloads
 from ..common.links import admin_url
-from ..common.markup import short_class, shorten
+from ..common.markup import short_class_name, shorten
 from ..common.pagers import Paged, Pager
 from .actions import REDRIVE_FROM, SEND, StepAction
 from .states import STATES, steps_with_state
@@ -49,7 +49,7 @@ _KINDS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class TimelineRow:
     """A step or a message.
 
     Attributes:
@@ -83,35 +83,13 @@ class Row:
         return self.is_step and bool(self.kind) and self.at > instant
 
 
-def read_timeline(request: HttpRequest, job: BaseJob) -> Paged[Row]:
+def read_timeline(request: HttpRequest, job: BaseJob) -> Paged[TimelineRow]:
     """Return a job's steps in order, then a page of its unread messages."""
     shows = may_see_payloads(request)
-    rows = []
     steps = steps_with_state(job).defer("result", "error").alias(value=Coalesce("error", "result"))
     limit = Case(When(error=None, then=_BYTES_READ), default=_ERROR_BYTES_READ)
     stored = _select_value("value", shows=shows, limit=limit)
-    for step in steps.annotate(stored=stored):
-        state, color = STATES[step.state]
-        kind = str(_KINDS[step.kind]) % {"id": step.awaited_id}
-        value = _format_value(
-            job, step.name, step.stored, "error" if step.status == "failed" else step.kind
-        )
-        took = step.finished_at - step.started_at if step.finished_at else None
-        url = action_url(request, job, REDRIVE_FROM, step.name)
-        rows.append(
-            Row(
-                step.started_at,
-                step.name,
-                kind,
-                str(state),
-                color,
-                value,
-                took,
-                url,
-                is_step=True,
-                note=_note_on(step),
-            )
-        )
+    rows = [_step_row(request, job, step) for step in steps.annotate(stored=stored)]
     unread = (
         unread_messages(job)
         .annotate(stored=_select_value("payload", shows=shows))
@@ -120,13 +98,38 @@ def read_timeline(request: HttpRequest, job: BaseJob) -> Paged[Row]:
     )
     messages = Pager(request, _MESSAGES_SHOWN, "messages").read(unread)
     rows += [
-        Row(at, sent_as, _("message"), _("unread"), "pending", _format_value(job, name, stored))
-        for at, sent_as, name, stored in messages
+        TimelineRow(
+            at=sent_at,
+            name=sent_as,
+            kind=_("message"),
+            state=_("unread"),
+            color="pending",
+            value=_format_value(job, name, stored),
+        )
+        for sent_at, sent_as, name, stored in messages
     ]
     return messages.with_rows(rows)
 
 
-def _note_on(step: JobStep) -> str:
+def _step_row(request: HttpRequest, job: BaseJob, step: Any) -> TimelineRow:
+    """Return the row of a step that is annotated with its ``state`` and its ``stored`` value."""
+    state, color = STATES[step.state]
+    value_kind = "error" if step.status == "failed" else step.kind
+    return TimelineRow(
+        at=step.started_at,
+        name=step.name,
+        kind=str(_KINDS[step.kind]) % {"id": step.awaited_id},
+        state=str(state),
+        color=color,
+        value=_format_value(job, step.name, step.stored, value_kind),
+        took=step.finished_at - step.started_at if step.finished_at else None,
+        redrive_url=action_url(request, job, REDRIVE_FROM, step.name),
+        is_step=True,
+        note=_describe_replayed_error(step),
+    )
+
+
+def _describe_replayed_error(step: JobStep) -> str:
     if not step.replayed_as:
         return ""
     text = _(
@@ -147,9 +150,8 @@ def action_url(request: HttpRequest, job: BaseJob, action: StepAction, step: str
 
 def send_url(request: HttpRequest, job: BaseJob, wait: JobStep | None) -> str:
     """Return the URL that sends a job a message, named after the one that it is waiting for."""
-    return action_url(
-        request, job, SEND, topics_of(wait)[0] if wait and wait.kind == "receive" else ""
-    )
+    name = topics_of(wait)[0] if wait and wait.kind == "receive" else ""
+    return action_url(request, job, SEND, name)
 
 
 def _select_value(column: str, *, shows: bool, limit: Any = _BYTES_READ) -> Any:
@@ -184,5 +186,5 @@ def _format_value(job: BaseJob, name: str, stored: str | None, kind: str = "mess
     except (EncryptionKeyMissing, UndecodablePayload) as error:
         return str(error)
     if kind == "error":
-        return shorten(f"{short_class(value['classes'][0])}: {value['message']}")
+        return shorten(f"{short_class_name(value['classes'][0])}: {value['message']}")
     return "" if value is None else Truncator(display(value)).chars(_CHARACTERS_SHOWN)
