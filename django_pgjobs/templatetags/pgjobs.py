@@ -1,4 +1,10 @@
-"""Template tags for a project's own pages."""
+"""Template tags for a project's own pages: a job's live progress bar, and its live output.
+
+A bar's script reloads the page when the job finishes. Without JavaScript, a <meta> refresh updates
+the page instead. Both run the view again, which is harmful if the view handles a POST or enqueues
+the job that it shows: each reload would enqueue another job, which would cause another reload. The
+private functions here decide when a reload is safe.
+"""
 
 from __future__ import annotations
 
@@ -83,7 +89,7 @@ def _script_context(context: template.Context, job: object, *, is_live: bool) ->
     the job has not finished.
     """
     request = getattr(context, "request", None) or context.get("request")
-    shows_job_enqueued_here = _note_shown(request, job)
+    shows_job_enqueued_here = _record_shown_job(request, job)
     reload_restriction = _reload_query(request, shows_own_job=shows_job_enqueued_here)
     if is_live and not reload_restriction and hasattr(request, "_cache_update_cache"):
         # Django's page cache would answer every reload with the unfinished job.
@@ -102,7 +108,7 @@ def _script_context(context: template.Context, job: object, *, is_live: bool) ->
     }
 
 
-def _note_shown(request: object, job: object) -> bool:
+def _record_shown_job(request: object, job: object) -> bool:
     """Record that the page shows a job or batch.
 
     Return whether this request has enqueued any of the jobs or batches that the page shows so far.
