@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from enum import Enum
@@ -84,12 +84,10 @@ def check_replicas(**kwargs: Any) -> list[CheckMessage]:
     first_router = next(
         (candidate for candidate in router.routers if hasattr(candidate, "db_for_read")), None
     )
+    if not first_router or isinstance(first_router, PgJobsRouter):
+        return []
     with suppress(ImproperlyConfigured):
-        if (
-            first_router
-            and not isinstance(first_router, PgJobsRouter)
-            and get_settings().read_from_primary
-        ):
+        if get_settings().read_from_primary:
             message = f"PGJOBS['READ_FROM_PRIMARY'] can't overrule {type(first_router).__name__}."
             return [Warning(message, hint=_ROUTER_HINT, id="pgjobs.W019")]
     return []
@@ -118,13 +116,18 @@ def check_decorators(**kwargs: Any) -> list[CheckMessage]:
             obj=f"Job {definition.name!r}",
             id="pgjobs.W007",
         )
-        # Import the tasks modules only if they have a schedule. Otherwise check only the jobs that
-        # are already loaded: for the others, the mistake shows at the first enqueue.
-        for definition in (
-            registry if has_cron_in_tasks_modules() else registry.peek_definitions()
-        )
+        for definition in _definitions_to_check()
         if is_wrapped(definition)
     ]
+
+
+def _definitions_to_check() -> Iterable[Any]:
+    """Return the job definitions, but import the tasks modules only if they have a schedule.
+
+    Otherwise only the jobs that are already loaded are checked. For the others, a mistake shows at
+    the first enqueue.
+    """
+    return registry if has_cron_in_tasks_modules() else registry.peek_definitions()
 
 
 @register()
@@ -136,7 +139,7 @@ def check_schemas(**kwargs: Any) -> list[CheckMessage]:
             hint="Annotate it as a dict, or remove schema= and pass instances.",
             id="pgjobs.W014",
         )
-        for job in (registry if has_cron_in_tasks_modules() else registry.peek_definitions())
+        for job in _definitions_to_check()
         if hasattr(job.schema, "model_dump") and not job.chunk
         for name in job.signature.parameters
         if any(
@@ -150,6 +153,7 @@ def check_schemas(**kwargs: Any) -> list[CheckMessage]:
 def check_import_paths(**kwargs: Any) -> list[CheckMessage]:
     """Warn of a job module that is imported by two paths, which usually happens in a view."""
     if getattr(django_settings, "ROOT_URLCONF", None):
+        # Import the URLs, and with them the views.
         _ = get_resolver().urlconf_module
     if has_cron_in_tasks_modules():
         registry.discover()
@@ -301,6 +305,7 @@ def check_stored_schedules(
     except ImproperlyConfigured:
         # check_settings reports this.
         return []
+    # The connections that this check is about to open.
     unopened: list[Any] = [
         connections[alias] for alias in aliases if not connections[alias].connection
     ]

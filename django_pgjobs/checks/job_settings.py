@@ -67,8 +67,11 @@ def _list_retentions(job: JobDefinition, settings: PgJobsSettings) -> dict[str, 
 
 @register()
 def check_names(**kwargs: Any) -> list[CheckMessage]:
-    """Warn of a name in a setting that matches no job, if that shows without importing tasks."""
-    return _list_problems(imports_tasks=False)
+    """Warn of a name in a setting that matches no job.
+
+    Every command runs this check, so it skips names that can only be checked by importing tasks.
+    """
+    return _list_problems(with_task_imports=False)
 
 
 @register(deploy=True)
@@ -77,11 +80,11 @@ def check_names_of_tasks(**kwargs: Any) -> list[CheckMessage]:
 
     Only on deploy, because tasks may need libraries that only workers have.
     """
-    return _list_problems(imports_tasks=True)
+    return _list_problems(with_task_imports=True)
 
 
-def _list_problems(*, imports_tasks: bool) -> list[CheckMessage]:
-    """Check the names that require importing tasks, or else only the other names."""
+def _list_problems(*, with_task_imports: bool) -> list[CheckMessage]:
+    """Check one of two sets of names: those that require importing tasks, or all the others."""
     try:
         settings = get_settings()
     except ImproperlyConfigured:
@@ -94,7 +97,7 @@ def _list_problems(*, imports_tasks: bool) -> list[CheckMessage]:
             id="pgjobs.W022",
         )
         for entry in _list_entries(settings)
-        if _needs_tasks(entry, settings) == imports_tasks
+        if _needs_task_imports(entry, settings) == with_task_imports
         for problem, hint in _find_mistakes(entry, settings)
     ]
 
@@ -112,7 +115,7 @@ def _list_entries(settings: PgJobsSettings) -> Iterator[_Entry]:
         yield from (_Entry(setting, name, listed) for name in listed)
 
 
-def _needs_tasks(entry: _Entry, settings: PgJobsSettings) -> bool:
+def _needs_task_imports(entry: _Entry, settings: PgJobsSettings) -> bool:
     """Return whether judging a name could import ``tasks`` modules or a Celery app's tasks."""
     if "*" in entry.name:
         return False
@@ -146,7 +149,8 @@ def _is_surely_unknown(name: str) -> bool:
     failed = registry.failed_imports
     if any(name.startswith(f"{failure.module}.") for failure in failed):
         return False
-    if registry.worker_discoverer is None and not failed:
+    has_loaded_everything = registry.worker_discoverer is None and not failed
+    if has_loaded_everything:
         return True
     # This process hasn't loaded every task that workers have, and those may have any name. So a
     # name is likely to be a mistake only if it is a shortened job name, or is in the module of a

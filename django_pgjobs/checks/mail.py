@@ -28,16 +28,16 @@ def check_mail_shards(**kwargs: Any) -> list[CheckMessage]:
     except ImproperlyConfigured:
         # check_settings reports this.
         return []
-    atomic = [
+    atomic_aliases = [
         alias
         for alias in (*shards, DEFAULT_DB_ALIAS)
         if connections.settings.get(alias, {}).get("ATOMIC_REQUESTS")
     ]
-    if not (shards and atomic):
+    if not (shards and atomic_aliases):
         return []
     return [
         Warning(
-            f"DATABASES[{atomic[0]!r}] has ATOMIC_REQUESTS, but email goes to the shard "
+            f"DATABASES[{atomic_aliases[0]!r}] has ATOMIC_REQUESTS, but email goes to the shard "
             f"{alias!r}. Sending it from a view raises EnqueueError, so a password reset is lost.",
             hint="Pin the mail queue: list it in the QUEUES of a shard that has ATOMIC_REQUESTS. "
             "Mail is then refused in a transaction that is only on another shard, such as that of "
@@ -46,7 +46,7 @@ def check_mail_shards(**kwargs: Any) -> list[CheckMessage]:
             id="pgjobs.W050",
         )
         for alias in _list_mail_shards()
-        if alias not in atomic and _queues_mail()
+        if alias not in atomic_aliases and _uses_our_mail_backend()
     ]
 
 
@@ -73,7 +73,7 @@ def check_mail_tenant(databases: Sequence[str] | None = None, **kwargs: Any) -> 
         if alias in shards
         and connections[alias].vendor == "postgresql"
         and list_hidden_tables(connections[alias], ["jobs_active"])
-        and _queues_mail()
+        and _uses_our_mail_backend()
     ]
 
 
@@ -95,7 +95,7 @@ def _list_mail_shards() -> list[str]:
     ]
 
 
-def _queues_mail() -> bool:
+def _uses_our_mail_backend() -> bool:
     """Return whether the project uses our backend or a subclass. This imports its backends."""
     mailers = getattr(settings, "MAILERS", None)
     if django.VERSION >= (6, 1) and mailers is not None:
