@@ -24,6 +24,7 @@ def find_many(
 
     read(ActiveJob, missing)
     if missing:
+        # Ask when each job finished first, so that the query reads only those days' partitions.
         search = "SELECT id, completed_at FROM pgjobs_find_finished(%s::bigint[])"
         finished = CompletedJob.objects.raw(search, [list(missing)])
         end_times = {job.id: job.completed_at for job in finished}

@@ -1,7 +1,7 @@
 """Models of the tables that only our SQL statements use. They are not public API.
 
 They exist because ``dumpdata``, ``loaddata`` and ``flush`` skip a table without a model. The
-migrations explain the columns.
+files in ``schema/tables/`` explain each table and its columns.
 """
 
 from __future__ import annotations
@@ -69,6 +69,7 @@ class TenantHold(InternalModel):
         db_table = "tenant_holds"
 
 
+# The enqueues of the last minute that count toward a quota, per second and server process.
 class EnqueueCount(InternalModel):
     pk = models.CompositePrimaryKey("quota_id", "counted_at", "backend")
     quota_id = models.BigIntegerField()
@@ -80,6 +81,7 @@ class EnqueueCount(InternalModel):
         db_table = "enqueue_counts"
 
 
+# One scheduled time of a schedule, and the job that it enqueued, if any.
 class CronRun(InternalModel):
     pk = models.CompositePrimaryKey("schedule_id", "slot_at")
     schedule_id = models.BigIntegerField()
@@ -118,6 +120,7 @@ class Recovery(InternalModel):
         db_table = "pgjobs_recoveries"
 
 
+# Recent outcomes of the jobs with a circuit breaker or a retry budget.
 class OutcomeCount(InternalModel):
     pk = models.CompositePrimaryKey("subject", "counted_at", "worker_id")
     subject = models.TextField()
@@ -130,6 +133,7 @@ class OutcomeCount(InternalModel):
         db_table = "outcome_counts"
 
 
+# A queue's activity in one minute of the last day.
 class QueueMinute(InternalModel):
     pk = models.CompositePrimaryKey("minute", "queue_name")
     minute = models.DateTimeField()
@@ -144,6 +148,7 @@ class QueueMinute(InternalModel):
         db_table = "queue_minutes"
 
 
+# The running totals behind the Prometheus metrics.
 class JobStatistic(InternalModel):
     id = models.BigAutoField(primary_key=True)
     kind = models.TextField()
@@ -169,6 +174,7 @@ class JobSeat(InternalModel):
         db_table = "job_seats"
 
 
+# An operator's override of a limit for one tenant or key.
 class LimitOverride(InternalModel):
     gate = models.TextField(primary_key=True)
     concurrency = models.IntegerField(null=True)
@@ -178,6 +184,7 @@ class LimitOverride(InternalModel):
         db_table = "pgjobs_limit_overrides"
 
 
+# The starts that count toward a rate limit, or a handler's report that the limit is exhausted.
 class LimitUse(InternalModel):
     pk = models.CompositePrimaryKey("gate", "used_at", "total")
     gate = models.TextField(db_collation="C")
@@ -217,6 +224,7 @@ class JobDependency(InternalModel):
         db_table = "job_dependencies"
 
 
+# A gate that may have opened, so that maintenance checks its blocked jobs.
 class GateChange(InternalModel):
     # The table has no primary key, because writers must not wait for each other. A dump and
     # reload keeps one row per gate, which is enough.
@@ -226,6 +234,7 @@ class GateChange(InternalModel):
         db_table = "pgjobs_gate_changes"
 
 
+# The outcome of a batch's member that has left the history.
 class BatchOutcome(InternalModel):
     pk = models.CompositePrimaryKey("batch_id", "job_id")
     batch_id = models.BigIntegerField()
@@ -252,6 +261,7 @@ class Ticket(InternalModel):
         db_table = "pgjobs_tickets"
 
 
+# The permits that are reserved for a job with several limits, after it was refused again.
 class Reservation(InternalModel):
     job_id = models.BigIntegerField(primary_key=True)
     waits_for = models.TextField()
@@ -291,6 +301,7 @@ class IdRange(InternalModel):
         db_table = "pgjobs_id_ranges"
 
 
+# The options that the code declares for a job name, for enqueueing without that code.
 class JobDeclaration(InternalModel):
     job_name = models.TextField(primary_key=True)
     queue_name = models.TextField(null=True)
@@ -306,6 +317,7 @@ class JobDeclaration(InternalModel):
         db_table = "pgjobs_declarations"
 
 
+# An ``on_failure`` hook: the job that runs when one with this name has failed permanently.
 class JobHook(InternalModel):
     job_name = models.TextField(primary_key=True)
     hook_name = models.TextField()
@@ -329,6 +341,7 @@ class AlertState(InternalModel):
         db_table = "pgjobs_alerts"
 
 
+# The environment that the jobs belong to, such as production.
 class EnvironmentMark(InternalModel):
     id = models.SmallIntegerField(primary_key=True)
     name = models.TextField()

@@ -290,12 +290,13 @@ def find_among(
     tables: Mapping[Any, models.QuerySet[Any]], job_id: int
 ) -> ActiveJob | CompletedJob | None:
     """Look up a job by id in querysets of the two tables, keyed by model; None if absent."""
-    matches = (
-        tables[model].filter(pk=job_id, **bounds).first()
-        for model, bounds in _places_to_look(job_id)
-        if model in tables
-    )
-    return next(filter(None, matches), None)
+    for model, bounds in _places_to_look(job_id):
+        if model not in tables:
+            continue
+        job: ActiveJob | CompletedJob | None = tables[model].filter(pk=job_id, **bounds).first()
+        if job:
+            return job
+    return None
 
 
 def _places_to_look(job_id: int) -> Iterator[tuple[type[BaseJob], dict[str, datetime]]]:
@@ -321,14 +322,15 @@ def _recorded_attempts(*jobs: ActiveJob | CompletedJob) -> models.QuerySet[JobAt
     Only the partitions of the jobs' lifetimes are read, unless some attempts are missing there.
     """
     anywhere = JobAttempt.objects.filter(job_id__in=[job.id for job in jobs])
-    nearby = anywhere.filter(finished_at__gte=min(job.created_at for job in jobs))
+    in_lifetime = anywhere.filter(finished_at__gte=min(job.created_at for job in jobs))
     ends = [job.completed_at for job in jobs if isinstance(job, CompletedJob)]
-    if len(ends) == len(jobs):
-        nearby = nearby.filter(finished_at__lte=max(ends))
+    are_all_finished = len(ends) == len(jobs)
+    if are_all_finished:
+        in_lifetime = in_lifetime.filter(finished_at__lte=max(ends))
     counts = [_count_recorded(job) for job in jobs]
     # Fewer rows than the jobs have had claims means that some are outside those bounds.
-    has_gaps = any(counts) and nearby.filter(claim__lte=max(counts)).count() < sum(counts)
-    return anywhere if has_gaps else nearby
+    has_gaps = any(counts) and in_lifetime.filter(claim__lte=max(counts)).count() < sum(counts)
+    return anywhere if has_gaps else in_lifetime
 
 
 def _count_recorded(job: ActiveJob | CompletedJob) -> int:

@@ -11,7 +11,11 @@ from django.db import models, router, transaction
 class MaintainedModel(models.Model):
     """A model whose ``save()`` doesn't undo what maintenance has written since the row was read.
 
-    Maintenance writes the fields that aren't editable. One that the caller has changed is saved.
+    For example, a project reads a schedule, maintenance advances its ``next_run_at``, and the
+    project saves a new priority. Django's ``save()`` would write the old ``next_run_at`` back.
+
+    Maintenance writes the fields with ``editable=False``, so ``save()`` first reloads those. If
+    the caller has changed one of them, the caller's value is saved.
     """
 
     #: The values of the non-editable fields when they were last read or saved.
@@ -51,9 +55,9 @@ class MaintainedModel(models.Model):
 
     def _remember(self, names: Iterable[str] | None = None) -> None:
         """Note the current values of the non-editable fields, or only of those in ``names``."""
-        maintained = {field.name for field in self._meta.fields if not field.editable} & vars(
-            self
-        ).keys()
+        non_editable = {field.name for field in self._meta.fields if not field.editable}
+        # Deferred fields are missing from vars().
+        maintained = non_editable & vars(self).keys()
         refreshed = maintained if names is None else maintained.intersection(names)
         values = dict(self._as_read) | {name: vars(self)[name] for name in refreshed}
         self._as_read = tuple(values.items())
