@@ -81,8 +81,12 @@ def gate_label(name: str | None) -> str:
     if name and name.startswith(SCHEDULE):
         return f"schedule {name.rpartition(',')[2]}"
     declared, _slash, key = (name or "").partition("/")
-    if key == "null" and not declared.startswith(GROUP):
+    # A group's key is plain text. Those of limits and breakers are JSON.
+    if declared.startswith(GROUP):
+        return name or ""
+    if key == "null":
         return declared
+    if '"' not in key:
+        return name or ""
     key_label = key.removesuffix(",null").replace('"', "").replace(",", ", ")
-    is_json = '"' in key and not declared.startswith(GROUP)
-    return f"{declared} ({key_label})" if is_json else name or ""
+    return f"{declared} ({key_label})"

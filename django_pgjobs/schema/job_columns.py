@@ -1,4 +1,8 @@
-"""The columns of ``jobs_active`` and ``jobs_completed``, and the paths that carry each of them.
+"""The columns of ``jobs_active`` and ``jobs_completed``, and when each of them is copied.
+
+A job's values are copied many times: into its row, into a claim, into the history, and back by a
+redrive. Each of these copies is a *path*, and ``COLUMNS`` says which paths carry each column. For
+example, ``created_at`` has the path ``KEPT``, so it is copied to the history when the job ends.
 
 Statements take their column lists from here: ``job.@KEPT`` is ``job.id, job.job_name, …``.
 A statement spells out only the columns that it computes.

@@ -1,5 +1,8 @@
 """The places that hold a job's data, for erasure, encryption and retention.
 
+Each ``Place`` is a table, with its columns that may hold personal data. An *erasure* removes one
+person's data from all of them, and a key rotation encrypts the encrypted ones again.
+
 A test fails for a column of text, JSON or bytes that is neither listed here nor known to hold only
 names. Outside the database, there are only the files that a payload refers to.
 """
