@@ -47,15 +47,17 @@ class ThreadPool:
         self._work = work
         self._waiting = deque[Attempt]()
         # Each item wakes a thread: True to take an attempt, and False to exit.
-        self._calls: SimpleQueue[bool] = SimpleQueue()
+        self._wake_ups: SimpleQueue[bool] = SimpleQueue()
+        # The attempt of each busy thread, by thread id. This includes abandoned threads.
         self._running: dict[int, Attempt] = {}
         self._abandoned: set[int] = set()
-        self._leaving = threading.Lock()
-        self._numbers = itertools.count(1)
+        # Keeps abandon() from replacing a thread that is just finishing its attempt.
+        self._abandon_lock = threading.Lock()
+        self._thread_numbers = itertools.count(1)
         # When an attempt was last submitted or started.
         self._last_activity = 0.0
         # The thread that last started an attempt.
-        self._last_started = 0
+        self._last_started_thread = 0
 
     @property
     def is_busy(self) -> bool:
@@ -73,7 +75,7 @@ class ThreadPool:
         The result is empty if only one is running, and no other job has started since it did.
         """
         running = self._running.copy()
-        if len(running) > 1 or self._last_started not in running:
+        if len(running) > 1 or self._last_started_thread not in running:
             return running
         return {}
 
@@ -87,7 +89,7 @@ class ThreadPool:
         self._last_activity = monotonic()
         add_waiting(self._waiting, attempts)
         for _ in attempts:
-            self._calls.put(True)
+            self._wake_ups.put(True)
 
     def begin_drain(self) -> list[Attempt]:
         """Remove and return the attempts that haven't started.
@@ -102,16 +104,17 @@ class ThreadPool:
             return []
         waiting = take_all(self._waiting)
         # Keep as many as there are idle threads.
-        free = max(0, self.size - len(self._running) + len(self._abandoned))
-        self.submit(waiting[:free])
-        return waiting[free:]
+        busy_threads = len(self._running) - len(self._abandoned)
+        idle_threads = max(0, self.size - busy_threads)
+        self.submit(waiting[:idle_threads])
+        return waiting[idle_threads:]
 
     def interrupt(self, attempt: Attempt) -> None:
         """Do nothing: a thread can't be stopped. Its handler can check ``is_cancelled``."""
 
     def abandon(self, attempt: Attempt) -> str | None:
         """Replace the attempt's thread. Return its stack, or None if the attempt has finished."""
-        with self._leaving:
+        with self._abandon_lock:
             ident = self._find_thread(attempt)
             if ident is None or ident in self._abandoned:
                 return None
@@ -127,10 +130,14 @@ class ThreadPool:
         """Abandon the attempt's thread, and interrupt its handler as a timeout would."""
         self.abandon(attempt)
         ident = self._find_thread(attempt)
-        if ident is None or cancel_noted_task(attempt.handler_context):
+        if ident is None:
+            return
+        # An async handler that runs in this pool has a task, and cancelling that is enough.
+        if cancel_noted_task(attempt.handler_context):
             return
         # Raise SystemExit in a shutdown. The handler might report JobTimeout as a failure.
-        kind = SystemExit if attempt.context.is_stopping and not attempt.is_lost else JobTimeout
+        is_shutdown = attempt.context.is_stopping and not attempt.is_lost
+        kind = SystemExit if is_shutdown else JobTimeout
 
         def is_wanted() -> bool:
             return self._running.get(ident) is attempt and is_inside(ident, call.__code__)
@@ -138,7 +145,7 @@ class ThreadPool:
         # Once the exception is sent, refuse the attempt's queries. Neither a library call that is
         # still finishing nor the handler's cleanup code may write to the database.
         refuse_queries = partial(fence, attempt.handler_context, with_tasks=False)
-        interrupt = Interrupt(ident, kind, threading.Lock(), is_wanted, on_set=refuse_queries)
+        interrupt = Interrupt(ident, kind, threading.Lock(), is_wanted, on_hook_set=refuse_queries)
         run_in_thread(interrupt.send, within=0.5)
 
     def _find_thread(self, attempt: Attempt) -> int | None:
@@ -148,10 +155,10 @@ class ThreadPool:
     def stop(self) -> None:
         """Let each thread exit as soon as it is idle. Does not wait."""
         for _ in range(self.size):
-            self._calls.put(False)
+            self._wake_ups.put(False)
 
     def _add_thread(self) -> None:
-        name = f"pgjobs-handler-{next(self._numbers)}"
+        name = f"pgjobs-handler-{next(self._thread_numbers)}"
         VitalThread(self._run, name=name).start()
 
     def _run(self) -> None:
@@ -162,7 +169,7 @@ class ThreadPool:
             # force_stop() raised it just as the handler returned.
             if ident not in self._abandoned:
                 raise
-        with self._leaving:
+        with self._abandon_lock:
             self._running.pop(ident, None)
             self._abandoned.discard(ident)
         # An open connection would keep a test runner from dropping its database.
@@ -173,13 +180,14 @@ class ThreadPool:
         while True:
             if not self._may_start(CHECK_EVERY):
                 continue
-            if not self._calls.get():
+            should_continue = self._wake_ups.get()
+            if not should_continue:
                 return
             try:
                 attempt = self._waiting.popleft()
             except IndexError:  # begin_drain() or remove_stalled() has taken the attempt
                 continue
-            self._last_started = ident
+            self._last_started_thread = ident
             self._running[ident] = attempt
             self._last_activity = monotonic()
             # Before and after each job, clean up what handlers have left, such as the pooled
@@ -187,7 +195,7 @@ class ThreadPool:
             return_connections()
             self._work(attempt)
             repair_slot(attempt)
-            with self._leaving:
+            with self._abandon_lock:
                 del self._running[ident]
                 if ident in self._abandoned:
                     return

@@ -71,9 +71,11 @@ def run_atomically(attempt: Attempt, call: Callable[[], object]) -> Recorded | S
             outcome = _record(connection, success, attempt.context)
     except BaseException as error:
         if handler_transaction.may_repeat_after(error):
+            # Run the job again at once, without counting the attempt.
             raise Snooze(0) from error
         if outcome is None or not handler_transaction.is_committed:
             raise
+        # The error came after the commit.
         log(
             logging.ERROR,
             "An on_commit hook raised an exception. The job is completed, but the remaining hooks "
@@ -95,6 +97,7 @@ def _record(
     """
     recorder = Recorder(connection)
     if context._output and not context._output.flush():
+        # The output could not be stored in time, so the finisher has to complete the job.
         begin_record(connection)
         if _save_receipt(connection, success):
             return success
@@ -108,7 +111,8 @@ def _record(
         if _save_receipt(connection, success):
             return success
         raise
-    _check_may_commit(success, [job.status != JobStatus.COMPLETED for job in written])
+    cancel_flags = [job.status != JobStatus.COMPLETED for job in written]
+    _check_may_commit(success, cancel_flags)
     return Recorded(success.id, success.fence_token, written[0].batch_id)
 
 

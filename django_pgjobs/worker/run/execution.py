@@ -105,7 +105,7 @@ def _track_commit_hooks() -> None:
 
 
 @dataclass(kw_only=True)
-class _Driver:
+class _BaseExecution:
     """The fields and steps that ``Execution`` and ``AsyncExecution`` share.
 
     Attributes:
@@ -131,7 +131,7 @@ class _Driver:
         if has_exact_outcomes():
             track_rollbacks()
 
-    def _take(self, chunk: Chunk) -> JobDefinition | None:
+    def _find_definition_or_requeue(self, chunk: Chunk) -> JobDefinition | None:
         """Return the definition to run, or requeue the jobs and return None."""
         first = chunk[0]
         if first.outcome is not None or not first.may_start:
@@ -167,7 +167,7 @@ class _Driver:
 
 
 @dataclass(kw_only=True)
-class Execution(_Driver):
+class Execution(_BaseExecution):
     """Runs attempts synchronously. Several threads may call ``run`` at once.
 
     Attributes:
@@ -185,7 +185,7 @@ class Execution(_Driver):
     def run(self, first: Attempt) -> None:
         """Run an attempt, with the rest of its chunk, and submit the outcomes. Never raises."""
         chunk = first.chunk_members
-        if (definition := self._take(chunk)) is None:
+        if (definition := self._find_definition_or_requeue(chunk)) is None:
             return
         timeout = _prepare_timeout(definition, chunk)
         refresh_connections()
@@ -223,9 +223,9 @@ class Execution(_Driver):
             except BaseException as error:
                 # This includes SystemExit and CancelledError. They would kill the pool's thread,
                 # and the worker would keep renewing the job's lease forever.
-                self._end(chunk, None, error)
+                self._end(chunk, result=None, error=error)
             else:
-                self._end(chunk, result, None)
+                self._end(chunk, result=result, error=None)
 
     def _prepare(self, definition: JobDefinition, chunk: Chunk) -> Chunk:
         """Do the work of the CLAIMED phase, and return the attempts that the handler gets."""
@@ -248,7 +248,8 @@ class Execution(_Driver):
         context = ready[0].context
         chain = self.chain
         try:
-            # An async handler's timeout is enforced by its event loop: see acall().
+            # Without a time limit, simply call the handler. The same goes for an async handler,
+            # whose timeout is enforced by its event loop: see acall().
             if not (deadline and deadline.seconds) or definition.is_async:
                 return call(definition, context) if chain is None else chain(context)
             context._expires_at = monotonic() + deadline.seconds
@@ -287,7 +288,7 @@ class Execution(_Driver):
 
 
 @dataclass(kw_only=True)
-class AsyncExecution(_Driver):
+class AsyncExecution(_BaseExecution):
     """Runs attempts as concurrent asyncio tasks. The async pool cleans up their connections.
 
     Attributes:
@@ -300,7 +301,7 @@ class AsyncExecution(_Driver):
     async def run(self, first: Attempt) -> None:
         """Like ``Execution.run``. The pool cancels the task to stop its handler."""
         chunk = first.chunk_members
-        if (definition := self._take(chunk)) is None:
+        if (definition := self._find_definition_or_requeue(chunk)) is None:
             return
         _prepare_timeout(definition, chunk)
         with sentry_scope(definition, first):
@@ -312,9 +313,9 @@ class AsyncExecution(_Driver):
                 end(chunk, partial(classify, error=error), error, is_running=True)
             except BaseException as error:
                 # This includes SystemExit, which would stop the loop and all of its jobs.
-                await self._end(chunk, None, error)
+                await self._end(chunk, result=None, error=error)
             else:
-                await self._end(chunk, result, None)
+                await self._end(chunk, result=result, error=None)
         for attempt in chunk:
             attempt.submit()
 
@@ -340,28 +341,29 @@ class AsyncExecution(_Driver):
         begin(ready)
         context = ready[0].context
         try:
-            return await (
-                acall(definition, context) if self.chain is None else self.chain(context)
-            )
+            if self.chain is None:
+                return await acall(definition, context)
+            return await self.chain(context)
         except SystemExit as error:
             if not is_success(ready, error):
                 raise
             return None
 
     async def _end(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
-        if chunk[0].is_cut_short:
-            with chunk[0].cleaning_up():
-                await aend_leftovers(chunk[0].handler_context)
+        first = chunk[0]
+        if first.is_cut_short:
+            with first.cleaning_up():
+                await aend_leftovers(first.handler_context)
             set_running_job(None)
-        if may_validate_result(chunk[0], result):
+        if may_validate_result(first, result):
             decide_all = partial(self._decide, chunk, result, error)
             await finish_in_thread(decide_all, self.validator_threads)
         else:
             self._decide(chunk, result, error)
         await asend_signals(chunk)
-        if chunk[0].is_cut_short:
+        if first.is_cut_short:
             # Stop the calls that the handler still has running in other threads.
-            await end_calls(chunk[0].handler_context)
+            await end_calls(first.handler_context)
 
 
 def _prepare_timeout(definition: JobDefinition, chunk: Chunk) -> float | None:
@@ -385,6 +387,7 @@ def _decode_all(definition: JobDefinition, chunk: Chunk) -> Chunk:
         decode(definition, chunk[0])
         return chunk
     ready: list[Attempt] = []
+    # What the handler gets. Each of these jobs refers to this same list as its ``chunk``.
     jobs: list[ChunkedJob] = []
     outage: StorageUnavailable | None = None
     for attempt in chunk:

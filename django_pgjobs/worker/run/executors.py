@@ -32,6 +32,7 @@ def track_calls() -> None:
     """Patch the executors, so that they record which attempt submits each call."""
     for executor_class in (ThreadPoolExecutor, ProcessPoolExecutor):
         patch(executor_class, "submit", _tracked(executor_class.submit))
+    # This one lets a unique enqueue inside sync_to_async() know what has caused it.
     patch(ThreadCall, "__call__", noting_awaits(ThreadCall.__call__))
     track_async_to_sync()
 
@@ -61,15 +62,16 @@ def cancel_calls(job: JobContext) -> None:
         queued = [
             future for future in started_by(job, Future) if not (future.running() or future.done())
         ]
+        # The objects that other jobs can reach, by id().
         shared = find_shared(job) if queued else {}
-        # Don't cancel the calls of a process pool that isn't shared, because the worker kills its
-        # processes. On Python 3.11, a cancelled call would then crash the executor before it has
-        # failed its other calls.
-        cancellable = (
-            future
-            for future in queued
-            if future not in _process_pools or _process_pools[future] in shared
-        )
-        if count := sum(future.cancel() for future in cancellable if id(future) not in shared):
+        count = 0
+        for future in queued:
+            # Don't cancel the calls of a process pool that isn't shared, because the worker kills
+            # its processes. On Python 3.11, a cancelled call would then crash the executor before
+            # it has failed its other calls.
+            is_pool_killed = future in _process_pools and _process_pools[future] not in shared
+            if not is_pool_killed and id(future) not in shared and future.cancel():
+                count += 1
+        if count:
             message = "cancelled the queued calls of an interrupted job: id=%s name=%s calls=%s"
             log_in_thread(logging.WARNING, message, job.id, job.name, count)

@@ -50,10 +50,18 @@ logger = logging.getLogger("django_pgjobs.worker")
 
 #: If a handler raises one of these after its timeout, JobTimeout doesn't replace it. They are
 #: either the handler's deliberate response to the timeout, or errors that the worker must act on.
-_KEPT: Final = (JobTimeout, Snooze, Retry, Cancel, MemoryError, KeyboardInterrupt, GeneratorExit)
+_KEPT_AFTER_TIMEOUT: Final = (
+    JobTimeout,
+    Snooze,
+    Retry,
+    Cancel,
+    MemoryError,
+    KeyboardInterrupt,
+    GeneratorExit,
+)
 
 
-class _Forks:
+class _ForkCounter:
     """Counts the forks between the original process and this one.
 
     Comparing process ids would also detect a fork, but costs two system calls per job.
@@ -68,7 +76,7 @@ class _Forks:
         self.count += 1
 
 
-_forks: Final = _Forks()
+_forks: Final = _ForkCounter()
 
 
 def call(definition: JobDefinition, context: JobContext) -> Any:
@@ -79,16 +87,16 @@ def call(definition: JobDefinition, context: JobContext) -> Any:
     """
     if definition.is_async:
         return _call_in_own_loop(definition, context)
-    forks = _forks.count
+    forks_before = _forks.count
     lifecycle = definition.lifecycle
     try:
         try:
             with Haltable(context):
                 result = _bind(definition, context)()
-            _exit_if_forked(forks)
+            _exit_if_forked(forks_before)
             _raise_returned(result, lifecycle, context)
         except BaseException as error:
-            _exit_if_forked(forks)
+            _exit_if_forked(forks_before)
             lifecycle.after_call(context, error)
             raise
         # A sync decorator around a coroutine function returns an awaitable.
@@ -110,7 +118,7 @@ def _enforce_timeout(
     """Raise JobTimeout if the handler ended after its timeout. Middleware can still catch it."""
     if has_expired or has_timed_out(context):
         context._is_cut_short = True
-        if not (context._keeps_partial_work or issubclass(type(error), _KEPT)):
+        if not (context._keeps_partial_work or issubclass(type(error), _KEPT_AFTER_TIMEOUT)):
             raise JobTimeout(
                 "The handler ended after its timeout. To keep the outcome of a handler that "
                 "catches its timeout, call keep_partial_work()."
@@ -208,7 +216,8 @@ async def _acall_in_time(
     """Await an async handler, cancel it at its timeout, and then raise JobTimeout."""
     context._expires_at = monotonic() + timeout.total_seconds()
     loop = asyncio.get_running_loop()
-    # The limit has no time of its own. The timer expires it, because progress can extend it.
+    # Progress can extend the timeout. So asyncio's timeout starts without a deadline, and
+    # _LoopTimer expires it when the time is really up.
     limit = asyncio.timeout(None)
     timer = _LoopTimer(limit, loop.time() + timeout.total_seconds(), context._timeout_extension)
     try:
@@ -217,6 +226,7 @@ async def _acall_in_time(
     except asyncio.CancelledError:
         raise
     except BaseException as error:
+        # asyncio.timeout() turns its cancellation into a TimeoutError, with that as the cause.
         if type(error) is TimeoutError and limit.expired() and error.__cause__ is not None:
             context._is_cut_short = True
             # Keep the traceback of the cancellation: it shows where the handler was waiting.
@@ -236,12 +246,13 @@ class _LoopTimer:
         self, limit: asyncio.Timeout, at: float, timeout_extension: TimeoutExtension
     ) -> None:
         self._limit = limit
-        self._at = at
+        self._unextended_deadline = at
         self._timeout_extension = timeout_extension
         self.handle = asyncio.get_running_loop().call_at(at, self._expire_or_extend)
 
     def _expire_or_extend(self) -> None:
-        if (at := self._at + self._timeout_extension.seconds) > self.handle.when():
+        at = self._unextended_deadline + self._timeout_extension.seconds
+        if at > self.handle.when():
             self.handle = asyncio.get_running_loop().call_at(at, self._expire_or_extend)
         else:
             self._limit.reschedule(at)
@@ -288,7 +299,7 @@ def sync_chain(paths: Sequence[str], registry: Registry) -> GetResult | None:
     def get_result(context: JobContext) -> Any:
         return call(registry.get(context.name), context)
 
-    if (chain := _chain(paths, get_result, is_async=False)) is None:
+    if (chain := _build_chain(paths, get_result, is_async=False)) is None:
         return None
     return lambda context: _checked(chain(context), registry, context)
 
@@ -299,7 +310,7 @@ def async_chain(paths: Sequence[str], registry: Registry) -> GetResult | None:
     async def get_result(context: JobContext) -> Any:
         return await _acall_noted(registry.get(context.name), context)
 
-    if (chain := _chain(paths, get_result, is_async=True)) is None:
+    if (chain := _build_chain(paths, get_result, is_async=True)) is None:
         return None
 
     async def call_chain(context: JobContext) -> Any:
@@ -318,7 +329,9 @@ def _checked(result: Any, registry: Registry, context: JobContext) -> Any:
     return result
 
 
-def _chain(paths: Sequence[str], innermost: GetResult, *, is_async: bool) -> GetResult | None:
+def _build_chain(
+    paths: Sequence[str], innermost: GetResult, *, is_async: bool
+) -> GetResult | None:
     """Wrap ``innermost`` in the middleware, last one first. Return None if none is in use.
 
     ``is_async`` says whether ``innermost`` is async, and so whether the result must be.
@@ -327,34 +340,38 @@ def _chain(paths: Sequence[str], innermost: GetResult, *, is_async: bool) -> Get
     chain_is_async = is_async
     for path in reversed(paths):
         factory = find_factory(path)
-        is_async_here = _is_async(factory, chain_is_async)
+        is_async_here = _should_run_async(factory, chain_is_async)
         if is_async and not is_async_here:
             logger.warning(
                 "The middleware %s is synchronous, so each async handler occupies one of the "
                 "PGJOBS['ASYNC_THREADS'] threads while it runs. That limits their concurrency.",
                 path,
             )
-        adapted = _adapt(chain, chain_is_async, is_async_here)
-        middleware = _make(factory, adapted, path)
+        adapted = _adapt(chain, is_async=chain_is_async, to_async=is_async_here)
+        middleware = _create_middleware(factory, adapted, path)
         if middleware is not None:
             middleware_in_use[path, is_async] = middleware
             chain = middleware
             chain_is_async = is_async_here
-    return None if chain is innermost else _adapt(chain, chain_is_async, is_async)
+    if chain is innermost:
+        return None
+    return _adapt(chain, is_async=chain_is_async, to_async=is_async)
 
 
-def _is_async(factory: Factory, is_next_async: bool) -> bool:
+def _should_run_async(factory: Factory, is_next_async: bool) -> bool:
     """Return whether to run a middleware as async. If it can, it matches the next in the chain."""
-    return is_next_async if can_run(factory, is_async=is_next_async) else not is_next_async
+    if can_run(factory, is_async=is_next_async):
+        return is_next_async
+    return not is_next_async
 
 
-def _adapt(call_next: GetResult, is_async: bool, to_async: bool) -> GetResult:
+def _adapt(call_next: GetResult, *, is_async: bool, to_async: bool) -> GetResult:
     if is_async == to_async:
         return call_next
     return sync_to_async(call_next) if to_async else async_to_sync(call_next)
 
 
-def _make(factory: Factory, get_result: GetResult, path: str) -> GetResult | None:
+def _create_middleware(factory: Factory, get_result: GetResult, path: str) -> GetResult | None:
     try:
         middleware: Any = factory(get_result)
     except MiddlewareNotUsed as reason:

@@ -23,7 +23,7 @@ class LogCapture(logging.Handler):
     def __init__(self, registry: Registry, kept: str) -> None:
         super().__init__()
         self._registry = registry
-        self._kept = kept
+        self._default_keep_logs = kept
         self.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
 
     @classmethod
@@ -67,7 +67,9 @@ class LogCapture(logging.Handler):
 
     def _keep_logs_for(self, job_name: str) -> str:
         definition = self._registry.find(job_name)
-        return (definition and definition.keep_logs) or self._kept
+        if definition and definition.keep_logs:
+            return definition.keep_logs
+        return self._default_keep_logs
 
     def _is_only_handler_of(self, name: str) -> bool:
         logger: logging.Logger | None = logging.getLogger(name)

@@ -1,8 +1,11 @@
 """Repair what a handler leaves behind in its slot, so that unrelated jobs don't fail.
 
-Two things can be left in a worker's thread: connections that the handler's own threads took from
-Django's connection pool and never returned, and an event loop that is still marked as running. To
-*suspend* such a loop is to remove that mark. It is restored if a later job uses the loop.
+The pools call ``repair_slot`` after each job. It deals with two things:
+
+- Connections that the handler's own threads took from Django's connection pool, and never
+  returned before they exited.
+- An event loop that is still marked as running in the worker's thread. To *suspend* such a loop is
+  to remove that mark. It is restored if a later job uses the loop.
 """
 
 from __future__ import annotations
@@ -38,6 +41,10 @@ def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
 
     This returns the pooled connections of finished threads, and suspends an event loop that the
     job has left running.
+
+    Args:
+        has_ended: False if the handler is still running, and only one of its ORM calls has
+            returned. The loop's subprocesses are then left alone.
     """
     if _borrowers and (count := return_connections()):
         message = (
@@ -53,7 +60,7 @@ def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
         # While the loop ran, Django couldn't see this thread's connections, and may have opened
         # others in their place.
         close_connections()
-        return_connections(also_of=threading.current_thread())
+        return_connections(including_thread=threading.current_thread())
         # A loop without a task factory hasn't been suspended before. The factory restores the mark
         # when a later job creates a task.
         if loop.get_task_factory() is None:
@@ -61,10 +68,10 @@ def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
             message = "suspended an event loop that a job has left running: id=%s name=%s"
             log_in_thread(logging.WARNING, message, attempt.job.id, attempt.job.job_name)
             if has_ended:
-                _kill_programs_of(loop, attempt)
+                _kill_loop_programs(loop, attempt)
 
 
-def _kill_programs_of(loop: asyncio.AbstractEventLoop, attempt: Attempt) -> None:
+def _kill_loop_programs(loop: asyncio.AbstractEventLoop, attempt: Attempt) -> None:
     """Kill the subprocesses that an event loop has started, unless other jobs share them.
 
     Otherwise each retry of a Playwright job would leave another browser running.
@@ -92,13 +99,16 @@ def _resume_loop(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> 
     return asyncio.Task(coro, loop=loop, **options)
 
 
-def return_connections(also_of: threading.Thread | None = None) -> int:
-    """Return the connections of finished threads to their pool, which Django never does."""
+def return_connections(including_thread: threading.Thread | None = None) -> int:
+    """Give the connections of finished threads back to their pool, which Django never does.
+
+    Return how many there were. The thread ``including_thread`` is treated as finished too.
+    """
     if not _borrowers:
         return 0
-    # Copy the borrowers first, so that a thread that starts meanwhile doesn't look finished.
+    # Copy the dict first, so that a thread that starts meanwhile doesn't look finished.
     borrowers = _borrowers.copy()
-    alive = set(threading.enumerate()) - {also_of}
+    alive = set(threading.enumerate()) - {including_thread}
     count = 0
     for connection, thread in borrowers.items():
         # Several threads may be here. The one that pops the entry returns the connection.
@@ -112,7 +122,7 @@ def return_connections(also_of: threading.Thread | None = None) -> int:
 
 
 @receiver(connection_created)
-def _note_borrower(connection: Any, **kwargs: Any) -> None:
+def _note_pooled_connection(connection: Any, **kwargs: Any) -> None:
     if QueryMonitor.is_started and getattr(connection, "pool", None):
         if connection not in _borrowers:
             # A single job can start more threads than the pool has connections.

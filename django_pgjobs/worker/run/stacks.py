@@ -1,4 +1,9 @@
-"""The stacks of running handlers, as text. They never include local variables."""
+"""The stacks of running handlers, as text. They never include local variables.
+
+The worker shows a stack when an operator inspects a job, and stores one when it abandons or kills
+a handler. An async handler that is called through an asgiref adapter runs in a task that its pool
+doesn't know. So that task is *noted* here, which lets the pool read its stack or cancel it.
+"""
 
 from __future__ import annotations
 
@@ -89,6 +94,7 @@ def take_snapshot(attempt: Attempt, stack: str) -> Snapshot:
     """Return the snapshot of a handler in this process, given the stack of its thread or task."""
     # A chunk's handler runs in the context of the first job whose arguments could be decoded.
     contexts = [member.context for member in attempt.chunk_members]
+    # Take the first stack of a noted task, if there is one, and the first log.
     stack = next(filter(None, map(stack_of_noted_task, contexts)), stack)
     log = next(filter(None, map(captured_log, contexts)), None)
     # has_failed=True returns the log even if only failed attempts keep theirs.

@@ -1,4 +1,8 @@
-"""Mark attempts as started: in the worker, and for a job that runs once, in the database."""
+"""Mark attempts as started, just before execution.py calls their handler.
+
+Every attempt is marked in the worker's memory. A job with ``max_attempts=1`` must never start
+twice, so its start is first written to the database too.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +48,8 @@ def record_starts(attempts: Sequence[Attempt]) -> None:
                 break
             # Retry once without a pause, which replaces a stale connection. Don't wait for an
             # outage to end: the job is requeued, and waits in its queue instead.
-            if len(retry_write(lambda: start_attempts(connection, keys), [0.0])) == len(keys):
+            started = retry_write(lambda: start_attempts(connection, keys), pauses=[0.0])
+            if len(started) == len(keys):
                 if not (connection.autocommit or connection.in_atomic_block):
                     connection.commit()
                 return

@@ -1,19 +1,18 @@
 """Reset a thread's database connections around each handler, as Django does around a request.
 
-A transaction that the handler left open is rolled back. A connection that had an error, or whose
-session state was changed, for example by ``SET search_path``, is closed instead of reused.
-``QueryMonitor`` detects such queries. It also prefixes each query with a comment that contains the
-job's id, which shows up in ``pg_stat_activity`` and the server log.
+Django's connection object, or *wrapper*, holds a psycopg connection, which leads to a *session* on
+the server. This module stores its notes on the wrapper, in attributes named ``pgjobs_...``. It has
+three parts:
 
-Three things are told apart here. Django's connection object, or *wrapper*, holds a psycopg
-connection, which leads to a *session* on the server. A session is *spoiled* if it must not serve
-another job. This module stores its notes on the wrapper, in attributes named ``pgjobs_...``.
-
-With ``CONN_MAX_AGE = 0`` every connection is closed, but reuse.py may keep its session.
-
-The monitor also records which attempt uses each connection, so that ``cut_off`` can end the
-queries and transactions of an attempt that is interrupted. That record is the connection's
-*origin*. ``cut_off`` also *fences* the attempt, after which its queries raise LeaseLost.
+1. ``clean_connections`` runs after a job. It rolls back a transaction that the handler left open.
+   It closes a connection that had an error, or whose session is *spoiled*: unfit for another job,
+   as after ``SET search_path``. With ``CONN_MAX_AGE = 0`` it closes every connection, but reuse.py
+   may keep the session.
+2. ``cut_off`` runs when an attempt is interrupted. It ends that attempt's queries and
+   transactions. It also *fences* the attempt, after which its queries raise LeaseLost.
+3. ``QueryMonitor`` sees each query of a job, and notes what the other two need: whether the query
+   spoils the session, and which attempt uses the connection (its *origin*). It also prefixes the
+   query with a comment that has the job's id, for ``pg_stat_activity`` and the server log.
 
 The monitor only sees queries made through Django's cursors, not those inside database functions or
 on connections that the handler opens itself.
@@ -58,7 +57,7 @@ from .reuse import (
 )
 from .watch import detect_pgpool, label_query, label_transaction, may_use_replica, watch_connection
 
-_FAILED: Final = "Could not clean up the database connections of a job"
+_CLEANUP_FAILED: Final = "Could not clean up the database connections of a job"
 
 #: A connection's ``close_at`` is set to this when its session must not serve another job.
 _SPOILED: Final = 0.0
@@ -70,12 +69,12 @@ _watched: Final = WeakValueDictionary[int, BaseDatabaseWrapper]()
 _CANCEL_WITHIN: Final = 5.0
 
 
-class _Thread(threading.local):
+class _ThreadState(threading.local):
     """A thread's state, kept because inspecting its connections costs as much as a small job."""
 
     #: Whether the thread has never connected. None until the first check, because it may have
     #: connected before this module was imported.
-    is_untouched: bool | None = None
+    has_never_connected: bool | None = None
     #: The connections that stayed open after the last job. None before the first job.
     kept: Sequence[BaseDatabaseWrapper] | None = None
     #: Whether async jobs that run at the same time share this thread's connections.
@@ -83,14 +82,14 @@ class _Thread(threading.local):
 
     def note_connection(self, **kwargs: Any) -> None:
         """Receive ``connection_created``, which is sent in the thread that connects."""
-        self.is_untouched = False
+        self.has_never_connected = False
 
-    def is_slot(self) -> bool:
+    def is_cleaned_by_worker(self) -> bool:
         """Return whether this thread's connections are cleaned around each job."""
         return self.kept is not None or self.is_shared
 
 
-_thread: Final = _Thread()
+_thread: Final = _ThreadState()
 connection_created.connect(_thread.note_connection, weak=False)
 
 
@@ -121,11 +120,11 @@ def refresh_connections() -> None:
 
 def clean_connections() -> None:
     """Reset or close this thread's connections, as Django does after a request."""
-    if _thread.is_untouched:
+    if _thread.has_never_connected:
         return
-    with errors_logged(_FAILED):
-        if _thread.is_untouched is None:
-            _thread.is_untouched = not any(
+    with errors_logged(_CLEANUP_FAILED):
+        if _thread.has_never_connected is None:
+            _thread.has_never_connected = not any(
                 connection.connection for connection in connections.all(initialized_only=True)
             )
         kept: list[BaseDatabaseWrapper] = []
@@ -145,7 +144,7 @@ def clean_connections() -> None:
                 continue
             _close_if_spoiled(connection)
             if must_drop:
-                _drop(connection)
+                _force_close(connection)
             connection.close_if_unusable_or_obsolete()
             if connection.connection is not None:
                 kept.append(connection)
@@ -153,7 +152,7 @@ def clean_connections() -> None:
 
 def close_connections() -> None:
     """Close this thread's connections, which rolls back any open transaction."""
-    with errors_logged(_FAILED):
+    with errors_logged(_CLEANUP_FAILED):
         for connection in connections.all(initialized_only=True):
             close_connection(connection)
 
@@ -162,7 +161,7 @@ def close_connection(connection: BaseDatabaseWrapper) -> None:
     """Close one connection, even in an atomic block."""
     if connection.connection is not None:
         _close_if_spoiled(connection)
-    _drop(connection)
+    _force_close(connection)
 
 
 def needs_cleaning(connection: BaseDatabaseWrapper) -> bool:
@@ -188,7 +187,7 @@ def _close_if_spoiled(connection: BaseDatabaseWrapper) -> None:
         connection.connection.close()
 
 
-def _drop(connection: BaseDatabaseWrapper) -> None:
+def _force_close(connection: BaseDatabaseWrapper) -> None:
     """Close Django's connection, even in an atomic block."""
     # Inside an atomic block, close() would keep the closed connection until the block exits.
     connection.in_atomic_block = False
@@ -237,7 +236,7 @@ def cut_off(job: JobContext) -> None:
         if isinstance(connection := wrapper.connection, psycopg.Connection):
             # The handler's thread may close it at any moment.
             with suppress(psycopg.Error, OSError):
-                _cut_off(wrapper, connection, job)
+                _end_session_if_needed(wrapper, connection, job)
 
 
 def cancel_queries(job: JobContext) -> None:
@@ -248,11 +247,17 @@ def cancel_queries(job: JobContext) -> None:
 
 def _connections_used_by(job: JobContext) -> list[Any]:
     wrappers = [reference() for reference in _watched.valuerefs()]
-    with_origins = [(wrapper, getattr(wrapper, "pgjobs_origin", None)) for wrapper in wrappers]
-    return [wrapper for wrapper, origin in with_origins if origin and origin.is_in(job)]
+    used = []
+    for wrapper in wrappers:
+        origin = getattr(wrapper, "pgjobs_origin", None)
+        if origin and origin.is_in(job):
+            used.append(wrapper)
+    return used
 
 
-def _cut_off(wrapper: Any, connection: psycopg.Connection[Any], job: JobContext) -> None:
+def _end_session_if_needed(
+    wrapper: Any, connection: psycopg.Connection[Any], job: JobContext
+) -> None:
     """If a session is busy or spoiled, cancel its query and shut down its socket."""
     # Forbid reuse first, so that the cancellation can't hit the next job to use this session.
     forbid_reuse(wrapper)
@@ -306,15 +311,15 @@ class QueryMonitor:
 
     def _watch(self, connection: BaseDatabaseWrapper, **kwargs: Any) -> None:
         """Receive ``connection_created``, and add the monitor and our checks to the connection."""
-        if _is_borrowed(connection):
+        if _uses_test_session(connection):
             return
         _watched[id(connection)] = connection
-        ConnectionCheck.install(connection, _thread.is_slot)
+        ConnectionCheck.install(connection, _thread.is_cleaned_by_worker)
         # Skip the threads that serve web requests, with which an embedded worker shares its
         # process.
         if may_serve_jobs():
             keep_alive_once(connection)
-        if running_job() or _thread.is_slot():
+        if running_job() or _thread.is_cleaned_by_worker():
             is_watched = watch_connection(connection.connection, connection.alias)
             connection.pgjobs_is_watched = is_watched  # type: ignore[attr-defined]
             if self._comments:
@@ -334,7 +339,7 @@ class QueryMonitor:
         """Execute a query. This is a Django execute wrapper."""
         job = running_job()
         connection = context["connection"]
-        if job is None or _is_borrowed(connection):
+        if job is None or _uses_test_session(connection):
             return execute(sql, params, many, context)
         # Refuse the query before it overwrites pgjobs_origin. Another job may be using this
         # connection, and cut_off() would no longer find it for that job.
@@ -375,13 +380,13 @@ def _note_session_state(
     connection: BaseDatabaseWrapper, query: str, params: object, job: JobContext
 ) -> None:
     """Keep what a query changes in its session from reaching later jobs."""
-    # A custom parameter, such as app.tenant_id, survives even the reset before a reuse
-    # (outlasts_reset). Other state, such as a SET or an advisory lock, stays until the session is
-    # reset or closed (leaves_state).
     if is_stateless(query, params):
         return
-    if sets_parameter := outlasts_reset(query):
+    # A custom parameter, such as app.tenant_id, survives even the reset before a reuse.
+    sets_parameter = outlasts_reset(query)
+    if sets_parameter:
         forbid_reuse(connection)
+    # Other state, such as a SET or an advisory lock, stays until the session is reset or closed.
     if leaves_state(query) and not _sets_schema_itself(connection):
         connection.close_at = _SPOILED
         connection.pgjobs_changed_session = connection.connection  # type: ignore[attr-defined]
@@ -400,7 +405,7 @@ def _warn_of_shared_session(job_name: str) -> None:
     )
 
 
-def _is_borrowed(connection: BaseDatabaseWrapper) -> bool:
+def _uses_test_session(connection: BaseDatabaseWrapper) -> bool:
     """Return whether a connection uses a test's own session, which must never be closed."""
     # The test helper run_jobs() lends that session to handlers.
     return hasattr(connection, "_lender")

@@ -18,30 +18,34 @@ import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 #: Idle seconds before the first probe. Cloud NATs drop a connection after four to six minutes.
-_IDLE: Final = 60
+_IDLE_SECONDS: Final = 60
 
 #: The socket option, which has another name on macOS.
-_OPTION: Final[int | None] = getattr(
+_KEEPIDLE_OPTION: Final[int | None] = getattr(
     socket, "TCP_KEEPIDLE", getattr(socket, "TCP_KEEPALIVE", None)
 )
 
-#: With a user timeout, a single unanswered probe can end the connection.
-_SITE_OPTIONS: Final = (b"keepalives", b"tcp_user_timeout")
+#: If the project sets any of these options, its connections are left alone. That includes a user
+#: timeout, with which a single unanswered probe can end the connection.
+_LIBPQ_OPTION_PREFIXES: Final = (b"keepalives", b"tcp_user_timeout")
 
 
 def keep_alive(connection: BaseDatabaseWrapper, **kwargs: Any) -> None:
     """Receive ``connection_created``, and send probes sooner unless the site configures them."""
     session = connection.connection
-    if _OPTION is None or not isinstance(session, psycopg.Connection):
+    if _KEEPIDLE_OPTION is None or not isinstance(session, psycopg.Connection):
         return
     # A Unix socket has no such option.
     with suppress(OSError), socket.socket(fileno=os.dup(session.fileno())) as sock:
-        if sock.getsockopt(socket.IPPROTO_TCP, _OPTION) > _IDLE and not _is_configured(session):
-            sock.setsockopt(socket.IPPROTO_TCP, _OPTION, _IDLE)
+        idle_seconds = sock.getsockopt(socket.IPPROTO_TCP, _KEEPIDLE_OPTION)
+        if idle_seconds > _IDLE_SECONDS and not _has_own_keepalive_options(session):
+            sock.setsockopt(socket.IPPROTO_TCP, _KEEPIDLE_OPTION, _IDLE_SECONDS)
 
 
-def _is_configured(session: psycopg.Connection[Any]) -> bool:
+def _has_own_keepalive_options(session: psycopg.Connection[Any]) -> bool:
     # libpq has merged the project's OPTIONS with its service file.
     return any(
-        option.val for option in session.pgconn.info if option.keyword.startswith(_SITE_OPTIONS)
+        option.val
+        for option in session.pgconn.info
+        if option.keyword.startswith(_LIBPQ_OPTION_PREFIXES)
     )

@@ -23,19 +23,19 @@ from ....store.outages import is_unavailable
 from .reuse import leaves_state
 
 
-class _Thread(threading.local):
+class _ThreadState(threading.local):
     #: Whether Django has checked this thread's connections for a request. See embedded.py.
     serves_requests = False
 
 
 @dataclass(slots=True)
-class _Jobs:
+class _JobCounter:
     # Not a class attribute: each write would discard the interpreter's caches for that class.
     started: int = 0
 
 
-_thread: Final = _Thread()
-_jobs: Final = _Jobs()
+_thread: Final = _ThreadState()
+_jobs: Final = _JobCounter()
 
 
 def note_job() -> None:
@@ -54,30 +54,34 @@ def may_serve_jobs() -> bool:
 
 
 class ConnectionCheck:
-    """The health check of one Django connection, and its execute wrapper.
+    """Replaces ``close_if_health_check_failed`` of one Django connection.
+
+    Its method ``execute`` is an execute wrapper of that connection.
 
     Args:
-        is_slot: Returns whether the worker cleans the calling thread's connections itself.
+        wrapper: Django's connection object.
+        is_cleaned_by_worker: Returns whether the worker cleans the calling thread's connections
+            itself, as it does in the threads of its pools.
     """
 
-    def __init__(self, wrapper: Any, is_slot: Callable[[], bool]) -> None:
+    def __init__(self, wrapper: Any, is_cleaned_by_worker: Callable[[], bool]) -> None:
         self._wrapper = wrapper
-        self._is_slot = is_slot
-        self._check_as_django = wrapper.close_if_health_check_failed
+        self._is_cleaned_by_worker = is_cleaned_by_worker
+        self._django_health_check = wrapper.close_if_health_check_failed
         self._session: object = None
         # How many jobs had started at the last check.
-        self._checked_after = 0
+        self._jobs_at_last_check = 0
         # Whether a query has changed the session's state, such as its parameters or locks.
-        self._has_state = False
+        self._has_session_state = False
         # Whether a query has failed because the database was unavailable.
-        self._was_refused = False
+        self._was_unavailable = False
 
     @classmethod
-    def install(cls, wrapper: Any, is_slot: Callable[[], bool]) -> None:
+    def install(cls, wrapper: Any, is_cleaned_by_worker: Callable[[], bool]) -> None:
         """Add the check to a connection that this thread has just opened, if it needs one."""
-        needs_check = may_serve_jobs() and not is_slot()
+        needs_check = may_serve_jobs() and not is_cleaned_by_worker()
         if needs_check and not isinstance(wrapper.close_if_health_check_failed, cls):
-            check = cls(wrapper, is_slot)
+            check = cls(wrapper, is_cleaned_by_worker)
             wrapper.close_if_health_check_failed = check
             wrapper.execute_wrappers.insert(0, check.execute)
         if isinstance(installed := wrapper.close_if_health_check_failed, cls):
@@ -86,14 +90,15 @@ class ConnectionCheck:
     def reset(self) -> None:
         """Note that the connection has a new session."""
         self._session = self._wrapper.connection
-        self._checked_after = _jobs.started
-        self._has_state = False
-        self._was_refused = False
+        self._jobs_at_last_check = _jobs.started
+        self._has_session_state = False
+        self._was_unavailable = False
 
     def __call__(self) -> None:
         """Close the connection if it is dead. Django then opens a new one."""
-        if self._checked_after != _jobs.started and self._may_replace():
-            self._checked_after = _jobs.started
+        has_job_started_since = self._jobs_at_last_check != _jobs.started
+        if has_job_started_since and self._may_replace():
+            self._jobs_at_last_check = _jobs.started
             wrapper = self._wrapper
             if self._is_dead():
                 # Close the driver's connection first, or a connection pool would reuse it.
@@ -101,17 +106,18 @@ class ConnectionCheck:
                     wrapper.connection.close()
                 self._session = None
                 wrapper.close()
-        self._check_as_django()
+        self._django_health_check()
 
     def execute(self, execute: Callable[..., Any], sql: Any, *args: Any) -> Any:
         """Execute a query, and note what it reveals about the session."""
-        self._has_state = self._has_state or (isinstance(sql, str) and leaves_state(sql))
+        if not self._has_session_state and isinstance(sql, str):
+            self._has_session_state = leaves_state(sql)
         try:
             return execute(sql, *args)
         except Error as error:
             if is_unavailable(error):
-                self._was_refused = True
-                self._checked_after = _jobs.started
+                self._was_unavailable = True
+                self._jobs_at_last_check = _jobs.started
             raise
 
     def _may_replace(self) -> bool:
@@ -120,15 +126,16 @@ class ConnectionCheck:
         if wrapper.connection is None or wrapper.connection is not self._session:
             return False
         is_in_use = wrapper.in_atomic_block or wrapper.allow_thread_sharing
-        return wrapper.autocommit and not (is_in_use or self._is_slot())
+        return wrapper.autocommit and not (is_in_use or self._is_cleaned_by_worker())
 
     def _is_dead(self) -> bool:
         """Return whether the session is broken, and may be replaced without hiding an error."""
         wrapper = self._wrapper
         # After a raw BEGIN, only the driver knows of the transaction. Zero means idle.
         status = getattr(getattr(wrapper.connection, "info", None), "transaction_status", 0)
-        if self._has_state or status:
+        is_in_transaction = bool(status)
+        if self._has_session_state or is_in_transaction:
             # The code may rely on this session's locks, parameters or transaction. Replace the
             # session only after that code has seen an error.
-            return self._was_refused or bool(getattr(wrapper.connection, "closed", False))
-        return self._was_refused or not wrapper.is_usable()
+            return self._was_unavailable or bool(getattr(wrapper.connection, "closed", False))
+        return self._was_unavailable or not wrapper.is_usable()

@@ -1,4 +1,5 @@
 """Let jobs share the ``RedisCache`` connections of the thread that runs them or their ORM calls.
+
 Django keeps cache backends in a context variable, so each job gets new ones. A new ``RedisCache``
 would open a connection, which only the garbage collector closes.
 

@@ -303,21 +303,21 @@ def keep_session(wrapper: BaseDatabaseWrapper) -> bool:
 
 
 def recycle_session(wrapper: BaseDatabaseWrapper) -> bool:
-    """Like ``keep_session``, for a connection that is closed whatever its ``CONN_MAX_AGE``."""
+    """Close a connection and keep its session, whatever its ``CONN_MAX_AGE``.
+
+    Return False, and leave the connection open, if the session can't be reused.
+    """
     driver = getattr(wrapper, "Database", None)
     if not isinstance(driver, _Driver):
         # Only a session that the driver has opened is kept: a connection pool owns the others.
         return False
     session = driver.session
     driver.session = None
-    # Keep it only if reuse wasn't forbidden, Django still uses it, it has no open transaction, and
-    # it isn't too old.
-    if (
-        session is None
-        or session.connection is not wrapper.connection
-        or session.connection.pgconn.transaction_status != TransactionStatus.IDLE
-        or monotonic() >= session.expires_at
-    ):
+    if session is None or session.connection is not wrapper.connection:
+        # Reuse was forbidden, or Django no longer uses this session.
+        return False
+    is_in_transaction = session.connection.pgconn.transaction_status != TransactionStatus.IDLE
+    if is_in_transaction or monotonic() >= session.expires_at:
         return False
     try:
         session.start_reset()
@@ -347,6 +347,9 @@ def forbid_reuse(wrapper: BaseDatabaseWrapper) -> None:
         driver.session = None
 
 
+# Recognize the queries after which a session must not serve another job.
+
+
 def outlasts_reset(query: str) -> bool:
     """Return whether a query may set a custom parameter, such as ``app.tenant_id``.
 
@@ -356,18 +359,15 @@ def outlasts_reset(query: str) -> bool:
     return _SETS_CUSTOM_PARAMETER.search(query.lower()) is not None
 
 
-# Recognize the queries after which a session must not serve another job.
-
-
 def leaves_state(query: str) -> bool:
     """Return whether a query changes session state that outlives its transaction."""
     if any(_SETS_STATE.match(part) for part in query.split(";")):
         return True
     folded = query.lower()
     # Looking for the words first is ten times faster than the regular expression.
-    return any(word in folded for word in _STATE_KEYWORDS) and bool(
-        _CALLS_FOR_STATE.search(folded)
-    )
+    if not any(word in folded for word in _STATE_KEYWORDS):
+        return False
+    return _CALLS_FOR_STATE.search(folded) is not None
 
 
 def is_stateless(query: str, params: object) -> bool:

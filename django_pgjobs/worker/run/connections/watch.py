@@ -24,7 +24,7 @@ from contextvars import ContextVar
 from datetime import timedelta
 from threading import Thread
 from time import monotonic, sleep
-from typing import Any, Final, cast
+from typing import Any, Final, NamedTuple, cast
 
 import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -56,8 +56,8 @@ def watch_connection(connection: object, alias: str) -> bool:
     """Watch a psycopg connection if it leads to a job database. Return whether it does."""
     if alias not in get_shards() or not isinstance(connection, psycopg.Connection):
         return False
-    if not isinstance(connection.wait, _Watch):
-        connection.wait = _Watch(connection, alias)  # type: ignore[method-assign]
+    if not isinstance(connection.wait, _WatchedWait):
+        connection.wait = _WatchedWait(connection, alias)  # type: ignore[method-assign]
     return True
 
 
@@ -96,7 +96,15 @@ def label_transaction(wrapper: BaseDatabaseWrapper, job_id: int) -> None:
             connection.execute(f"SET LOCAL application_name = '{job_query_comment(job_id)}'")
 
 
-class _Watch:
+class _SessionLookup(NamedTuple):
+    """A new connection, and what it finds the watched session by: a pid, or else a comment."""
+
+    inspector: psycopg.Connection[Any]
+    pid: int | None
+    comment: str | None
+
+
+class _WatchedWait:
     """Replaces ``wait`` of one connection, through which psycopg waits for every response."""
 
     def __init__(self, connection: psycopg.Connection[Any], alias: str) -> None:
@@ -109,7 +117,7 @@ class _Watch:
         self._opened_at = monotonic()
         options = SessionOptions.from_settings(get_shards()[alias].settings)
         self._interval = options.response_timeout / 2
-        self._seconds = self._interval.total_seconds()
+        self._interval_seconds = self._interval.total_seconds()
         self._was_missing = False
 
     @property
@@ -124,27 +132,27 @@ class _Watch:
         self._was_missing = False
         # gen is psycopg's generator that does the I/O. bounded() calls _is_lost at each interval
         # without a response, and closes the connection if that returns True.
-        watched = bounded(connection, gen, self._seconds, self._is_lost)
+        watched = bounded(connection, gen, self._interval_seconds, self._is_lost)
         was_open = not connection.closed
         try:
             return self._wait(connection, watched, *args, **options)
         except BaseException as error:
             # An error with a SQLSTATE came from the server. After any other error, such as the
             # job's timeout, the server may still be running the query.
-            is_unanswered = connection.closed or self._is_waiting()
+            is_unanswered = connection.closed or self._is_awaiting_response()
             if was_open and is_unanswered and not getattr(error, "sqlstate", None):
                 Thread(
                     target=self._end_orphan,
-                    args=(self._comment(), monotonic()),
+                    args=(self._session_comment(), monotonic()),
                     name="pgjobs-orphan",
                     daemon=True,
                 ).start()
             raise
 
-    def _is_waiting(self) -> bool:
+    def _is_awaiting_response(self) -> bool:
         return bool(self._connection.pgconn.transaction_status == TransactionStatus.ACTIVE)
 
-    def _comment(self) -> str | None:
+    def _session_comment(self) -> str | None:
         """Return the comment that identifies the session, or None outside a job's transaction."""
         job = running_job()
         return None if job is None or self._connection.autocommit else job_query_comment(job.id)
@@ -155,12 +163,12 @@ class _Watch:
         self._was_missing = False
         # A failed check proves nothing: the server may only be out of connections.
         with suppress(psycopg.Error):
-            self._was_missing = self._is_waiting() and self._is_missing()
+            self._was_missing = self._is_awaiting_response() and self._is_session_missing()
         return was_missing and self._was_missing
 
-    def _is_missing(self) -> bool:
+    def _is_session_missing(self) -> bool:
         """Ask the server, and return whether the session is gone or isn't working on a query."""
-        with self._inquiry(self._comment()) as (inspector, pid, comment):
+        with self._connect_inspector(self._session_comment()) as (inspector, pid, comment):
             # Behind a pooler, the query may be running on a replica, so not finding it proves
             # nothing.
             if pid is None and may_use_replica.get():
@@ -185,27 +193,26 @@ class _Watch:
             """Return the time since the connection was opened, and since it was lost."""
             return _since(self._opened_at), _since(lost_at)
 
-        # inquiry is a new connection, followed by the pid and the comment to find the session by.
-        # cancel_orphaned_query() returns whether it has found the session.
-        with self._inquiry(comment) as inquiry:
-            if not cancel_orphaned_query(*inquiry, *ages()):
+        with self._connect_inspector(comment) as lookup:
+            session_exists = cancel_orphaned_query(*lookup, *ages())
+            if not session_exists:
                 return
         sleep(_ENDS_WITHIN)
-        with self._inquiry(comment) as inquiry:
-            if cancel_orphaned_query(*inquiry, *ages()) and not is_pgpool(inquiry[0]):
-                end_orphaned_session(*inquiry, *ages())
+        with self._connect_inspector(comment) as lookup:
+            session_exists = cancel_orphaned_query(*lookup, *ages())
+            if session_exists and not is_pgpool(lookup.inspector):
+                end_orphaned_session(*lookup, *ages())
 
     @contextmanager
-    def _inquiry(self, comment: str | None) -> Iterator[tuple[Any, int | None, str | None]]:
-        """Yield a new connection, and the pid or else the comment that identifies the session."""
+    def _connect_inspector(self, comment: str | None) -> Iterator[_SessionLookup]:
+        """Open another connection, from which to inspect or end the watched session."""
         with connect_beside(self._alias) as inspector, inspector.transaction():
             # After SET ROLE, a session may be unable to see or signal those of its login role.
             inspector.execute("SET LOCAL ROLE NONE")
-            yield (
-                (inspector, self._pid, None)
-                if is_direct(inspector)
-                else (inspector, None, comment)
-            )
+            if is_direct(inspector):
+                yield _SessionLookup(inspector, pid=self._pid, comment=None)
+            else:
+                yield _SessionLookup(inspector, pid=None, comment=comment)
 
 
 def _since(moment: float) -> timedelta:

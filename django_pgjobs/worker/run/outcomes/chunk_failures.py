@@ -4,10 +4,8 @@ One bad job, or an outage of a service, can fail the whole call. To find out whi
 *splits* the chunk: it requeues the jobs in *parts*, each of which gets its own call.
 
 1. After the first failure, up to three jobs run alone, as *samples*. A sample's *verdict* says
-whether it has passed, has failed or is still untried.
-
+   whether it has passed, has failed or is still untried.
 2. If a sample has passed, the service works, so a part that fails is halved.
-
 3. Otherwise the service may be down, so the other jobs are retried together.
 
 An *ending* is the record of an unsuccessful attempt, and carries the job's ``Split``. See also
@@ -54,19 +52,21 @@ def isolate_failure(
     failed = _list_failed_together(attempt)
     # Don't split if the handler asks for a delay. It is then reporting on the service, as after an
     # HTTP 429, and not on one job.
-    names_delay = isinstance(error, Retry) and error.delay is not None
-    if job.id not in failed or names_delay or is_final_error(job, error):
+    has_own_delay = isinstance(error, Retry) and error.delay is not None
+    if job.id not in failed or has_own_delay or is_final_error(job, error):
         return failure
-    # An error that allows no retry is no outage, so it needs no samples, and the part is halved.
+    # attempt.job.verdict is the best of the verdicts of this part's samples.
+    has_no_passed_sample = attempt.job.verdict in {Verdict.UNTRIED, Verdict.FAILED}
     if failure.may_retry and split is None:
         # This is the chunk's first failure.
         ending = _requeue_with_samples(failure, failed)
-    elif failure.may_retry and split and attempt.job.verdict in {Verdict.UNTRIED, Verdict.FAILED}:
-        # None of this part's samples has passed: attempt.job.verdict is the best of their
-        # verdicts.
+    elif failure.may_retry and split and has_no_passed_sample:
         return _retry_together(attempt, failure, split)
     else:
-        ending = _requeued(failure, timedelta(0), halve(failure.id, failed))
+        # One of the jobs is to blame: a sample has passed, or the error allows no retry and so is
+        # no outage.
+        ending = _requeue_in_part(failure, timedelta(0), halve(failure.id, failed))
+    # This function runs for each job of the chunk, so log only for the first.
     if job.id == failed[0]:
         message = "A chunk has failed, and is split to find the cause: name=%s jobs=%s error=%s"
         log(logging.WARNING, message, job.name, len(failed), failure.error_class)
@@ -87,7 +87,10 @@ def _requeue_with_samples(failure: UnsuccessfulEnding, failed: list[JobId]) -> U
     """Requeue a job after its chunk's first failure, as a sample or with the other jobs."""
     split = take_samples(failure.id, failed)
     delay = failure.delay or timedelta(0)
-    ending = _requeued(failure, delay + _HEAD_START if split.samples else delay, split)
+    if split.samples:
+        # This job is not a sample, and has to wait for those that are.
+        delay += _HEAD_START
+    ending = _requeue_in_part(failure, delay, split)
     # Report one failure to the circuit breaker, because this call may be its probe. A failure for
     # each job would open the breaker.
     return replace(ending, retries_call=failure.id == failed[0])
@@ -102,7 +105,7 @@ def _retry_together(
     # ending's ``outages`` field stores how many there have been.
     if attempt.job.verdict == Verdict.UNTRIED and retry.is_allowed:
         delay = max(failure.delay or timedelta(0), slowdown(retry.number, after=0))
-        return replace(_requeued(failure, delay, split), outages=retry.counts)
+        return replace(_requeue_in_part(failure, delay, split), outages=retry.counts)
     failure = replace(failure, split=split.as_json())
     if failure.delay is not None or attempt.definition is None:
         return failure
@@ -113,7 +116,9 @@ def _retry_together(
     return replace(failure, delay=longest * jitter)
 
 
-def _requeued(failure: UnsuccessfulEnding, delay: timedelta, split: Split) -> UnsuccessfulEnding:
+def _requeue_in_part(
+    failure: UnsuccessfulEnding, delay: timedelta, split: Split
+) -> UnsuccessfulEnding:
     """Turn a failure into an ending that requeues the job in its part, without counting it."""
     return replace(
         failure,

@@ -70,15 +70,18 @@ def end(
         is_running: The handler may still be running and hold any lock, so nothing waits for it.
     """
     for attempt in attempts:
-        if not _copy_scope(attempt).run(apply_chunk_outcome, attempt):
+        has_outcome = _copy_scope(attempt).run(apply_chunk_outcome, attempt)
+        if not has_outcome:
             decide(attempt, outcome_of(attempt), error)
     if with_signals := [attempt for attempt in attempts if attempt.unsent_signals]:
-        # Another thread sends the signals. The third argument is how long it first leaves them to
-        # the handler's thread, and ``within`` is how long this call waits for it.
         if is_running:
-            run_in_thread(_send_later, with_signals, _RETURN_WITHIN, within=0.0)
+            # The handler's thread gets a moment to send the signals itself. Don't wait for that.
+            head_start = _RETURN_WITHIN
+            longest_wait = 0.0
         else:
-            run_in_thread(_send_later, with_signals, 0.0, within=_RECEIVE_WITHIN)
+            head_start = 0.0
+            longest_wait = _RECEIVE_WITHIN
+        run_in_thread(_send_remaining_signals, with_signals, head_start, within=longest_wait)
     submitted = [attempt.submit() for attempt in attempts]
     return submitted[0] if submitted else False
 
@@ -118,7 +121,7 @@ def decide(attempt: Attempt, outcome: AttemptOutcome, error: BaseException | Non
             attempt.seconds = attempt.seconds or perf_counter() - attempt.started_at
             attempt.report = report
             if signals.job_finished.receivers or signals.job_failed.receivers:
-                attempt.unsent_signals = list(_signals(attempt, outcome, error))
+                attempt.unsent_signals = list(_signals_to_send(attempt, outcome, error))
         attempt.outcome = outcome
         attempt.phase = Phase.DECIDED
 
@@ -127,7 +130,7 @@ def success(attempt: Attempt, result: Any) -> Success:
     """Return the outcome of an attempt whose handler returned ``result``. Never raises."""
     job = attempt.job
     outcome = Success(job.id, job.fence_token, None)
-    outcome.has_done_all = _has_done_all(attempt)
+    outcome.has_done_all = _has_run_to_end(attempt)
     # With PGJOBS["EXACT_OUTCOMES"], finished work counts even if the job was cancelled meanwhile.
     outcome.overrides_cancellation = outcome.has_done_all and has_exact_outcomes()
     outcome.has_replaced_itself = attempt.context._has_replaced_itself  # noqa: SLF001
@@ -141,14 +144,15 @@ def success(attempt: Attempt, result: Any) -> Success:
     except BaseException as error:  # the result's own methods may raise anything
         # The work is done, so this must not cause a retry.
         message = "The job's result was not stored: %s id=%s name=%s"
-        log(logging.ERROR, message, reason := error_message_text(error), job.id, job.job_name)
+        reason = error_message_text(error)
+        log(logging.ERROR, message, reason, job.id, job.job_name)
         # In place of the result, store a note on why it is missing.
         outcome.result = encode_unkept(reason)
     outcome.log = log_to_store(attempt.context, has_failed=False)
     return outcome
 
 
-def _has_done_all(attempt: Attempt) -> bool:
+def _has_run_to_end(attempt: Attempt) -> bool:
     """Return whether a handler that returned has done all of its work, irreversibly.
 
     It may have returned early if it saw a request to stop, or if it timed out or the worker
@@ -177,17 +181,18 @@ def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
         return False
     # An outage tells all jobs of a chunk to stop, but the handler may have checked only one.
     has_any_seen_stop = any(has_seen_stop(member.context) for member in attempt.chunk)
-    # With EXACT_OUTCOMES, success() sets overrides_cancellation to the result of _has_done_all().
+    # With EXACT_OUTCOMES, overrides_cancellation is the result of _has_run_to_end().
     ran_to_end = outcome.overrides_cancellation
     return has_any_seen_stop or not ran_to_end
 
 
 def _with_has_started(attempt: Attempt, ending: UnsuccessfulEnding) -> UnsuccessfulEnding:
     """Set ``has_started`` on an ending whose effect depends on whether the handler was called."""
-    # That matters for any requeue (RELEASED). It also matters when a job that must not start twice
-    # (runs_once) is lost or times out: if its handler was never called, the job may still run.
+    # That matters for any requeue. It also matters when a job that must not start twice is lost or
+    # times out: if its handler was never called, the job may still run.
+    is_requeue = ending.outcome is Outcome.RELEASED
     is_sole_attempt_lost = attempt.runs_once and ending.outcome in {Outcome.LOST, Outcome.TIMEOUT}
-    if not (is_sole_attempt_lost or ending.outcome is Outcome.RELEASED):
+    if not (is_requeue or is_sole_attempt_lost):
         return ending
     # The handler was certainly not called if the ending says so, or if the attempt never reached
     # the phase in which handlers are called (has_begun).
@@ -195,15 +200,16 @@ def _with_has_started(attempt: Attempt, ending: UnsuccessfulEnding) -> Unsuccess
         return replace(ending, has_started=False)
     # Only the job's row tells whether a child process has called the handler. None leaves the
     # decision to the database.
-    is_unknown = attempt.runs_once and attempt.pool in CHILD_POOLS
-    return replace(ending, has_started=None) if is_unknown else ending
+    if attempt.runs_once and attempt.pool in CHILD_POOLS:
+        return replace(ending, has_started=None)
+    return ending
 
 
-def _signals(
+def _signals_to_send(
     attempt: Attempt, decided: AttemptOutcome, error: BaseException | None
 ) -> Iterator[tuple[Signal, dict[str, Any]]]:
     """Yield the signals to send for an outcome, each with its arguments."""
-    kind, will_retry = _forecast(attempt, decided)
+    kind, will_retry = _predict_outcome(attempt, decided)
     arguments = {
         "context": attempt.context,
         "outcome": kind,
@@ -218,7 +224,7 @@ def _signals(
         yield signals.job_failed, arguments
 
 
-def _forecast(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]:
+def _predict_outcome(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]:
     """Predict the kind of outcome that the database will record, and whether the job runs again.
 
     Only signals may use this: they are sent in the handler's thread, before the write.
@@ -264,7 +270,7 @@ async def asend_signals(attempts: Sequence[Attempt]) -> None:
                 await asend(signal, attempt.definition, **arguments)
 
 
-def _send_later(attempts: Sequence[Attempt], delay: float) -> None:
+def _send_remaining_signals(attempts: Sequence[Attempt], delay: float) -> None:
     """Give the handler's thread ``delay`` seconds to send the signals, then send what is left."""
     deadline = monotonic() + delay
     while monotonic() < deadline and attempts[-1].unsent_signals:

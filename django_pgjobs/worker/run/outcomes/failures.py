@@ -90,7 +90,9 @@ def classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     attempt is an ordinary failure: it must neither stop the worker nor be retried forever.
     """
     try:
-        ending = _interrupted(attempt, error) or _classify(attempt, error)
+        ending = _if_cancelled_by_worker(attempt, error)
+        if ending is None:
+            ending = _classify(attempt, error)
     except BaseException as inspection_error:
         ending = _uninspectable(attempt, inspection_error)
     with suppress(BaseException):
@@ -104,7 +106,8 @@ def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     """Return the ending for an exception: first the special kinds, then an ordinary failure."""
     job_id, fence_token = attempt.key
     # A workflow's suspension or an exhausted limit may be wrapped in an exception group.
-    match error := suspension_in(error) or exhaustion_in(error) or error:
+    error = suspension_in(error) or exhaustion_in(error) or error
+    match error:
         case LimitExhausted():
             return _limit_exhausted(attempt, error)
         case Snooze() | Suspended():
@@ -121,10 +124,11 @@ def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
         case EncryptionKeyMissing() | NewerPayload():
             return for_newer_code(attempt, class_path(error), str(error))
         case StorageUnavailable():
-            return _until_storage_works(attempt, error)
-    return _if_arguments_not_rebuilt(attempt, error) or isolate_failure(
-        attempt, _failed(attempt, error), error
-    )
+            return _requeue_until_storage_works(attempt, error)
+    ending = _if_arguments_not_rebuilt(attempt, error)
+    if ending is None:
+        ending = isolate_failure(attempt, _failed(attempt, error), error)
+    return ending
 
 
 def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> UnsuccessfulEnding:
@@ -146,10 +150,12 @@ def _with_step_failure(
     if retry is None or attempt.definition is None:
         return ending
     add_handler_frames(retry.error, error)
-    return replace(ending, **_describe(attempt, attempt.definition, retry.error))
+    return replace(ending, **_error_fields(attempt, attempt.definition, retry.error))
 
 
-def _describe(attempt: Attempt, definition: JobDefinition, error: BaseException) -> dict[str, Any]:
+def _error_fields(
+    attempt: Attempt, definition: JobDefinition, error: BaseException
+) -> dict[str, Any]:
     """Return the fields of an ending that put a failure in its error group."""
     return {
         "error_class": class_path(error),
@@ -199,20 +205,21 @@ def _limit_exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnd
         error_message=storable(error_message_text(error) + cause, MAX_MESSAGE),
         traceback=format_traceback(error) if delay else None,
         outages=retry.counts,
-        exhausted_gate=own_gate or _unkeyed_gate(name),
+        exhausted_gate=own_gate or _find_unkeyed_gate(name),
         exhausted_for=duration,
     )
 
 
-def _unkeyed_gate(name: str) -> str | None:
+def _find_unkeyed_gate(name: str) -> str | None:
     """Return the gate of a limit that other jobs declare; None if it is unknown or has keys."""
-    limits = (limit for job in registry for limit in job.limits if limit.name == name)
-    return next(
-        (limit.gate_of(0, {}) for limit in limits if not (limit.by or limit.per_tenant)), None
-    )
+    for definition in registry:
+        for limit in definition.limits:
+            if limit.name == name and not (limit.by or limit.per_tenant):
+                return limit.gate_of(0, {})
+    return None
 
 
-def _interrupted(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | None:
+def _if_cancelled_by_worker(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | None:
     """Return the ending of a task that the worker itself has cancelled, which is no failure."""
     if not (isinstance(error, CancelledError) and attempt.pool == ASYNC):
         return None
@@ -228,47 +235,57 @@ def _failed(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
         return UnsuccessfulEnding(id=job_id, fence_token=fence_token, outcome=Outcome.FAILED)
     arguments = attempt.context.arguments
     if isinstance(error, TypeError) and (mismatch := definition.find_argument_error(arguments)):
-        return _until_upcast(attempt, class_path(mismatch), str(mismatch))
+        return _requeue_until_upcast(attempt, class_path(mismatch), str(mismatch))
     backoff = definition.backoff if isinstance(definition.backoff, Backoff) else None
+    may_retry = not is_final_error(attempt.context, error) and may_succeed(
+        error, retry_on=definition.retry_on, discard_on=definition.discard_on
+    )
     failure = UnsuccessfulEnding(
         id=job_id,
         fence_token=fence_token,
         outcome=Outcome.TIMEOUT if isinstance(error, JobTimeout) else Outcome.FAILED,
-        may_retry=not is_final_error(attempt.context, error)
-        and may_succeed(error, retry_on=definition.retry_on, discard_on=definition.discard_on),
-        delay=_delay(definition, attempt, error),
+        may_retry=may_retry,
+        delay=_retry_delay(definition, attempt, error),
         backoff_base=backoff.base if backoff else None,
         backoff_cap=backoff.cap if backoff else None,
-        **_describe(attempt, definition, error),
+        **_error_fields(attempt, definition, error),
         # For emails and events: what is to blame, and an extra attempt if that is a setting.
         fault=find_fault(error),
         max_attempts=extended_attempts(error, max_attempts=attempt.context.max_attempts),
     )
-    # The rest looks for reasons not to count the failure: a shutdown, an unapplied migration or a
-    # database outage. After a shutdown, don't requeue the task of another framework, such as
-    # Celery, which has already acted on the error.
+    return _uncounted_if_blameless(attempt, definition, failure, error)
+
+
+def _uncounted_if_blameless(
+    attempt: Attempt, definition: JobDefinition, failure: UnsuccessfulEnding, error: BaseException
+) -> UnsuccessfulEnding:
+    """Requeue the job if a shutdown, an unapplied migration or a database outage made it fail."""
+    # After a shutdown, don't requeue the task of another framework, such as Celery, which has
+    # already acted on the error.
     if not attempt.lifecycle.is_external and is_caused_by_shutdown(attempt.handler_context, error):
         return uncounted_after_shutdown(attempt, failure)
     if definition.breaker:
-        failure = _under_breaker(attempt, definition, failure)
+        failure = _with_probe_delay(attempt, definition, failure)
     if isinstance(error, Retry):
         return failure
     if may_repeat(attempt, failure) and (migration := awaited_migration(error_chain(error))):
-        return _until_migrated(attempt, failure, migration)
+        return _requeue_until_migrated(attempt, failure, migration)
     return uncounted(attempt, failure, error)
 
 
-def _until_storage_works(attempt: Attempt, error: StorageUnavailable) -> UnsuccessfulEnding:
+def _requeue_until_storage_works(
+    attempt: Attempt, error: StorageUnavailable
+) -> UnsuccessfulEnding:
     """Requeue a job whose files can't be read, and record if the storage itself has failed."""
     log(logging.WARNING, "%s The job is requeued. id=%s", error, attempt.job.id)
-    ending = _postponed(attempt, class_path(error), str(error))
+    ending = _requeue_unrunnable(attempt, class_path(error), str(error))
     if get_settings().payload_storage is None:
         # A worker with newer settings can take the job over.
         return ending
     return replace(ending, outages=count_retry(attempt.context, STORAGE_OUTAGE).counts)
 
 
-def _until_upcast(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
+def _requeue_until_upcast(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
     """Requeue a job whose arguments don't match its handler. None of the handler has run.
 
     It can run once the code has an ``upcast`` function, which converts old arguments.
@@ -276,7 +293,7 @@ def _until_upcast(attempt: Attempt, error_class: str, problem: str) -> Unsuccess
     problem = with_restart_advice(problem)
     message = "%s The job is requeued. If the arguments have changed, add upcast. id=%s"
     log(logging.WARNING, message, problem.replace("\n", " "), attempt.job.id)
-    return replace(_postponed(attempt, error_class, problem), has_started=False)
+    return replace(_requeue_unrunnable(attempt, error_class, problem), has_started=False)
 
 
 def _if_arguments_not_rebuilt(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding | None:
@@ -310,7 +327,9 @@ def _if_arguments_not_rebuilt(attempt: Attempt, error: BaseException) -> Unsucce
             "redriven: id=%s name=%s"
         )
         log(logging.WARNING, message, retry.number - 1, job.id, job.job_name)
-    return replace(_until_upcast(attempt, class_path(error), problem), outages=retry.counts)
+    return replace(
+        _requeue_until_upcast(attempt, class_path(error), problem), outages=retry.counts
+    )
 
 
 def _fingerprint(definition: JobDefinition, error: BaseException) -> str:
@@ -323,7 +342,7 @@ def _fingerprint(definition: JobDefinition, error: BaseException) -> str:
     return fingerprint_error(error, "" if has_frame else definition.name)
 
 
-def _under_breaker(
+def _with_probe_delay(
     attempt: Attempt, definition: JobDefinition, failure: UnsuccessfulEnding
 ) -> UnsuccessfulEnding:
     """Lengthen the delay of a job that keeps failing as a circuit breaker's probe.
@@ -338,14 +357,11 @@ def _under_breaker(
     usual_delay = failure.delay
     if usual_delay is None:
         usual_delay = longest_backoff(*backoff_bounds(definition.backoff), attempt_number)
-    return replace(
-        failure,
-        delay=minimum_delay if minimum_delay > usual_delay else failure.delay,
-        outages=retry.counts,
-    )
+    delay = minimum_delay if minimum_delay > usual_delay else failure.delay
+    return replace(failure, delay=delay, outages=retry.counts)
 
 
-def _until_migrated(
+def _requeue_until_migrated(
     attempt: Attempt, failure: UnsuccessfulEnding, migration: str
 ) -> UnsuccessfulEnding:
     """Requeue a job whose query failed while a migration was unapplied.
@@ -358,11 +374,13 @@ def _until_migrated(
     error = MigrationPending(f"A query failed while the migration {migration} was unapplied.")
     log(logging.WARNING, "%s The job is requeued. id=%s", error, attempt.job.id)
     problem = f"{error}\n{failure.error_class}: {failure.error_message}"
-    ending = _postponed(attempt, class_path(error), problem)
+    ending = _requeue_unrunnable(attempt, class_path(error), problem)
     return replace(ending, traceback=failure.traceback, outages=retry.counts)
 
 
-def _delay(definition: JobDefinition, attempt: Attempt, error: BaseException) -> timedelta | None:
+def _retry_delay(
+    definition: JobDefinition, attempt: Attempt, error: BaseException
+) -> timedelta | None:
     if isinstance(error, Retry) and error.delay is not None:
         return _checked_delay(error.delay)
     return chosen_delay(definition.backoff, attempt.context.attempt, error)
@@ -414,7 +432,7 @@ def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Unsucces
     problem = with_restart_advice(problem)
     message = "%s The job is requeued for a worker with newer code. id=%s"
     log(logging.WARNING, message, problem.replace("\n", " "), attempt.job.id)
-    return _postponed(attempt, error_class, problem)
+    return _requeue_unrunnable(attempt, error_class, problem)
 
 
 def refusal_delay(claims: int) -> timedelta:
@@ -422,7 +440,7 @@ def refusal_delay(claims: int) -> timedelta:
     return min(_REQUEUE_DELAY * claims, MAX_REQUEUE_DELAY)
 
 
-def _postponed(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
+def _requeue_unrunnable(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
     """Requeue a job that this process can't run, with a delay that grows with each claim."""
     return replace(
         requeued(attempt),

@@ -1,11 +1,13 @@
 """Report an attempt's recorded outcome to the log and to Sentry. Nothing here raises.
 
+``prepare_report`` is called when an outcome is decided, and ``report`` once it is in the database.
 The worker logs the outcome directly, and not from a signal receiver, because sending a signal
 costs as much as all the other overhead of a small job.
 
-``send_robust`` catches every ``Exception`` from a receiver, but not SystemExit and the like, nor
-an exception that a log handler raises while the error is logged. Those are caught here, because
-they must not kill a worker thread or lose an outcome.
+The rest of the worker also uses ``send``, ``log`` and ``errors_logged``, which never raise.
+Django's ``send_robust`` catches every ``Exception`` from a receiver, but not SystemExit and the
+like, nor an exception that a log handler raises while the error is logged. Those must not kill a
+worker thread or lose an outcome.
 """
 
 from __future__ import annotations
@@ -105,7 +107,7 @@ def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> N
         "outcome": str(outcome),
     }
     if was_interrupted(attempt, stored):
-        extra |= _tell_sentry(attempt, None, stored)
+        extra |= _tell_sentry(attempt, error=None, stored=stored)
         message = "A job with max_attempts=1 was interrupted and will not run again. id=%s name=%s"
         log(logging.ERROR, message, context.id, context.name, extra=extra)
         job = attempt.job
@@ -113,7 +115,7 @@ def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> N
         lost = ReapedAttempt(
             job.id, job.job_name, job.queue_name, worker, job.attempt, JobStatus.DEAD
         )
-        send(signals.attempt_lost, None, attempt=lost)
+        send(signals.attempt_lost, sender=None, attempt=lost)
         return
     # isinstance() would read the error's __class__, which the project can override.
     is_error = outcome in FAILURES and not issubclass(type(error), Retry)
@@ -178,27 +180,28 @@ def _tell_sentry(
     return {}
 
 
-_RAISED: Final = "A signal receiver raised an error that is not a subclass of Exception"
+_RECEIVER_FAILED: Final = "A signal receiver raised an error that is not a subclass of Exception"
 
 
 def send(signal: Signal, sender: object, **named: Any) -> None:
     """Call the receivers of a signal. Never raises."""
     if not signal.receivers:
         return
-    with errors_logged(_RAISED):
+    with errors_logged(_RECEIVER_FAILED):
         signal.send_robust(sender, **named)
 
 
 def cancel_lost(attempt: Attempt, reason: StopReason) -> None:
     """Mark an attempt whose lease this worker has lost as cancelled, and send ``lease_lost``."""
-    # This is set once the handler has returned. It ends the subprocesses, tasks and queries that
-    # the handler has left running.
+    # end_leftovers is set once the handler has returned. It ends the subprocesses, tasks and
+    # queries that the handler has left running.
     if (end_leftovers := attempt.end_leftovers) is not None:
         attempt.end_leftovers = None
         run_in_thread(end_leftovers, attempt.handler_context)
     was_lost = attempt.is_lost
-    # Do this even if the attempt was already lost. During an outage its reason is only that the
-    # database is unreachable (ISOLATED). The server's answer makes the handler stop sooner.
+    # Do this even if the attempt already counts as lost. During an outage, the worker only knows
+    # that the database is unreachable (ISOLATED). Once the server confirms that the lease is gone,
+    # that new reason makes the handler stop sooner.
     tell_to_stop(attempt.context, reason)
     if was_lost:
         return
@@ -209,7 +212,7 @@ async def asend(signal: Signal, sender: object, **named: Any) -> None:
     """Like ``send``, but lets CancelledError through. Sync receivers run in a thread."""
     if not signal.receivers:
         return
-    with errors_logged(_RAISED, but=(asyncio.CancelledError, GeneratorExit)):
+    with errors_logged(_RECEIVER_FAILED, but=(asyncio.CancelledError, GeneratorExit)):
         await signal.asend_robust(sender, **named)
 
 

@@ -19,8 +19,7 @@ def add_handler_frames(step_error: BaseException, error: BaseException) -> None:
     suspension = suspension_in(error) or error
     step_frames = {frame for frame, _ in traceback.walk_tb(step_error.__traceback__)}
     for frame, line in reversed(list(traceback.walk_tb(suspension.__traceback__))):
-        if frame not in step_frames and not frame.f_code.co_filename.startswith(
-            WORKER_FRAME_PATHS
-        ):
+        is_worker_frame = frame.f_code.co_filename.startswith(WORKER_FRAME_PATHS)
+        if frame not in step_frames and not is_worker_frame:
             # -1 makes Python show the line without marking columns.
             step_error.__traceback__ = TracebackType(step_error.__traceback__, frame, -1, line)

@@ -1,4 +1,9 @@
-"""``sys.exit(0)`` in a handler: a success, as under cron, unless it has cut the work short."""
+"""Decide whether a handler that calls ``sys.exit(0)`` has succeeded.
+
+With ``PGJOBS["EXACT_OUTCOMES"]`` it has, as under cron. But the exit is an exception, so on its
+way out it may roll back an ``atomic`` block, or leave a step or a chunk unfinished. The job then
+fails, because it hasn't done its work.
+"""
 
 from __future__ import annotations
 
@@ -28,10 +33,10 @@ _OWN_JOBS: Final = ("django_pgjobs.mail.", "django_pgjobs.outbox.")
 def track_rollbacks() -> None:
     """Mark each SystemExit that rolls back an ``atomic`` block. Django has no signal for that."""
     for name in ("rollback", "savepoint_rollback"):
-        setattr(BaseDatabaseWrapper, name, _marking(getattr(BaseDatabaseWrapper, name)))
+        setattr(BaseDatabaseWrapper, name, _wrap_rollback(getattr(BaseDatabaseWrapper, name)))
 
 
-def _marking(rollback: Callable[..., None]) -> Callable[..., None]:
+def _wrap_rollback(rollback: Callable[..., None]) -> Callable[..., None]:
     @wraps(rollback)
     def mark_and_roll_back(*args: Any, **kwargs: Any) -> None:
         if issubclass(type(error := sys.exception()), SystemExit):
@@ -49,21 +54,19 @@ def is_success(chunk: Sequence[Attempt], error: SystemExit) -> bool:
     """
     first = chunk[0]
     is_zero = error.code is None or (isinstance(error.code, int) and error.code == 0)
-    # Only exit code 0 can be a success, and only with PGJOBS["EXACT_OUTCOMES"]. Rule out a handler
-    # that was cut short, because the worker stops handlers with SystemExit too. Also rule out the
-    # task of another framework, because Celery stores no result after an exit.
-    if (
-        not (is_zero and has_exact_outcomes())
-        or first.handler_context._is_cut_short
-        or first.lifecycle.is_external
-        or first.job.job_name.startswith(_OWN_JOBS)
-    ):
+    if not (is_zero and has_exact_outcomes()):
+        return False
+    # The worker itself stops handlers with SystemExit, after a timeout or a request to stop.
+    if first.handler_context._is_cut_short:
+        return False
+    # Leave out the task of another framework: Celery stores no result after an exit.
+    if first.lifecycle.is_external or first.job.job_name.startswith(_OWN_JOBS):
         return False
     first.lifecycle.check_success(first.context)
-    if (damage := _find_damage(chunk, error)) is None:
+    if (lost_work := _describe_lost_work(chunk, error)) is None:
         return True
     failure = RuntimeError(
-        f"The handler's sys.exit() {damage}. Return instead, or catch SystemExit."
+        f"The handler's sys.exit() {lost_work}. Return instead, or catch SystemExit."
     )
     for attempt in chunk:
         # Each retry would repeat the side effects, and end in the same way.
@@ -71,7 +74,7 @@ def is_success(chunk: Sequence[Attempt], error: SystemExit) -> bool:
     raise failure from error
 
 
-def _find_damage(chunk: Sequence[Attempt], error: SystemExit) -> str | None:
+def _describe_lost_work(chunk: Sequence[Attempt], error: SystemExit) -> str | None:
     """Return words for the work that the exit has undone or skipped, or None if there is none."""
     if _ROLLED_BACK in vars(error):
         return "rolled back an atomic block"

@@ -48,7 +48,7 @@ def uncounted(
     )
     if isinstance(outage, Exception) and failed_to_connect(outage):
         log(logging.WARNING, f"{message}: %s", failure.id, failure.error_class, describe(outage))
-        failure = _denied(failure, outage)
+        failure = _with_connection_error(failure, outage)
     else:
         log(logging.WARNING, message, failure.id, failure.error_class)
     return replace(
@@ -61,7 +61,7 @@ def uncounted(
     )
 
 
-def _denied(failure: UnsuccessfulEnding, outage: Exception) -> UnsuccessfulEnding:
+def _with_connection_error(failure: UnsuccessfulEnding, outage: Exception) -> UnsuccessfulEnding:
     """Record why the worker couldn't connect, in front of the error that the handler raised."""
     return replace(
         failure,
@@ -113,7 +113,10 @@ def _free_retry_cause(
 ) -> str | None:
     """Return the cause under which to count a free retry, or None if the failure gets none."""
     if not attempt.has_begun:
-        return "unstarted" if outage or isinstance(error, JobInterrupted) else None
+        # The handler wasn't called, so even a job that runs only once may try again.
+        if outage or isinstance(error, JobInterrupted):
+            return "unstarted"
+        return None
     if outage is None or not may_repeat(attempt, failure):
         return None
     return "refused" if failed_to_connect(outage) else "interrupted"

@@ -9,8 +9,8 @@ pools/stuck_handlers.py abandons it, and keeps raising an exception in it (halts
 
 A library may discard the timeout, if it had called the project's code or was itself interrupted.
 Python also discards it after a destructor or a garbage collector callback, which
-``sys.unraisablehook`` reveals. A timeout that was discarded in either way is called *lost* here,
-and is raised again. A timeout that the project's code catches is not.
+``sys.unraisablehook`` reveals. A timeout that was discarded in either way is raised again. A
+timeout that the project's code catches is not.
 
 Known limit on Python 3.11: a thread that fails to start leaves its state registered under the id
 of the thread that tried to start it, and receives that thread's exceptions. A handler in that
@@ -51,11 +51,11 @@ from .trace_hooks import TraceHook
 
 #: Seconds that the timer thread sleeps at most, so that a later deadline need not wake it.
 _LONGEST_SLEEP: Final = 1.0
-#: Seconds before a lost timeout is raised again, so that the callback that lost it can finish.
+#: Seconds before a discarded timeout is raised again, so that a destructor or callback can finish.
 _RAISE_AGAIN_AFTER: Final = 0.02
 
 #: The deadline that last raised JobTimeout in each thread, by thread id.
-_interrupted: Final[dict[int, Deadline]] = {}
+_expired_deadlines: Final[dict[int, Deadline]] = {}
 
 
 class Deadline:
@@ -66,9 +66,10 @@ class Deadline:
     Args:
         seconds: The time limit, or None for no limit.
         is_wanted: Returns False if the block has noticed the timeout by itself.
-        around: Returns a context manager in which to interrupt the thread with this id.
-        afterwards: Callbacks for an ``Alarm``, each with its seconds after the limit. With these,
-            the timer outlasts the block, until ``stop`` is called.
+        around: Takes the id of the block's thread, and returns a context manager. The timeout is
+            sent inside it, so that it can wake a thread that is blocked.
+        follow_ups: Pairs of seconds and a callback, which the timer thread calls that long after
+            the limit. With these, the timer outlasts the block, until ``stop`` is called.
     """
 
     def __init__(
@@ -78,7 +79,7 @@ class Deadline:
         *,
         is_wanted: Callable[[], bool] = lambda: True,
         around: Callable[[int], AbstractContextManager[object]] = nullcontext,
-        afterwards: Sequence[tuple[float, Callable[[], object]]] = (),
+        follow_ups: Sequence[tuple[float, Callable[[], object]]] = (),
     ) -> None:
         self._watch = watch
         self.seconds = seconds
@@ -87,12 +88,14 @@ class Deadline:
         self._lock = threading.Lock()
         self._thread_id: int | None = None
         self._timeout_extension = NO_EXTENSION
-        self._afterwards = afterwards
-        # Times on the monotonic clock: when the limit is reached unless progress extends it, when
-        # the alarm is scheduled to ring, and when the deadline did expire.
-        self._at = self._rings_at = self._expired_at = math.inf
-        self._alarm = Alarm(self._ring)
-        self._later_alarms: list[Alarm] = []
+        self._follow_ups = follow_ups
+        # Times on the monotonic clock, or infinity for none:
+        # - _limit_at: when the time is up, unless progress has extended it.
+        # - _alarm_at: when the timer thread next looks at this deadline. That may be earlier.
+        # - _expired_at: when JobTimeout became due.
+        self._limit_at = self._alarm_at = self._expired_at = math.inf
+        self._alarm = Alarm(self._on_alarm)
+        self._follow_up_alarms: list[Alarm] = []
         self._trace_hooks: list[TraceHook] = []
         self.has_passed = False
 
@@ -100,8 +103,8 @@ class Deadline:
         """Start the timer, with a limit that progress extends. Entering the block restarts it."""
         with self._lock:
             self.seconds, self._timeout_extension = seconds, timeout_extension
-            self._at = monotonic() + seconds
-            self._schedule(self._at)
+            self._limit_at = monotonic() + seconds
+            self._schedule(self._limit_at)
 
     def stop(self) -> bool:
         """Stop the timer. Return whether it may be started again.
@@ -110,10 +113,10 @@ class Deadline:
         still be on its way.
         """
         with self._lock:
-            self._at, self._thread_id = math.inf, None
-            if not self._later_alarms:
+            self._limit_at, self._thread_id = math.inf, None
+            if not self._follow_up_alarms:
                 return True
-            for alarm in (self._alarm, *self._later_alarms):
+            for alarm in (self._alarm, *self._follow_up_alarms):
                 self._watch.drop(alarm)
             return False
 
@@ -123,8 +126,8 @@ class Deadline:
         with self._lock:
             self._thread_id = threading.get_ident()
             if self.seconds is not None:
-                self._at = monotonic() + self.seconds
-                self._schedule(self._at)
+                self._limit_at = monotonic() + self.seconds
+                self._schedule(self._limit_at)
         return self
 
     @uninterruptible
@@ -132,30 +135,30 @@ class Deadline:
         with self._lock:
             self._thread_id = None
         if self.has_passed:
-            _interrupted.pop(threading.get_ident(), None)
+            _expired_deadlines.pop(threading.get_ident(), None)
             while self._trace_hooks:
                 self._trace_hooks.pop().remove()
-        if not self._afterwards:
+        if not self._follow_ups:
             self._watch.drop(self._alarm)
 
     def _schedule(self, at: float) -> None:
         """Make sure that the alarm rings no later than ``at``."""
         # Leave an earlier alarm in place: it reschedules itself when it rings. That way, most
         # starts needn't touch the watch.
-        if at < self._rings_at:
-            self._rings_at = at
+        if at < self._alarm_at:
+            self._alarm_at = at
             self._watch.add(at, self._alarm)
 
-    def _ring(self) -> None:
+    def _on_alarm(self) -> None:
         """Handle the alarm: reschedule it if time is left, and otherwise expire the deadline."""
         with self._lock:
-            self._rings_at = math.inf
-            if (at := self._at + self._timeout_extension.seconds) > monotonic():
+            self._alarm_at = math.inf
+            if (at := self._limit_at + self._timeout_extension.seconds) > monotonic():
                 self._schedule(at)
                 return
-            self._at = math.inf
-            for delay, callback in self._afterwards:
-                self._later_alarms.append(alarm := Alarm(callback))
+            self._limit_at = math.inf
+            for delay, callback in self._follow_ups:
+                self._follow_up_alarms.append(alarm := Alarm(callback))
                 self._watch.add(at + delay, alarm)
         self.expire()
 
@@ -165,12 +168,12 @@ class Deadline:
             if (thread_id := self._thread_id) is None:
                 return
             self.has_passed, self._expired_at = True, monotonic()
-            _interrupted[thread_id] = self
-        run_in_thread(self._send, self._interrupt_for(thread_id))
+            _expired_deadlines[thread_id] = self
+        run_in_thread(self._send, self._build_interrupt(thread_id))
 
     def raise_again(self, frame: FrameType) -> None:
-        """Raise JobTimeout again, after this thread has lost it in ``frame`` or a callback."""
-        interrupt = self._interrupt_for(threading.get_ident())
+        """Raise JobTimeout again, after ``frame`` or a callback in this thread discarded it."""
+        interrupt = self._build_interrupt(threading.get_ident())
         # Set the trace hook, which raises the exception at this thread's next safe instruction,
         # right away. If this waited for the alarm below, the handler would meanwhile go on as if a
         # killed program had finished, or an interrupted condition were false.
@@ -179,7 +182,7 @@ class Deadline:
         alarm = Alarm(lambda: run_in_thread(self._send, interrupt))
         self._watch.add(monotonic() + _RAISE_AGAIN_AFTER, alarm)
 
-    def _interrupt_for(self, thread_id: int) -> Interrupt:
+    def _build_interrupt(self, thread_id: int) -> Interrupt:
         def is_wanted() -> bool:
             return self._thread_id is not None and self._is_wanted()
 
@@ -219,9 +222,10 @@ class DeadlineWatch:
 
     def __init__(self) -> None:
         self._pending: dict[Expirable, float] = {}
+        # When the thread will wake by itself. Infinite while it is awake, or hasn't started.
         self._wakes_at = math.inf
         self._wake_ups: SimpleQueue[None] = SimpleQueue()
-        self._rounds = 1
+        self._progress_count = 1
         self._is_stopped = False
         self._starting = threading.Lock()
         self._thread = VitalThread(self._run, name="pgjobs-deadlines")
@@ -233,7 +237,7 @@ class DeadlineWatch:
     def _progress(self) -> int | None:
         """Return a counter that grows while the thread works, or None if it needn't be working."""
         is_asleep = monotonic() < self._wakes_at < math.inf
-        return self._rounds if self._thread.is_alive() and not is_asleep else None
+        return self._progress_count if self._thread.is_alive() and not is_asleep else None
 
     def add(self, at: float, deadline: Expirable) -> None:
         """Expire ``deadline`` when the monotonic clock reaches ``at``, and at no other time."""
@@ -243,7 +247,7 @@ class DeadlineWatch:
         if self._thread.ident is None:
             with self._starting:
                 if self._thread.ident is None:
-                    _catch_lost_timeouts()
+                    _catch_discarded_timeouts()
                     self._thread.start()
 
     def drop(self, deadline: Expirable) -> None:
@@ -265,7 +269,7 @@ class DeadlineWatch:
             self._wakes_at = math.inf
             self._expire_due()
             self._wakes_at = min([monotonic() + _LONGEST_SLEEP, *self._pending.copy().values()])
-            self._rounds += 1
+            self._progress_count += 1
             with suppress(Empty):
                 self._wake_ups.get(timeout=max(self._wakes_at - monotonic(), 0))
                 while True:
@@ -278,11 +282,11 @@ class DeadlineWatch:
             if self._pending.get(deadline) == at:
                 self._pending.pop(deadline, None)
                 deadline.expire()
-                self._rounds += 1
+                self._progress_count += 1
 
 
 def explain_timeout(error: BaseException, job: JobDefinition | None) -> None:
-    """Add to a JobTimeout's message where its limit comes from, unless the job declares that."""
+    """If a job has timed out under ``DEFAULT_TIMEOUT``, say so in the JobTimeout's message."""
     if type(error) is JobTimeout and job and not job.timeout and (limit := job.effective_timeout):
         advice = " Reporting progress also starts it over." if job.progress_extends_timeout else ""
         message = (
@@ -293,16 +297,16 @@ def explain_timeout(error: BaseException, job: JobDefinition | None) -> None:
 
 
 @once
-def _catch_lost_timeouts() -> None:
-    """Install a ``sys.unraisablehook`` that raises lost timeouts again and passes on the rest."""
+def _catch_discarded_timeouts() -> None:
+    """Install a ``sys.unraisablehook`` that raises timeouts again, and passes on other errors."""
     previous = sys.unraisablehook
 
-    def hook(lost: sys.UnraisableHookArgs) -> None:
-        deadline = _interrupted.get(threading.get_ident())
-        if deadline is not None and issubclass(lost.exc_type, JobTimeout):
+    def hook(unraisable: sys.UnraisableHookArgs) -> None:
+        deadline = _expired_deadlines.get(threading.get_ident())
+        if deadline is not None and issubclass(unraisable.exc_type, JobTimeout):
             deadline.raise_again(sys._getframe(1))
         else:
-            previous(lost)
+            previous(unraisable)
 
     patch(sys, "unraisablehook", hook)
 
@@ -314,7 +318,7 @@ def _raise_again_if_swallowed(error: JobTimeout) -> None:
     A traceback starts at the frame that caught the exception last. If the exception is freed in
     that same frame, then that frame has discarded it.
     """
-    deadline = _interrupted.get(threading.get_ident())
+    deadline = _expired_deadlines.get(threading.get_ident())
     if deadline is None or error.__traceback__ is None:
         return
     frame = sys._getframe(1)
@@ -346,7 +350,7 @@ class SlotTimer:
             None,
             is_wanted=lambda: not self._attempt.handler_context._is_cut_short,
             around=lambda thread_id: waits_ended(self._attempt.handler_context),
-            afterwards=(
+            follow_ups=(
                 # Halfway through the grace period, kill the attempt's subprocesses and cancel its
                 # queued executor calls. That frees a handler that is only waiting for them.
                 (grace / 2, lambda: run_in_thread(kill_programs, self._attempt.handler_context)),

@@ -44,7 +44,7 @@ _CHECK_EVERY: Final = 0.05
 _REPEAT_AFTER: Final = 1.0
 
 #: The ``Haltable`` blocks that have been entered in this process, and not yet left.
-_blocks: Final[set[Haltable]] = set()
+_entered_blocks: Final[set[Haltable]] = set()
 
 
 class Halted(BaseException):
@@ -62,7 +62,7 @@ class Halted(BaseException):
         # The exception is being freed. If its block is still executing, the code has caught and
         # discarded it, so halt the block again. A bare except frees the exception as the clause
         # ends, so the new one is raised outside that try statement.
-        for block in _blocks.copy():
+        for block in _entered_blocks.copy():
             if block.halted_at and block.thread_id == self._thread_id and block.is_executing():
                 block.halt_again()
 
@@ -75,13 +75,16 @@ class Haltable:
         # Which of the handler's asyncio tasks starts the code, if any.
         self._branch = current_branch()
         self.thread_id = 0
+        #: When the block was last halted, or 0 if it never was.
         self.halted_at = 0.0
+        # The frame that runs the ``with`` statement.
         self._frame: FrameType | None = None
-        self._sending: Future[None] | None = None
+        # Done once the latest Halted has been raised, or is no longer needed.
+        self._delivery: Future[None] | None = None
         # Once the code has discarded a Halted, this hook is called before each of its
         # instructions, to raise another one where that skips no cleanup (a *safe point*).
         self._trace_hook: TraceHook | None = None
-        self._first_caught_at = 0.0
+        self._first_discarded_at = 0.0
 
     @property
     def origin(self) -> Origin:
@@ -92,13 +95,13 @@ class Haltable:
     def __enter__(self) -> Self:
         allow_tracing()
         self.thread_id, self._frame = threading.get_ident(), sys._getframe(1)
-        _blocks.add(self)
+        _entered_blocks.add(self)
         return self
 
     @uninterruptible
     def __exit__(self, *error: object) -> None:
         self._frame = None
-        _blocks.discard(self)
+        _entered_blocks.discard(self)
         if self._trace_hook:
             self._trace_hook.remove()
 
@@ -111,32 +114,34 @@ class Haltable:
         self.halted_at = monotonic()
         # Let an interrupt in progress finish: a new one would wait for cleanup code all over
         # again.
-        if self._sending is None or self._sending.done():
+        if self._delivery is None or self._delivery.done():
             interrupt = Interrupt(self.thread_id, Halted, threading.Lock(), self.is_executing)
-            self._sending = run_in_thread(interrupt.send, within=_CHECK_EVERY)
+            self._delivery = run_in_thread(interrupt.send, within=_CHECK_EVERY)
 
     def halt_again(self) -> None:
         """Raise Halted at the next safe point, after the block has discarded it."""
         if self._trace_hook is None:
-            self._trace_hook, self._first_caught_at = (
+            self._trace_hook, self._first_discarded_at = (
                 TraceHook(self.thread_id, self._raise_if_safe),
                 monotonic(),
             )
         # Leave out the frames of this call, which would keep the exception alive.
-        self._trace_hook.set(list(dropwhile(_is_ours, frames_of_thread(self.thread_id))))
-        if self not in _blocks:
+        self._trace_hook.set(list(dropwhile(_is_in_this_module, frames_of_thread(self.thread_id))))
+        # The block may have ended meanwhile, and then nothing else would remove the hook.
+        if self not in _entered_blocks:
             self._trace_hook.remove()
 
     def _raise_if_safe(self, frame: FrameType) -> None:
         """The trace hook's callback: raise Halted if the frame is at a safe point."""
         # may_raise_in() lets a finally or except clause finish first, for a limited time.
-        is_safe = can_raise(frame) and may_raise_in(frame, self._first_caught_at)
+        is_safe = can_raise(frame) and may_raise_in(frame, self._first_discarded_at)
         if is_safe and self._trace_hook and self.is_executing():
+            # Watch no frames, until this exception is discarded too.
             self._trace_hook.set(())
             raise Halted
 
 
-def _is_ours(frame: Frame) -> bool:
+def _is_in_this_module(frame: Frame) -> bool:
     """Return whether a frame runs code of this module."""
     return frame.f_globals is globals()
 
@@ -171,7 +176,7 @@ class _HaltableCoroutine(Haltable):
                 self._task.get_loop().call_soon_threadsafe(self._cancel, self._task)
 
     def _cancel(self, task: asyncio.Task[Any]) -> None:
-        if self in _blocks:
+        if self in _entered_blocks:
             task.cancel()
 
 
@@ -225,23 +230,25 @@ async def end_calls(job: JobContext) -> None:
     grace = get_settings().timeout_grace.total_seconds()
     if has_timed_out(job):
         with suppress(asyncio.CancelledError):
-            while _open_blocks(job):
+            while _list_blocks(job):
                 if has_timed_out(job, since=grace):
                     await asyncio.wrap_future(run_in_thread(halt, job))
                     return
                 await asyncio.sleep(_CHECK_EVERY)
-    if _open_blocks(job):
+    if _list_blocks(job):
         asyncio.get_running_loop().call_later(grace, run_in_thread, halt, job)
 
 
 def is_running(job: JobContext) -> bool:
     """Return whether this process is still running an attempt's handler, or one of its calls."""
-    return bool(_open_blocks(job))
+    return bool(_list_blocks(job))
 
 
-def _open_blocks(job: JobContext) -> list[Haltable]:
+def _list_blocks(job: JobContext) -> list[Haltable]:
     # is_in() leaves out the blocks in asyncio tasks that other jobs use too.
-    return [block for block in _blocks.copy() if block.job is job and block.origin.is_in(job)]
+    return [
+        block for block in _entered_blocks.copy() if block.job is job and block.origin.is_in(job)
+    ]
 
 
 def _halt_blocks(job: JobContext) -> bool:
@@ -249,7 +256,7 @@ def _halt_blocks(job: JobContext) -> bool:
 
     Return whether the attempt still has any open blocks.
     """
-    for block in (blocks := _open_blocks(job)):
+    for block in (blocks := _list_blocks(job)):
         if block.origin.is_fenced(job) and monotonic() - block.halted_at > _REPEAT_AFTER:
             block.halt()
     return bool(blocks)

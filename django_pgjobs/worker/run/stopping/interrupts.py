@@ -12,18 +12,23 @@ The exception is raised at a *safe point*: an instruction at which it skips no `
 ``finally`` or ``except`` (safe_points.py). Code that is already in such a clause is *cleanup*, and
 gets ``CLEANUP_WITHIN`` seconds to end.
 
-Libraries, which are all code that isn't the project's own, are spared at first. A library would
-mistake the exception for a failure of its own. It might then retry a request, reject valid input
-or keep a lock that other jobs need. So a library call may finish, and the exception is raised at
-the next safe point after it. It is raised inside a library only in these cases:
+A *library* is any code that isn't the project's own. It would mistake the exception for a failure
+of its own, and might retry a request, reject valid input or keep a lock that other jobs need. So
+libraries are *spared* at first: their call may finish, and the exception is raised at the next
+safe point after it. It becomes *due* inside a library only in these cases:
 
 - The library call runs for too long (library_calls.py), or sleeps before its next try.
 - It waits for something that the worker is about to end, and would mistake that for a result.
-- The exception isn't a subclass of ``Exception``, so it is meant to end the code at any cost. Only
-  such a *forced* one interrupts an import.
+- The exception is *forced*: it isn't a subclass of ``Exception``, so it is meant to end the code
+  at any cost. Only a forced exception interrupts an import.
 
 If the library then wraps or discards the exception, its caller gets a second one in place of the
 library's result.
+
+For example, a handler times out in ``requests.get()``. The sender sets the hook on the handler's
+frame, and lets the request finish. When it returns, the hook raises JobTimeout in the handler.
+
+A list of ``frames`` is a thread's stack, with the innermost frame first, unless it says otherwise.
 """
 
 from __future__ import annotations
@@ -55,7 +60,7 @@ from ...frames import Frame, frames_of_thread, own_frames
 from ...project_code import is_project_code
 from ...watchdog import run_in_thread
 from . import safe_points
-from .library_calls import LOOK_EVERY, LibraryCall, is_futile_wait, is_import
+from .library_calls import LOOK_EVERY, LibraryCall, is_import, is_in_futile_wait
 from .trace_hooks import TraceHook, without_trace_hook
 
 #: Seconds that an exception waits for cleanup code, which may be what hangs.
@@ -65,7 +70,7 @@ CLEANUP_WITHIN: Final = 1.0
 _CONTROL_FLOW: Final = (StopIteration, StopAsyncIteration, Snooze, Retry, Cancel)
 
 #: Each thread's pending interrupt, which it has yet to raise, by thread id.
-_waiting: Final[dict[int, Interrupt]] = {}
+_pending: Final[dict[int, Interrupt]] = {}
 
 # Delay interrupts while a thread is in the following functions, except in the two that are marked
 # as interruptible. Logging holds a lock that all threads need, while it may call the project's own
@@ -100,7 +105,7 @@ class Interrupt:
     is_wanted: Callable[[], bool]
     since: float = field(default_factory=monotonic)
     #: Called once the trace hook is set, and before the thread can raise the exception.
-    on_set: Callable[[], None] | None = None
+    on_hook_set: Callable[[], None] | None = None
 
     def __post_init__(self) -> None:
         #: Whether the thread has raised the exception itself.
@@ -112,12 +117,12 @@ class Interrupt:
         #: When the exception became due in library code too. None while libraries are spared.
         self._due_in_libraries_since: float | None = None
         self._library_call = LibraryCall()
-        self._last_seen: list[Frame] = []
-        self._second: _SecondInterrupt | None = None
+        self._previous_stack: list[Frame] = []
+        self._second_interrupt: _SecondInterrupt | None = None
         # This lock makes sure that the sender and the thread don't both raise the exception.
         # Without the GIL, the sender's exception can arrive just as the thread takes this lock,
         # which then stays held.
-        self._raising = threading.Lock()
+        self._raise_lock = threading.Lock()
 
     def set_own_trace_hook(self, frame: FrameType) -> None:
         """Have the calling thread raise the exception in ``frame`` or one of its callers.
@@ -125,48 +130,48 @@ class Interrupt:
         Then call ``send``, in case the trace hook is never reached. Later, remove the hook in this
         thread.
         """
-        _waiting[self.thread_id] = self
+        _pending[self.thread_id] = self
         self._due_in_libraries_since = self.since
         self._set_trace_hook(own_frames(frame))
 
     def send(self) -> None:
         """Wait until the exception is raised, or no longer wanted."""
-        with self.lock, self._raising:
+        with self.lock, self._raise_lock:
             if not self.is_raised and self.is_wanted():
-                _waiting[self.thread_id] = self
+                _pending[self.thread_id] = self
         self.wait()
-        if self._second:
+        if self._second_interrupt:
             # Wait for the second interrupt in another thread, so that this call returns. Our
             # caller may have to end the thread's wait, as by killing a subprocess, before even the
             # first exception can arrive.
-            run_in_thread(self._second.wait)
+            run_in_thread(self._second_interrupt.wait)
 
     def wait(self) -> None:
         """Inspect the thread until the exception is raised or unwanted, then remove the hook."""
         try:
-            while not self.look():
+            while not self.try_to_deliver():
                 sleep(LOOK_EVERY)
         finally:
-            self._stop_waiting()
+            self._stop_pending()
             self.trace_hook.remove()
 
     @uninterruptible
-    def look(self, *, spares_libraries: bool = True) -> bool:
-        """Move the trace hook to where the thread is, or send the exception.
+    def try_to_deliver(self, *, spares_libraries: bool = True) -> bool:
+        """Read the thread's stack once. Move the trace hook there, or send the exception.
 
         Return True when there is nothing left to do.
         """
-        with self.lock, self._raising:
-            if _waiting.get(self.thread_id) is not self:
+        with self.lock, self._raise_lock:
+            if _pending.get(self.thread_id) is not self:
                 return True
             if not ((frames := frames_of_thread(self.thread_id)) and self.is_wanted()):
                 return True
             if not spares_libraries:
                 self._due_in_libraries_since = self.since
-            should_send = self._prepare(frames)
-            if self.on_set:
-                self.on_set()
-                self.on_set = None
+            should_send = self._move_hook_and_decide(frames)
+            if self.on_hook_set:
+                self.on_hook_set()
+                self.on_hook_set = None
             return should_send and self._raise_from_outside(frames)
 
     def _raise_from_outside(self, frames: list[Frame]) -> bool:
@@ -194,29 +199,26 @@ class Interrupt:
         if self._is_forced or is_project_code(frames[0]):
             return None
         second = _SecondInterrupt(self.thread_id, self.kind, self.lock, self.is_wanted, self.since)
-        second.watch(frames, in_libraries=False)
+        second.watch_frames(frames, in_libraries=False)
         return second
 
     def _hand_over_to(self, second: _SecondInterrupt | None) -> None:
         """Stop being the thread's pending interrupt, and put ``second``, if any, in its place."""
-        self._second = second
-        if self._stop_waiting() and second:
-            _waiting[self.thread_id] = second
+        self._second_interrupt = second
+        if self._stop_pending() and second:
+            _pending[self.thread_id] = second
 
-    def _prepare(self, frames: list[Frame]) -> bool:
-        """Set the trace hook. Return whether to send the exception from outside too.
-
-        ``frames`` is the thread's stack, with the innermost frame first.
-        """
+    def _move_hook_and_decide(self, frames: list[Frame]) -> bool:
+        """Set the trace hook. Return whether to send the exception from outside too."""
         # First, track how long the current call has been running. Stop sparing libraries if it has
         # used up its time, or if the exception is forced and the thread isn't moving.
-        has_moved = frames != self._last_seen
-        self._last_seen = frames
+        has_moved = frames != self._previous_stack
+        self._previous_stack = frames
         interruptible_frames = _interruptible_frames(frames, in_imports=self._is_forced)
         if (stack := without_trace_hook(frames))[0] in interruptible_frames:
             self._library_call.note(stack, has_moved=has_moved)
         if self._library_call.is_overdue() or (self._is_forced and not has_moved):
-            self._stop_sparing()
+            self._make_due_in_libraries()
 
         # Next, find out whether the thread is blocked in a C call, where no trace hook runs. A
         # library isn't spared if it only sleeps, or waits for a query, subprocess or executor.
@@ -224,10 +226,11 @@ class Interrupt:
             frames, self.since
         )
         is_blocked = may_send and not has_moved and safe_points.is_in_call(frames[0])
-        if is_blocked and is_futile_wait(frames):
+        if is_blocked and is_in_futile_wait(frames):
             self._due_in_libraries_since = self.since
         if not self._set_trace_hook(frames):
-            # Without a trace hook, the handler would go on after the library call.
+            # The thread can't be traced, as under a debugger. So don't wait for the library call
+            # to return: nothing would stop the handler after it.
             return may_send
 
         # Finally, send from outside only to a blocked thread, and only if the exception is due in
@@ -235,7 +238,7 @@ class Interrupt:
         since = self._due_since(frames[0])
         if since is None or not (is_blocked and _cleanup_permits_raising(frames, since)):
             return False
-        return safe_points.can_receive(frames[0], is_late=_is_late(since))
+        return safe_points.can_raise_from_outside(frames[0], is_late=_is_cleanup_time_up(since))
 
     def _set_trace_hook(self, frames: list[Frame]) -> bool:
         """Watch the project's frames, and later those of libraries. Return whether that works."""
@@ -243,9 +246,9 @@ class Interrupt:
         # Watch libraries only after a while: watched code is slow, so a short loop in a library
         # would become a long one.
         has_taken_long = monotonic() - self.since > self._library_call.patience
-        return self.watch(frames, in_libraries=is_due_in_libraries or has_taken_long)
+        return self.watch_frames(frames, in_libraries=is_due_in_libraries or has_taken_long)
 
-    def watch(self, frames: list[Frame], *, in_libraries: bool) -> bool:
+    def watch_frames(self, frames: list[Frame], *, in_libraries: bool) -> bool:
         """Set the trace hook on the frames that may be interrupted. Return whether that works."""
         watched = _interruptible_frames(
             frames, in_imports=self._is_forced and self._due_in_libraries_since is not None
@@ -273,9 +276,9 @@ class Interrupt:
         else:
             self.trace_hook.resume()
 
-    def _stop_sparing(self) -> None:
+    def _make_due_in_libraries(self) -> None:
         """Make the exception due in library code too."""
-        # Count from now, so that the library's cleanup code gets its full time.
+        # Unless it is due already, count from now, so that the library's cleanup gets its time.
         self._due_in_libraries_since = self._due_in_libraries_since or monotonic()
 
     def _due_since(self, frame: Frame | FrameType) -> float | None:
@@ -286,7 +289,7 @@ class Interrupt:
         """Called before each watched instruction: raise the exception if it is due and safe."""
         if self._due_since(frame) is None:
             if self._library_call.is_looping(frame):
-                self._stop_sparing()
+                self._make_due_in_libraries()
             elif self._library_call.is_retrying(frame):
                 # Stop sparing the library, but give it no new time for cleanup. A retry is often
                 # made in an except block, where it would be mistaken for cleanup.
@@ -307,11 +310,11 @@ class Interrupt:
     @uninterruptible
     def raise_here(self, frame: FrameType, cause: Exception | None = None) -> None:
         """Raise the exception in its own thread, if it is due in that frame and wasn't sent."""
-        is_pending = _waiting.get(self.thread_id) is self
+        is_pending = _pending.get(self.thread_id) is self
         if is_pending and (since := self._due_since(frame)) and may_raise_in(frame, since):
-            with self._raising:
-                if not (_waiting.get(self.thread_id) is self and self.is_wanted()):
-                    self._stop_waiting()
+            with self._raise_lock:
+                if not (_pending.get(self.thread_id) is self and self.is_wanted()):
+                    self._stop_pending()
                     return
                 self.is_raised = True
                 self._hand_over_to(self._prepare_second(own_frames(frame)))
@@ -319,17 +322,17 @@ class Interrupt:
                     raise self.kind
                 raise self.kind from cause
 
-    def _stop_waiting(self) -> bool:
+    def _stop_pending(self) -> bool:
         """Stop being the thread's pending interrupt, and return whether this was it.
 
         If a library has discarded this exception, another interrupt may have taken its place.
         """
         # Drop all references to frames, which would keep the handler's variables alive.
-        self._last_seen, self._library_call = [], LibraryCall()
+        self._previous_stack, self._library_call = [], LibraryCall()
         self.trace_hook.frames = self.trace_hook.calls = frozenset()
-        is_pending = _waiting.get(self.thread_id) is self
+        is_pending = _pending.get(self.thread_id) is self
         if is_pending:
-            _waiting.pop(self.thread_id, None)
+            _pending.pop(self.thread_id, None)
         return is_pending
 
 
@@ -341,28 +344,28 @@ class _SecondInterrupt(Interrupt):
     callbacks are interrupted again.
     """
 
-    def look(self, *, spares_libraries: bool = True) -> bool:
-        """Return True when done."""
-        is_pending = _waiting.get(self.thread_id) is self and bool(self.trace_hook.frames)
+    def try_to_deliver(self, *, spares_libraries: bool = True) -> bool:
+        """Leave the trace hook where it is. Return True when there is nothing left to do."""
+        is_pending = _pending.get(self.thread_id) is self and bool(self.trace_hook.frames)
         return not (is_pending and self.is_wanted())
 
     def _on_error(self, frame: FrameType, error: BaseException) -> None:
         # If the first exception has reached the project's code, this one isn't needed.
         if isinstance(error, self.kind):
-            self._stop_waiting()
+            self._stop_pending()
         else:
             super()._on_error(frame, error)
 
 
 def stop_sparing_libraries(thread_id: int) -> None:
     """Have a thread raise its pending exception, if any, without finishing its library call."""
-    if interrupt := _waiting.get(thread_id):
-        interrupt.look(spares_libraries=False)
+    if interrupt := _pending.get(thread_id):
+        interrupt.try_to_deliver(spares_libraries=False)
 
 
 def may_raise_in(frame: FrameType, since: float) -> bool:
     """Return whether a safe point may raise an exception that was due at the time ``since``."""
-    if safe_points.is_in_cleanup_block(frame) and not _is_late(since):
+    if safe_points.is_in_cleanup_block(frame) and not _is_cleanup_time_up(since):
         return False
     frames = own_frames(frame)
     return frames[0] in _interruptible_frames(
@@ -385,14 +388,14 @@ def _interruptible_frames(frames: list[Frame], *, in_imports: bool) -> list[Fram
     return allowed_frames
 
 
-def _is_late(since: float) -> bool:
+def _is_cleanup_time_up(since: float) -> bool:
     """Return whether cleanup code has used up its time, for an exception due at ``since``."""
     return monotonic() - since > CLEANUP_WITHIN
 
 
 def _cleanup_permits_raising(frames: list[Frame], since: float) -> bool:
     """Return whether raising now is fine for cleanup code: none is running, or its time is up."""
-    return _is_late(since) or not safe_points.is_cleaning_up(frames)
+    return _is_cleanup_time_up(since) or not safe_points.is_cleaning_up(frames)
 
 
 def release_logging_locks() -> None:

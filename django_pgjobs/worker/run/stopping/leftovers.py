@@ -30,7 +30,7 @@ from .sharing import find_shared
 #: Seconds that cancelled tasks get to clean up before their queries are refused.
 _TASKS_END_WITHIN: Final = 1.0
 
-_FAILED: Final = "Could not end what an attempt has started"
+_CLEANUP_FAILED: Final = "Could not end what an attempt has started"
 
 
 @contextmanager
@@ -40,7 +40,7 @@ def leftovers_ended(job: JobContext) -> Iterator[None]:
     A handler that is still running must get its outcome in the block, before it sees its programs
     and queries fail.
     """
-    with errors_logged(_FAILED):
+    with errors_logged(_CLEANUP_FAILED):
         try:
             with awaited_programs_killed(job):
                 yield
@@ -78,12 +78,13 @@ def _running_tasks(job: JobContext) -> list[asyncio.Task[Any]]:
 
 def cancel_tasks(job: JobContext) -> None:
     """Cancel an attempt's own tasks, and mark the shared ones as no longer belonging to it."""
-    with errors_logged(_FAILED):
+    with errors_logged(_CLEANUP_FAILED):
         tasks, names = started_by(job, asyncio.Task), []
         shared = {} if all(task.done() for task in tasks) else find_shared(job)
         for task, origin in tasks.items():
             if task.done():
                 continue
+            # Marking its branch also spares the queries and programs that the task starts.
             if id(task) in shared and origin.branch:
                 origin.branch.is_shared = True
                 continue
@@ -103,11 +104,12 @@ def needs_new_process(job: JobContext, threads: list[threading.Thread]) -> bool:
     Args:
         threads: The threads that were running before the attempt.
     """
-    if not _has_untracked(threads, {}):
+    # First check as if nothing were shared, which usually avoids the slow search.
+    if not _has_unshared_threads_or_programs(threads, {}):
         return False
     shared = find_shared(job)
     for _ in range(10):
-        if not _has_untracked(threads, shared):
+        if not _has_unshared_threads_or_programs(threads, shared):
             return False
         # A killed process takes a moment to go.
         sleep(0.01)
@@ -116,7 +118,9 @@ def needs_new_process(job: JobContext, threads: list[threading.Thread]) -> bool:
     return True
 
 
-def _has_untracked(threads: list[threading.Thread], shared: Mapping[int, Any]) -> bool:
+def _has_unshared_threads_or_programs(
+    threads: list[threading.Thread], shared: Mapping[int, Any]
+) -> bool:
     """Return whether any unshared program is running, or an unshared thread that is new.
 
     A thread is new if it isn't in ``threads``. The worker's own threads don't count.

@@ -1,8 +1,8 @@
 """Decide how long an interrupt, such as a timeout, waits for a library call to finish.
 
 The worker prefers to raise its exception in the project's code, after the library has returned
-(interrupts.py). Meanwhile it *looks* at the thread's stack at regular intervals. This module tells
-from those looks whether the call is about to finish, or is looping, retrying or waiting in vain.
+(interrupts.py). Meanwhile it samples the thread's stack at regular intervals. This module tells
+from those samples whether the call is about to finish, or is looping, retrying or waiting in vain.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from ...frames import Frame
 from ...project_code import is_project_code
 from .safe_points import is_recursing, is_sleeping
 
-#: Seconds between looks at a thread's stack. If two looks in a row find the same stack, the thread
-#: is taken to be waiting.
+#: Seconds between samples of a thread's stack. If two in a row find the same stack, the thread is
+#: taken to be waiting.
 LOOK_EVERY: Final = 0.05
 
 #: The functions that wait for a subprocess. They are matched by name and not by code object,
@@ -38,17 +38,19 @@ class LibraryCall:
     def __init__(self) -> None:
         # Allow only a fraction of a short grace period, so that most of it is left for cleanup.
         self.patience = min(1.0, get_settings().timeout_grace.total_seconds() / 8)
-        # The number of all looks, of the latest looks that found the same stack, and of the
-        # longest such series. That series is the one wait that doesn't count against the call.
-        self._looks = self._same_looks = self._most_same_looks = 0
+        # A *wait* is a series of samples that find the same stack, and its length is their number.
+        # The longest wait doesn't count against the call.
+        self._sample_count = self._current_wait = self._longest_wait = 0
         #: For each frame on the stack, when it was first seen at a line and instruction.
         self._seen_at: dict[FrameType, dict[tuple[int, int], float]] = {}
 
     def note(self, frames: list[Frame], *, has_moved: bool) -> None:
-        """Count a look at the stack."""
-        self._looks += 1
-        self._same_looks = 1 if has_moved else self._same_looks + 1
-        self._most_same_looks = max(self._most_same_looks, self._same_looks)
+        """Record a sample of the stack. ``has_moved`` says whether it differs from the last."""
+        self._sample_count += 1
+        self._current_wait = 1 if has_moved else self._current_wait + 1
+        self._longest_wait = max(self._longest_wait, self._current_wait)
+        # Forget the frames that have returned. For the others, add the current position, unless
+        # it already has an earlier time.
         self._seen_at = {
             frame.live: {(frame.f_lineno, frame.f_lasti): monotonic()}
             | self._seen_at.get(frame.live, {})
@@ -57,7 +59,7 @@ class LibraryCall:
 
     def is_overdue(self) -> bool:
         """Return whether the call has used up its time."""
-        return (self._looks - self._most_same_looks) * LOOK_EVERY > self.patience
+        return (self._sample_count - self._longest_wait) * LOOK_EVERY > self.patience
 
     def is_looping(self, frame: FrameType) -> bool:
         """Return whether a frame is about to repeat what it did ``patience`` seconds ago."""
@@ -72,8 +74,11 @@ class LibraryCall:
         return is_recursing(frame) and any(monotonic() - at > self.patience for at in seen_at)
 
 
-def is_futile_wait(frames: list[Frame]) -> bool:
-    """Return whether a library sleeps, or waits for a query, a program or an executor."""
+def is_in_futile_wait(frames: list[Frame]) -> bool:
+    """Return whether a library is in a wait that there is no point in letting it finish.
+
+    That is a sleep, or a wait for a query, a subprocess or an executor.
+    """
     for frame in takewhile(lambda frame: not is_project_code(frame), frames):
         name = frame.f_code.co_qualname
         is_query = name in _QUERY_WAITS and frame.f_globals is vars(psycopg.connection)

@@ -24,7 +24,10 @@ from ....exceptions import LeaseLost
 
 @dataclass(slots=True)
 class Branch:
-    """One of the tasks that a handler has created, with the calls that it makes in threads.
+    """One of the asyncio tasks that a handler has created, with the calls it makes in threads.
+
+    It is kept in a context variable. So a query or a program knows which task it was started for,
+    and can be spared if that task turns out to be shared. The handler's own code has no branch.
 
     Attributes:
         is_shared: Other jobs use the task, so nothing that it does ends with the attempt.

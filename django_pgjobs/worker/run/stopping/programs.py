@@ -48,20 +48,23 @@ from .origins import Origin, check_not_fenced, executor_processes, origins, star
 from .sharing import find_shared
 
 #: A thread whose stack has this code may be starting a process for an executor.
-_SUBMIT: Final = ProcessPoolExecutor.submit.__code__
+_EXECUTOR_SUBMIT_CODE: Final = ProcessPoolExecutor.submit.__code__
 #: The exceptions with which the worker stops a handler.
 _INTERRUPTS: Final = (JobTimeout, Halted, SystemExit)
 
 #: Text in the command lines of the helper processes that multiprocessing starts once and shares
 #: among all of its users.
-_HELPERS: Final = (b"from multiprocessing.resource_tracker ", b"from multiprocessing.forkserver ")
+_HELPER_COMMAND_LINES: Final = (
+    b"from multiprocessing.resource_tracker ",
+    b"from multiprocessing.forkserver ",
+)
 
 #: Each attempt's running programs, by the ``id()`` of its context. This keeps them from being
 #: garbage collected when the handler drops them.
-_kept: Final[dict[int, list[Popen[Any]]]] = {}
+_kept_programs: Final[dict[int, list[Popen[Any]]]] = {}
 
-#: The programs to which code in this process has sent a signal. A program that died from a signal
-#: usually suggests that the host is shutting down, but these programs don't.
+#: The programs to which code in this process has sent a signal. If any other program dies from a
+#: signal, the worker takes that as a sign that the host may be shutting down.
 _signaled: Final[WeakSet[Any]] = WeakSet()
 
 
@@ -69,7 +72,9 @@ def kill_programs(job: JobContext) -> None:
     """Kill an attempt's own programs, which wakes a handler that reads from one."""
     kill_awaited_programs(job)
     if programs := [
-        program for program, origin in _running(job).items() if not _is_pooled(program, origin)
+        program
+        for program, origin in _running_programs(job).items()
+        if not _is_needed_by_pool(program, origin)
     ]:
         shared = find_shared(job)
         _kill(job, [program for program in programs if not _is_shared(program, shared)])
@@ -99,7 +104,7 @@ def waits_ended(job: JobContext) -> Iterator[None]:
         kill_programs(job)
 
 
-def _running(job: JobContext) -> dict[Any, Origin]:
+def _running_programs(job: JobContext) -> dict[Any, Origin]:
     started = started_by(job, Popen, BaseProcess)
     return {program: origin for program, origin in started.items() if _live_pid(program)}
 
@@ -117,7 +122,7 @@ def _awaited(job: JobContext) -> list[Any]:
     """Return an attempt's running programs whose exit their starting thread is waiting for."""
     return [
         program
-        for program, origin in _running(job).items()
+        for program, origin in _running_programs(job).items()
         if _waits_for(origin.thread_id, program)
     ]
 
@@ -133,13 +138,13 @@ def _waits_for(thread_id: int, program: object) -> bool:
     return is_waiting and not any(map(is_import, frames))
 
 
-def _is_pooled(program: object, origin: Origin) -> bool:
+def _is_needed_by_pool(program: object, origin: Origin) -> bool:
     """Return whether a process must be spared, because a process pool still needs it."""
     # Spare the workers of a multiprocessing.Pool, which would replace them and then deadlock in
     # terminate(). Also spare a process while ProcessPoolExecutor.submit() is starting it. The
     # executor may be shared, but it has no reference to the process yet, so that looks unshared.
     return isinstance(program, BaseProcess) and (
-        "PoolWorker" in program.name or is_inside(origin.thread_id, _SUBMIT)
+        "PoolWorker" in program.name or is_inside(origin.thread_id, _EXECUTOR_SUBMIT_CODE)
     )
 
 
@@ -165,7 +170,7 @@ def _suspend_then_kill(job: JobContext, programs: list[Any]) -> Iterator[None]:
         _wait_until_suspended(pid)
         pids.extend(_child_pids(pid))
         # Log only the command's name, because its arguments may be secret.
-        names.append(f"{pid} {_read(pid, 'comm').decode(errors='replace')}".strip())
+        names.append(f"{pid} {_read_proc_file(pid, 'comm').decode(errors='replace')}".strip())
     try:
         yield
     finally:
@@ -196,7 +201,7 @@ def _signal(pid: int, number: int) -> None:
         os.kill(-pid if os.getpgid(pid) == pid else pid, number)
 
 
-def _read(pid: int, name: str) -> bytes:
+def _read_proc_file(pid: int, name: str) -> bytes:
     """Read a process's file in /proc. It is empty if the process is gone, or outside Linux."""
     with suppress(OSError):
         return Path(f"/proc/{pid}/{name}").read_bytes()
@@ -205,13 +210,13 @@ def _read(pid: int, name: str) -> bytes:
 
 def _process_state(pid: int) -> bytes:
     """Return Linux's letter for a process's state: R is running, D is in I/O, Z is a zombie."""
-    return _read(pid, "stat").rpartition(b") ")[2][:1]
+    return _read_proc_file(pid, "stat").rpartition(b") ")[2][:1]
 
 
 def _child_pids(pid: int) -> Iterator[int]:
     with suppress(OSError):
         for thread in Path(f"/proc/{pid}/task").iterdir():
-            yield from map(int, _read(pid, f"task/{thread.name}/children").split())
+            yield from map(int, _read_proc_file(pid, f"task/{thread.name}/children").split())
 
 
 def has_programs_in_group(shared: Mapping[int, Any]) -> bool:
@@ -229,6 +234,7 @@ def has_programs_in_group(shared: Mapping[int, Any]) -> bool:
         spared.extend(_child_pids(pid))
     for pid in {int(path.name) for path in Path("/proc").glob("[0-9]*")}.difference(spared):
         with suppress(OSError):
+            # The process is in the group that this process leads, and isn't this process itself.
             is_member = os.getpgid(pid) == os.getpid() != pid
             if is_member and _process_state(pid) != b"Z" and not _is_helper(pid):
                 return True
@@ -240,7 +246,9 @@ def _is_helper(pid: int) -> bool:
     # Require a direct child, because the processes that the fork server forks have the same
     # command line as the server.
     is_child = pid in _child_pids(os.getpid())
-    return is_child and any(text in _read(pid, "cmdline") for text in _HELPERS)
+    return is_child and any(
+        text in _read_proc_file(pid, "cmdline") for text in _HELPER_COMMAND_LINES
+    )
 
 
 @once
@@ -295,8 +303,8 @@ def _tracked(start: Callable[..., None]) -> Callable[..., None]:
         start(program, *args, **kwargs)
         origins[program] = origin = Origin(job.id, job._fence_token)
         if isinstance(program, Popen):
-            _keep(job, program)
-        elif is_inside(origin.thread_id, _SUBMIT):
+            _keep_referenced(job, program)
+        elif is_inside(origin.thread_id, _EXECUTOR_SUBMIT_CODE):
             executor_processes.add(program)
         try:
             # Check again: another thread may have fenced the attempt and killed its programs
@@ -310,13 +318,13 @@ def _tracked(start: Callable[..., None]) -> Callable[..., None]:
     return tracked
 
 
-def _keep(job: JobContext, program: Popen[Any]) -> None:
+def _keep_referenced(job: JobContext, program: Popen[Any]) -> None:
     """Keep a program referenced for as long as its job's context lives, and drop exited ones."""
-    if id(job) not in _kept:
-        # Use a plain function as the callback. With a method of _kept, the search in sharing.py
-        # would reach all programs, and count them as shared.
-        finalize(job, _forget, id(job))
-    programs = _kept.setdefault(id(job), [])
+    if id(job) not in _kept_programs:
+        # Use a plain function as the callback. With a method of _kept_programs, the search in
+        # sharing.py would reach all programs, and count them as shared.
+        finalize(job, _forget_programs, id(job))
+    programs = _kept_programs.setdefault(id(job), [])
     for ended in filter(_has_exited, programs.copy()):
         # Another thread of the handler may be here too.
         with suppress(ValueError):
@@ -324,8 +332,8 @@ def _keep(job: JobContext, program: Popen[Any]) -> None:
     programs.append(program)
 
 
-def _forget(key: int) -> None:
-    _kept.pop(key, None)
+def _forget_programs(key: int) -> None:
+    _kept_programs.pop(key, None)
 
 
 def _has_exited(program: Popen[Any]) -> bool:

@@ -9,6 +9,11 @@ module reads a frame's bytecode to say whether that is safe at the current instr
 - An instruction is identified by its bytecode offset, as in the variables ``at``, ``call`` and
   ``jump``. See https://docs.python.org/3/library/dis.html for the names of the instructions.
 
+For example, an exception between ``lock.acquire()`` and the ``try`` whose ``finally`` releases the
+lock would leave it held. So the safe point there is inside the ``try``.
+
+Start reading at ``can_raise``. ``_BytecodeLayout`` answers its questions about one function.
+
 Python finds the handler of an exception in a table of bytecode offsets. That table is reliable
 only for instructions that can fail, and an interrupt can arrive at others too:
 
@@ -41,10 +46,10 @@ _READING: Final = ("LOAD_FAST", "LOAD_GLOBAL", "LOAD_NAME", "LOAD_DEREF", "FOR_I
 _CALLS: Final = ("CALL", "CALL_KW", "CALL_FUNCTION_EX")
 
 #: Instructions that do nothing that the program could observe.
-_IDLE: Final = ("NOP", "NOT_TAKEN", "PUSH_NULL")
+_NO_OPS: Final = ("NOP", "NOT_TAKEN", "PUSH_NULL")
 
 #: These only assign a call's result to a variable, or drop it.
-_ASSIGNING: Final = ("STORE_FAST", "STORE_DEREF", "UNPACK", "COPY", "POP_TOP", *_IDLE)
+_ASSIGNING: Final = ("STORE_FAST", "STORE_DEREF", "UNPACK", "COPY", "POP_TOP", *_NO_OPS)
 
 #: These pass a call's result to a ``with``, an ``await`` or the user of a generator.
 _PASSING: Final = ("BEFORE_", "LOAD_SPECIAL", "GET_AWAITABLE", "YIELD_VALUE")
@@ -56,7 +61,7 @@ _AWAITING: Final = ("RESUME", "CLEANUP_THROW", "END_ASYNC_FOR")
 _CONDITIONAL: Final = ("POP_JUMP", "NOT_TAKEN")
 
 #: Instructions that may have no entry in the exception table.
-_UNLISTED: Final = ("NOP", "EXTENDED_ARG", *_CONDITIONAL)
+_MAYBE_NOT_IN_TABLE: Final = ("NOP", "EXTENDED_ARG", *_CONDITIONAL)
 
 
 class _AcquireCall(NamedTuple):
@@ -72,21 +77,27 @@ class _AcquireCall(NamedTuple):
     branches_without_try: list[int]
 
 
-class _Layout:
+class _BytecodeLayout:
     """The blocks and loops of a code object, by bytecode offset."""
 
     def __init__(self, code: CodeType) -> None:
         bytecode = dis.Bytecode(code)
-        steps = list(bytecode)
-        self.names = {step.offset: step.opname for step in steps}
-        self.arguments = {step.offset: step.argval for step in steps}
+        instructions = list(bytecode)
+        # Each instruction's name, such as "CALL", and its argument.
+        self.names = {instruction.offset: instruction.opname for instruction in instructions}
+        self.arguments = {instruction.offset: instruction.argval for instruction in instructions}
         self.end = len(code.co_code)
         # Whether the code names JobTimeout or Exception, as an except clause would.
         self.may_catch_timeout = expects_timeout(code) or "Exception" in code.co_names
         self.previous = {at: before for before, at in pairwise(self.names)}
         # The target of each backward jump, which is how a loop repeats.
-        self.jumps = {step.offset: step.argval for step in steps if "JUMP_BACKWARD" in step.opname}
+        self.jumps = {
+            instruction.offset: instruction.argval
+            for instruction in instructions
+            if "JUMP_BACKWARD" in instruction.opname
+        }
         self.lines = {at: line for low, end, line in code.co_lines() for at in range(low, end, 2)}
+        # The offset of each instruction's handler, if it has one.
         self.handlers: dict[int | None, int] = {
             at: entry.target
             for entry in bytecode.exception_entries  # type: ignore[attr-defined]
@@ -94,25 +105,29 @@ class _Layout:
         }
         # Identify cleanup by line and not by offset. Python compiles a finally clause twice, and
         # the copy that runs when there is no exception looks like ordinary code.
-        self.cleanup_lines = {self.lines.get(at) for at in self.names if self._is_handling(at)}
+        self.cleanup_lines = {
+            self.lines.get(at) for at in self.names if self._is_handling_exception(at)
+        }
         self.cleanup_lines.discard(None)
         self.with_lines = {
             self.lines.get(at) for at, name in self.names.items() if name == "WITH_EXCEPT_START"
         }
         self.sleep_lines = {
-            self.lines.get(step.offset) for step in steps if step.argval == "sleep"
+            self.lines.get(instruction.offset)
+            for instruction in instructions
+            if instruction.argval == "sleep"
         }
         # The instructions that begin to load the function itself, as ``self.name`` or ``name``.
         self.recursions = {
-            step.offset
-            for step, following in pairwise(steps)
-            if (step.argval, following.argval) == ("self", code.co_name)
-            or (step.opname, step.argval) == ("LOAD_GLOBAL", code.co_qualname)
+            instruction.offset
+            for instruction, following in pairwise(instructions)
+            if (instruction.argval, following.argval) == ("self", code.co_name)
+            or (instruction.opname, instruction.argval) == ("LOAD_GLOBAL", code.co_qualname)
         }
         calls = [at for at, name in self.names.items() if name in _CALLS]
         self.acquire_calls = list(filter(None, map(self._find_acquire_call, calls)))
 
-    def _is_handling(self, at: int | None) -> bool:
+    def _is_handling_exception(self, at: int | None) -> bool:
         """Return whether an instruction runs while an exception is being handled."""
         # Walk outward through the handlers. Python covers the code of each except or finally
         # clause with a hidden handler that begins with COPY. A handler that begins with
@@ -131,27 +146,30 @@ class _Layout:
             if self.names.get(at) not in {None, "EXTENDED_ARG"} and not is_same_call:
                 yield at
 
-    def past_prefix(self, at: int) -> int:
+    def skip_extended_arg(self, at: int) -> int:
         """Return the instruction that begins at an offset. Python 3.11 traces only its prefix."""
         return next(self.after(at)) if self.names.get(at) == "EXTENDED_ARG" else at
 
-    def _step_after(self, start: int) -> int:
+    def _next_after_assignment(self, start: int) -> int:
         """Return the next instruction that does more than assign a result."""
         return next(at for at in self.after(start) if not self.names[at].startswith(_ASSIGNING))
 
     def may_need_release(self, call: int) -> bool:
         """Return whether a ``with``, or a ``try`` with a ``finally``, may begin after a call."""
-        at = self._step_after(call)
+        at = self._next_after_assignment(call)
         if self.names[at].startswith(_PASSING) or self._has_more_cleanup(at, than=call):
             return True
         return self._find_acquire_call(call) is not None
 
     def _find_acquire_call(self, call: int) -> _AcquireCall | None:
         """Describe a call whose result decides whether a ``try`` begins, or else return None."""
-        if (jump := self._find_test(call)) is None:
+        if (jump := self._find_jump_on_result(call)) is None:
             return None
         # Find where the code continues if the jump isn't taken, and if it is.
-        branches = [self._step_after(jump), self._step_after(self.arguments[jump] - 1)]
+        branches = [
+            self._next_after_assignment(jump),
+            self._next_after_assignment(self.arguments[jump] - 1),
+        ]
         without_try = [at for at in branches if not self._has_more_cleanup(at, than=call)]
         in_block = [at for at in without_try if self.is_same_block(call, at)]
         # Return None if neither branch begins a try. Also do so if a branch leaves the call's
@@ -160,7 +178,7 @@ class _Layout:
             return None
         return _AcquireCall(call, jump, in_block)
 
-    def _find_test(self, call: int) -> int | None:
+    def _find_jump_on_result(self, call: int) -> int | None:
         """Return the jump that tests a call's result, directly or in a variable."""
         variable = None
         for at in self.after(call):
@@ -176,9 +194,9 @@ class _Layout:
 
     def _has_more_cleanup(self, at: int, *, than: int) -> bool:
         """Return whether a ``with`` or a ``finally`` covers ``at`` but doesn't cover ``than``."""
-        return bool(self._cleanups(at) - self._cleanups(than))
+        return bool(self._cleanup_handlers(at) - self._cleanup_handlers(than))
 
-    def _cleanups(self, at: int | None) -> set[int]:
+    def _cleanup_handlers(self, at: int | None) -> set[int]:
         """Return the handlers around an instruction that belong to a ``with`` or a ``finally``."""
         cleanups = set()
         while (at := self.handlers.get(at)) is not None:
@@ -191,7 +209,7 @@ class _Layout:
                 cleanups.add(at)
         return cleanups
 
-    def should_fail(self, call: int) -> bool:
+    def should_replace_result(self, call: int) -> bool:
         """Return whether to raise in place of a call's result, instead of at the next safe point.
 
         It is better to let the result be assigned first, because cleanup code may need it. But
@@ -199,7 +217,7 @@ class _Layout:
         statement may run, and the exception must meet the same ``except`` clauses as the call's.
         A result that a ``with`` or a ``finally`` is about to release is never replaced.
         """
-        at = self._step_after(call)
+        at = self._next_after_assignment(call)
         can_wait = self.names[at].startswith(_READING) and self.is_same_block(call, at)
         return not (can_wait or self.may_need_release(call))
 
@@ -209,7 +227,7 @@ class _Layout:
 
     def line_at(self, at: int) -> int | None:
         """Return the line that is being run, or that a backward jump leads to."""
-        return self.lines.get(self.jumps.get(self.past_prefix(at), at))
+        return self.lines.get(self.jumps.get(self.skip_extended_arg(at), at))
 
     def is_cleanup(self, at: int) -> bool:
         """Return whether ``at`` is in cleanup. A loop's jump back to a ``with`` is outside it."""
@@ -230,16 +248,16 @@ class _Layout:
             return True
         # A jump after a condition may be missing from the table. Having no handler is right only
         # if the condition has none either, which means that the loop is outside any try or with.
-        tests = [at for at in loop if not self.names[at].startswith(_UNLISTED)]
+        tests = [at for at in loop if not self.names[at].startswith(_MAYBE_NOT_IN_TABLE)]
         return not tests or tests[-1] not in self.handlers
 
 
-_layout_of: Final = lru_cache(maxsize=512)(_Layout)
+_get_layout: Final = lru_cache(maxsize=512)(_BytecodeLayout)
 
 
 def is_in_call(frame: Frame) -> bool:
     """Return whether the instruction is a call, after which Python checks for an interrupt."""
-    names = _layout_of(frame.f_code).names
+    names = _get_layout(frame.f_code).names
     at = frame.f_lasti
     is_call = names.get(at, "").startswith(("CALL", "PRECALL"))
     # A call right after LOAD_SPECIAL is that of __enter__(), on Python 3.14.
@@ -248,19 +266,19 @@ def is_in_call(frame: Frame) -> bool:
 
 def is_sleeping(frame: Frame) -> bool:
     """Return whether the C function that a frame waits in is ``sleep()``."""
-    layout = _layout_of(frame.f_code)
+    layout = _get_layout(frame.f_code)
     return layout.lines.get(frame.f_lasti) in layout.sleep_lines
 
 
 def is_recursing(frame: FrameType) -> bool:
     """Return whether a function or method is about to call itself, as urllib3 does to retry."""
-    layout = _layout_of(frame.f_code)
-    return layout.past_prefix(frame.f_lasti) in layout.recursions
+    layout = _get_layout(frame.f_code)
+    return layout.skip_extended_arg(frame.f_lasti) in layout.recursions
 
 
-def can_receive(frame: Frame, *, is_late: bool) -> bool:
+def can_raise_from_outside(frame: Frame, *, is_late: bool) -> bool:
     """Return whether another thread may interrupt a call. The frame needs a trace hook too."""
-    layout, call = _layout_of(frame.f_code), frame.f_lasti
+    layout, call = _get_layout(frame.f_code), frame.f_lasti
     # Since 3.13, the exception may arrive after the call, so the next instruction must be in the
     # same block. That is waived with is_late, when the interrupt has waited long enough.
     meets_same_handler = sys.version_info < (3, 13) or layout.is_same_block(
@@ -271,8 +289,8 @@ def can_receive(frame: Frame, *, is_late: bool) -> bool:
 
 def can_raise(frame: FrameType) -> bool:
     """Return whether a thread may raise an exception just before the frame's next instruction."""
-    layout = _layout_of(frame.f_code)
-    at = layout.past_prefix(frame.f_lasti)
+    layout = _get_layout(frame.f_code)
+    at = layout.skip_extended_arg(frame.f_lasti)
     # Never raise at an instruction that belongs to no line. Readers of the traceback, such as
     # Jinja, would fail on it.
     if layout.lines.get(at) is None:
@@ -289,25 +307,25 @@ def can_raise(frame: FrameType) -> bool:
     # Otherwise, raise only directly after a call, as if the call itself had failed.
     call = layout.previous.get(frame.f_lasti, at)
     is_after_call = layout.names.get(call) in _CALLS and layout.is_same_block(call, at)
-    return is_after_call and layout.should_fail(call)
+    return is_after_call and layout.should_replace_result(call)
 
 
 def can_raise_for_return(frame: FrameType, caller: FrameType) -> bool:
     """Return whether a frame may raise an exception instead of returning to its caller."""
-    if not _layout_of(frame.f_code).names.get(frame.f_lasti, "").startswith("RETURN_"):
+    if not _get_layout(frame.f_code).names.get(frame.f_lasti, "").startswith("RETURN_"):
         return False
     # A generator that returns ends its caller's loop, and has no result that could be lost.
     is_end_of_loop = bool(frame.f_code.co_flags & CO_GENERATOR)
-    return is_end_of_loop or _layout_of(caller.f_code).should_fail(caller.f_lasti)
+    return is_end_of_loop or _get_layout(caller.f_code).should_replace_result(caller.f_lasti)
 
 
 def is_in_cleanup_block(frame: FrameType) -> bool:
-    """Return whether a frame is in ``finally`` or ``except``."""
-    layout = _layout_of(frame.f_code)
+    """Return whether a frame is in ``finally`` or ``except``. A ``with`` doesn't count."""
+    layout = _get_layout(frame.f_code)
     line = layout.line_at(frame.f_lasti)
     return line in layout.cleanup_lines and line not in layout.with_lines
 
 
 def is_cleaning_up(frames: Sequence[Frame]) -> bool:
     """Return whether any frame is in ``finally`` or ``except``, or enters or exits a ``with``."""
-    return any(_layout_of(frame.f_code).is_cleanup(frame.f_lasti) for frame in frames)
+    return any(_get_layout(frame.f_code).is_cleanup(frame.f_lasti) for frame in frames)

@@ -33,7 +33,7 @@ from ...watchdog import IS_FREE_THREADED
 middleware_in_use: Final[dict[object, object]] = {}
 
 #: The search skips these packages, which list everything that is running, whatever its job.
-_BOOKKEEPERS: Final = (
+_SKIPPED_PACKAGES: Final = (
     "anyio.",
     "asyncio.",
     "concurrent.futures.",
@@ -57,11 +57,11 @@ _PROGRAMS: Final = (Popen, BaseProcess, ProcessPoolExecutor)
 #: The kinds of object that the search reports.
 _RESOURCES: Final = (*_PROGRAMS, asyncio.Task, Future, threading.Thread, *_PIPES)
 #: The kinds of object that need a closer look: see ``_parts_to_follow``.
-_NOTABLE: Final = (*_RESOURCES, asyncio.Future, asyncio.Queue)
+_SPECIAL_KINDS: Final = (*_RESOURCES, asyncio.Future, asyncio.Queue)
 
 #: How many objects to expand in one call, during which no other thread runs.
 #: Without the GIL, each call first waits for all of them to pause, so fewer calls are faster.
-_BATCH: Final = 100_000 if IS_FREE_THREADED else 1000
+_BATCH_SIZE: Final = 100_000 if IS_FREE_THREADED else 1000
 
 
 class _Search:
@@ -76,7 +76,7 @@ class _Search:
         # Mark the modules to skip as already seen.
         modules = sys.modules.copy()
         for name, module in modules.items():
-            if f"{name}.".startswith(_BOOKKEEPERS) and type(module) is ModuleType:
+            if f"{name}.".startswith(_SKIPPED_PACKAGES) and type(module) is ModuleType:
                 self._seen[id(vars(module))] = module
         # Early versions of Python 3.12 list freed objects as this module's referents, and crash.
         if accelerator := modules.get("_asyncio"):
@@ -94,15 +94,15 @@ class _Search:
         # is_plain caches, by the id of a type, whether its objects are simply followed.
         seen, is_plain = self._seen, dict[int, bool]()
         pending: list[object] = [list(roots)]
-        while batch := pending[-_BATCH:]:
-            del pending[-_BATCH:]
+        while batch := pending[-_BATCH_SIZE:]:
+            del pending[-_BATCH_SIZE:]
             for referent in filter(gc.is_tracked, gc.get_referents(*batch)):
                 if (key := id(referent)) in seen:
                     continue
                 seen[key] = referent
                 # Test the type, because isinstance() would evaluate a lazy object.
                 if id(kind := type(referent)) not in is_plain:
-                    is_plain[id(kind)] = not (_is_opaque(kind) or issubclass(kind, _NOTABLE))
+                    is_plain[id(kind)] = not (_is_opaque(kind) or issubclass(kind, _SPECIAL_KINDS))
                 if is_plain[id(kind)]:
                     pending.append(referent)
                 elif not _is_opaque(kind) and not _runs_handler(referent):
@@ -148,12 +148,18 @@ def _may_serve_jobs(thread: threading.Thread) -> bool:
     return not (manages_executor or thread.name.startswith(("pgjobs-", "asyncio-waitpid-")))
 
 
-class _Searches:
-    """Lets attempts that end together share one search, so that each waits for at most two."""
+class _SearchCoordinator:
+    """Runs one search at a time, and gives its result to all attempts that were waiting for it.
+
+    An attempt can't use a search that began before it asked. So it waits for at most two: the one
+    in progress, and the next.
+    """
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
-        self._searcher: int | None = None
+        # The id of the thread that is searching, if any.
+        self._searching_thread: int | None = None
+        # When the last finished search began, and its result.
         self._began_at = float("-inf")
         self._found: Mapping[int, Any] = {}
 
@@ -162,10 +168,12 @@ class _Searches:
         asked_at, caller = monotonic(), threading.get_ident()
         try:
             with self._changed:
-                self._changed.wait_for(lambda: self._began_at > asked_at or not self._searcher)
+                self._changed.wait_for(
+                    lambda: self._began_at > asked_at or not self._searching_thread
+                )
                 if self._began_at > asked_at:
                     return self._found
-                self._searcher = caller
+                self._searching_thread = caller
             began_at = monotonic()
             self._found = WeakValueDictionary(
                 {id(resource): resource for resource in _Search().run()}
@@ -174,15 +182,15 @@ class _Searches:
             return self._found
         finally:
             with self._changed:
-                if self._searcher == caller:
-                    self._searcher = None
+                if self._searching_thread == caller:
+                    self._searching_thread = None
                     self._changed.notify_all()
 
 
-_searches: Final = _Searches()
+_searches: Final = _SearchCoordinator()
 
 #: The contexts of the attempts that end with their process, by their ``id()``.
-_last: Final = WeakValueDictionary[int, JobContext]()
+_last_in_process: Final = WeakValueDictionary[int, JobContext]()
 
 
 def find_shared(job: JobContext) -> Mapping[int, Any]:
@@ -190,7 +198,7 @@ def find_shared(job: JobContext) -> Mapping[int, Any]:
 
     The search takes longer the more objects the process has.
     """
-    return {} if id(job) in _last else _searches.find()
+    return {} if id(job) in _last_in_process else _searches.find()
 
 
 def share_nothing(job: JobContext) -> None:
@@ -198,4 +206,4 @@ def share_nothing(job: JobContext) -> None:
 
     The process might exit before a search has ended.
     """
-    _last[id(job)] = job
+    _last_in_process[id(job)] = job

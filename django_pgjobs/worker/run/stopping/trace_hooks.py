@@ -3,9 +3,10 @@
 The worker uses this to stop a handler: the function raises an exception once the thread has
 reached a place where that is safe (interrupts.py). A hook's ``frames`` are watched in that way.
 Its ``calls`` are further frames, of which only the return is reported.
+
 There are two implementations. ``sys.monitoring`` reports *events* to a registered *tool*, and they
 arrive in ``_on_event``. On Python 3.11, or if no tool id is free, a trace function is used
-instead, which is ``_trace``. Both end in ``_interrupt_here``, which calls the hooks. See
+instead, which is ``_trace``. Both end in ``_call_hooks``, which calls the hooks. See
 https://docs.python.org/3/library/sys.monitoring.html
 """
 
@@ -58,7 +59,7 @@ class TraceHook:
         #: The only code that has events while the hook is paused.
         self.paused_in: CodeType | None = None
         self._codes: list[CodeType] = []
-        self._restore: Callable[[], None] | None = None
+        self._restore_previous_trace: Callable[[], None] | None = None
 
     def set(self, frames: Sequence[Frame], calls: Sequence[Frame] = ()) -> bool:
         """Watch these frames and calls instead of any others. Return whether that works."""
@@ -115,8 +116,8 @@ class TraceHook:
     def _set_trace(self) -> bool:
         """Watch the frames with a trace function. Return whether it could be installed."""
         if threading.get_ident() == self.thread_id:
-            if (previous := sys.gettrace()) is not _trace and self._restore is None:
-                self._restore = lambda: sys.settrace(previous)
+            if (previous := sys.gettrace()) is not _trace and self._restore_previous_trace is None:
+                self._restore_previous_trace = lambda: sys.settrace(previous)
             sys.settrace(_trace)
         elif not trace_thread(self.thread_id, _trace):
             return False
@@ -129,8 +130,8 @@ class TraceHook:
         """Stop watching. Only the watched thread can also restore its own trace function."""
         _trace_hooks.discard(self)
         self.frames = self.calls = frozenset()
-        if self._restore and threading.get_ident() == self.thread_id:
-            self._restore()
+        if self._restore_previous_trace and threading.get_ident() == self.thread_id:
+            self._restore_previous_trace()
 
 
 def without_trace_hook(frames: list[Frame]) -> list[Frame]:
@@ -174,7 +175,11 @@ def _prepare_for_other_tools(code: CodeType) -> None:
 
 
 def _update_events(code: CodeType) -> None:
-    """Enable the events that any trace hook needs, and no others. All threads get them."""
+    """Enable the events that any trace hook needs, and no others. All threads get them.
+
+    Instructions and returns are *local* events, which are enabled for one code object. RAISE is
+    enabled for all code, as long as there is any hook.
+    """
     tool = _tool_id()
     # Loop, because another thread may be running this too. Check before setting, because without
     # the GIL each call stops all threads.
@@ -206,7 +211,7 @@ def _on_event(event: str, code: CodeType, offset: int, value: Any = None) -> Non
             trace_hook.resume()
     for trace_hook in _trace_hooks.copy():
         if id(code) in trace_hook.events:
-            return _interrupt_here(sys._getframe(1), event, value)
+            return _call_hooks(sys._getframe(1), event, value)
     return _update_events(code)
 
 
@@ -216,9 +221,9 @@ def _trace(frame: FrameType, event: str, value: Any) -> None:
     if _is_watched():
         error = value[1].with_traceback(value[2]) if event == "exception" else None
         try:
-            _interrupt_here(frame, event, error)
+            _call_hooks(frame, event, error)
         except BaseException:
-            frame.f_trace = _TraceAgain()  # type: ignore[assignment]
+            frame.f_trace = _TraceReinstaller()  # type: ignore[assignment]
             raise
     elif sys.gettrace() is _trace:
         sys.settrace(None)
@@ -232,7 +237,7 @@ def _is_watched() -> bool:
     )
 
 
-class _TraceAgain:
+class _TraceReinstaller:
     """Reinstalls the trace function when it is freed.
 
     Python uninstalls a trace function that raises, and then frees the frame's ``f_trace``.
@@ -243,7 +248,7 @@ class _TraceAgain:
             sys.settrace(_trace)
 
 
-def _interrupt_here(frame: FrameType, event: str, error: Any) -> None:
+def _call_hooks(frame: FrameType, event: str, error: Any) -> None:
     """Pass an event to each hook that watches the frame. The hook's callback may raise."""
     try:
         for trace_hook in _trace_hooks.copy():
