@@ -87,11 +87,11 @@ _REPORT_EVERY: Final = 0.2
 _RELAY_EVERY: Final = 0.05
 
 #: Set when a force stop has begun, which ends with this process killing itself.
-_dying: Final = threading.Event()
+_is_killing_itself: Final = threading.Event()
 
 
 #: Numbers the flushes of all attempts, because a late confirmation can arrive during the next one.
-_flushes: Final = count()
+_flush_numbers: Final = count()
 
 
 def main(  # noqa: PLR0917 - start_process() passes arguments by position
@@ -145,11 +145,11 @@ class Child:
         self._stopping = threading.Event()
         self._attempt: Attempt | None = None
         self._relay = OutputRelay(self._send)
-        self._sending = threading.Lock()
+        self._send_lock = threading.Lock()
         # By how much progress has extended the job's timeout, as far as the worker knows.
         self._sent_extra_seconds = 0.0
         # The latest cancel command, by fencing token, in case it arrives before its job.
-        self._last_stop: dict[int, StopReason] = {}
+        self._stop_reason_by_token: dict[int, StopReason] = {}
 
     def start_commands(self) -> None:
         """Start the thread that receives commands."""
@@ -159,21 +159,8 @@ class Child:
 
     def serve(self, definitions: Registry, settings: PgJobsSettings) -> None:
         """Run jobs until the worker closes the socket."""
-        watch = DeadlineWatch()
         out_of_memory = threading.Event()
-        # If a handler is overdue, the worker kills this process.
-        execution = Execution(
-            registry=definitions,
-            chain=sync_chain(settings.whole_middleware, definitions),
-            on_exhaustion=out_of_memory.set,
-            watch=watch,
-            grace=settings.timeout_grace,
-        )
-        QueryMonitor(comments=settings.comment_queries).start()
-        # Reuse database sessions between jobs, if the settings allow it.
-        start_reusing(watch)
-        LogCapture.start(settings, definitions)
-        threading.Thread(target=self._report_progress, name="pgjobs-progress", daemon=True).start()
+        execution = self._set_up(definitions, settings, out_of_memory)
         # Celery's extension of the worker, if there is one, sends each task's time limits.
         if extension := find_extension(definitions):
             extension.child_starting(lambda soft, hard: self._send(TimeLimits(soft, hard)))
@@ -189,7 +176,7 @@ class Child:
                 seconds = (timeout + settings.timeout_grace).total_seconds()
                 faulthandler.dump_traceback_later(seconds, file=self._crash_stack)
             is_chunked = definition is not None and definition.chunk is not None
-            attempt = self._start(job, is_chunked=is_chunked)
+            attempt = self._create_attempt(job, is_chunked=is_chunked)
             attempt.context._owns_process = bool(definition and definition.needs_fresh_process)
             # Run the job. The list of threads shows afterward which ones the handler has started.
             return_connections()
@@ -197,7 +184,7 @@ class Child:
             execution.run(attempt)
             # A timer that the handler left running would go off during the next job.
             signal.setitimer(signal.ITIMER_REAL, 0)
-            with self._sending:
+            with self._send_lock:
                 self._attempt = None
                 self._sent_extra_seconds = 0.0
             faulthandler.cancel_dump_traceback_later()
@@ -212,40 +199,60 @@ class Child:
             self._send(
                 Done(outcome, attempt.seconds, memory, out_of_memory.is_set(), has_leftovers)
             )
-            job = self._report_and_receive(attempt)
+            job = self._report_failure_and_receive(attempt)
         stop_reusing()
         if extension:
             extension.child_stopping()
 
+    def _set_up(
+        self, definitions: Registry, settings: PgJobsSettings, out_of_memory: threading.Event
+    ) -> Execution:
+        """Start what all jobs of this process need, and return the object that runs them."""
+        watch = DeadlineWatch()
+        # There is no on_overdue: if a handler is overdue, the worker kills this process.
+        execution = Execution(
+            registry=definitions,
+            chain=sync_chain(settings.whole_middleware, definitions),
+            on_exhaustion=out_of_memory.set,
+            watch=watch,
+            grace=settings.timeout_grace,
+        )
+        QueryMonitor(comments=settings.comment_queries).start()
+        # Reuse database sessions between jobs, if the settings allow it.
+        start_reusing(watch)
+        LogCapture.start(settings, definitions)
+        threading.Thread(target=self._report_progress, name="pgjobs-progress", daemon=True).start()
+        return execution
+
     def _send(self, message: Message) -> None:
-        with self._sending:
+        with self._send_lock:
             self._jobs.send_bytes(encode(message))
 
     def _report_progress(self) -> None:
         """Keep sending the worker the running job's output, progress and longer timeout."""
-        sent: tuple[Attempt | None, ProgressMessage | None] = None, None
+        last_sent: tuple[Attempt | None, ProgressMessage | None] = None, None
         trimmer = MemoryTrimmer()
         while True:
             trimmer.check(running=int(self._attempt is not None))
-            is_writing = (attempt := self._attempt) and attempt.context._output
-            sleep(_RELAY_EVERY if is_writing else _REPORT_EVERY)
+            attempt = self._attempt
+            has_output = attempt is not None and attempt.context._output
+            sleep(_RELAY_EVERY if has_output else _REPORT_EVERY)
             self._relay.send_queued()
             attempt = self._attempt
-            message = _build_progress_message(attempt) if attempt is not None else None
-            with self._sending:
-                if (
-                    (current := self._attempt)
-                    and current.context._stop_reason
-                    and current.is_shielded
-                ):
+            progress = _build_progress_message(attempt) if attempt is not None else None
+            with self._send_lock:
+                # Read it again under the lock: never send anything after a job's Done message.
+                running = self._attempt
+                if running is None:
+                    continue
+                if running.context._stop_reason and running.is_shielded:
                     # The job was told to stop, but has work to record first: put off the kill.
                     self._jobs.send_bytes(encode(Shielded()))
-                # Never send progress after the job's Done message.
-                if message is not None and (attempt, message) != sent and self._attempt is attempt:
-                    self._jobs.send_bytes(encode(message))
-                    sent = attempt, message
-                if current is not None:
-                    self._report_longer_timeout(current.context)
+                is_new = (attempt, progress) != last_sent
+                if progress is not None and is_new and self._attempt is attempt:
+                    self._jobs.send_bytes(encode(progress))
+                    last_sent = attempt, progress
+                self._report_longer_timeout(running.context)
 
     def _report_longer_timeout(self, job: JobContext) -> None:
         """Put off the kill, and the stack dump before it, if progress has extended the timeout."""
@@ -263,14 +270,15 @@ class Child:
         except (EOFError, OSError):
             return None
 
-    def _report_and_receive(self, last: Attempt) -> Any:
+    def _report_failure_and_receive(self, last: Attempt) -> Any:
         """Return the next job, or None if the worker has closed the socket.
 
         After a failure, the worker may first send what it has recorded. This process then logs the
         failure and reports it to Sentry, because only it has the exception.
         """
         message = self._receive()
-        report, last.report = last.report, None
+        report = last.report
+        last.report = None
         if not (report and isinstance(message, EndedJob)):
             return message
         report(message)
@@ -280,15 +288,16 @@ class Child:
         self._send(Ready())
         return self._receive()
 
-    def _start(self, job: ClaimedJob, *, is_chunked: bool) -> Attempt:
+    def _create_attempt(self, job: ClaimedJob, *, is_chunked: bool) -> Attempt:
         """Create a job's attempt, and make it the current one."""
         self._relay = OutputRelay(self._send)
         context = build_context(
             job, self._worker_id, self._stopping, is_chunked=is_chunked, sink=self._relay
         )
-        self._attempt = attempt = Attempt(job, context, PROCESSES)
+        attempt = Attempt(job, context, PROCESSES)
+        self._attempt = attempt
         # The cancel command may have arrived before the job.
-        if reason := self._last_stop.get(job.fence_token):
+        if reason := self._stop_reason_by_token.get(job.fence_token):
             tell_to_stop(context, reason)
         return attempt
 
@@ -299,9 +308,9 @@ class Child:
             except (EOFError, OSError):
                 # The worker has died. Its jobs will be retried elsewhere.
                 os._exit(1)
-            self._obey(command)
+            self._handle_command(command)
 
-    def _obey(self, command: bytes) -> None:
+    def _handle_command(self, command: bytes) -> None:
         if command == STOPPING:
             self._stopping.set()
         elif command == INSPECT:
@@ -318,14 +327,14 @@ class Child:
             self._cancel(token, StopReason(reason))
 
     def _cancel(self, token: int, reason: StopReason) -> None:
-        self._last_stop = {token: reason}
+        self._stop_reason_by_token = {token: reason}
         if (attempt := self._attempt) is not None and attempt.job.fence_token == token:
             tell_to_stop(attempt.context, reason)
 
     def _send_snapshot(self) -> None:
         if (attempt := self._attempt) is not None:
             snapshot = take_snapshot(attempt, stack_of_thread(threading.main_thread().ident))
-            with self._sending:
+            with self._send_lock:
                 if self._attempt is attempt:
                     self._jobs.send_bytes(encode(snapshot))
 
@@ -333,12 +342,13 @@ class Child:
         """Kill this process and its children, but don't leave a query running on the server."""
         try:
             if (attempt := self._attempt) is not None:
-                # The worker reports this attempt, so send nothing more. Freeze the main thread in
-                # _ignore(), so that the handler doesn't see its query fail. Then end all of the
-                # attempt's leftovers, without checking whether other jobs use them.
-                self._sending.acquire()
-                _dying.set()
+                # The worker reports this attempt, so keep the lock and send nothing more.
+                self._send_lock.acquire()
+                # Freeze the main thread in _on_stop_signal(), so that the handler doesn't see its
+                # query fail.
+                _is_killing_itself.set()
                 _thread.interrupt_main(signal.SIGTERM)
+                # End all of the attempt's leftovers, without checking whether other jobs use them.
                 share_nothing(attempt.context)
                 end_leftovers(attempt.context)
         finally:
@@ -361,15 +371,15 @@ def _ignore_stop_signals() -> None:
     """
     for number in (signal.SIGTERM, signal.SIGINT):
         # SIG_IGN would be inherited by the programs that a handler starts.
-        signal.signal(number, _ignore)
+        signal.signal(number, _on_stop_signal)
         signal.siginterrupt(number, False)
     # They have been blocked until now: see _signals_blocked() in process_runner.py.
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM, signal.SIGINT})
 
 
-def _ignore(number: int, frame: FrameType | None) -> None:
+def _on_stop_signal(number: int, frame: FrameType | None) -> None:
     """Do nothing, except to halt the main thread of a process that is about to kill itself."""
-    while _dying.is_set():
+    while _is_killing_itself.is_set():
         sleep(1)
 
 
@@ -402,7 +412,8 @@ class OutputRelay:
         self._send = send
         self._queued: deque[tuple[Section, str]] = deque()
         self._lock = threading.Lock()
-        self._stored: dict[int, threading.Event] = {}
+        # For each flush that is waiting, by its number: set when the worker has stored the text.
+        self._confirmations: dict[int, threading.Event] = {}
         self._is_closed = False
 
     def add(self, output: Output, section: Section, text: str) -> None:
@@ -412,14 +423,15 @@ class OutputRelay:
     @uninterruptible
     def flush(self) -> bool:
         """Send the queued text, and wait for the worker to confirm that it is stored."""
-        number = next(_flushes)
-        is_stored = self._stored[number] = threading.Event()
+        number = next(_flush_numbers)
+        is_stored = threading.Event()
+        self._confirmations[number] = is_stored
         self.send_queued(flush=number)
         return is_stored.wait(FLUSH_WITHIN)
 
     def confirm(self, flush: int) -> None:
         """End the wait of a flush."""
-        if is_stored := self._stored.pop(flush, None):
+        if is_stored := self._confirmations.pop(flush, None):
             is_stored.set()
 
     def send_queued(self, *, flush: int | None = None, is_last: bool = False) -> None:
@@ -431,4 +443,5 @@ class OutputRelay:
             writes = [self._queued.popleft() for _ in range(len(self._queued))]
             if (writes or flush is not None) and not self._is_closed:
                 self._send(OutputMessage(writes, flush))
-            self._is_closed |= is_last
+            if is_last:
+                self._is_closed = True

@@ -63,18 +63,22 @@ class PoolDependencies:
 def build_pools(loads: Mapping[str, PoolLoad], dependencies: PoolDependencies) -> PoolGroup:
     """Build a pool for each of ``loads``, by name. Only threads and processes are required."""
     watch = DeadlineWatch()
+    # StuckHandlers and the pools need each other, so it gets this dict before that is filled.
     unkillable: dict[str, Unkillable] = {}
     stuck = StuckHandlers(unkillable, dependencies.on_stuck_threads, dependencies.on_stuck_loop)
     pools: dict[str, Pool] = {}
     for name in loads.keys() & {THREADS, SPARE}:
         threads = thread_pool(loads[name], dependencies, watch, stuck.abandon_overdue)
-        pools[name] = unkillable[name] = threads
+        pools[name] = threads
+        unkillable[name] = threads
     # Pools stop in this order, and commands must not keep running while idle processes exit.
     if COMMANDS in loads:
         pools[COMMANDS] = _build_process_pool(loads[COMMANDS], dependencies, watch)
     pools[PROCESSES] = _build_process_pool(loads[PROCESSES], dependencies, watch)
     if ASYNC in loads:
-        pools[ASYNC] = unkillable[ASYNC] = _build_loop_pool(loads[ASYNC], dependencies, stuck)
+        loop_pool = _build_loop_pool(loads[ASYNC], dependencies, stuck)
+        pools[ASYNC] = loop_pool
+        unkillable[ASYNC] = loop_pool
 
     def halt_after_grace(attempt: Attempt) -> None:
         # If a force stopped handler is still running after the grace period, halt its code.
@@ -187,9 +191,10 @@ class ForceStops:
         first = attempt.chunk_members[0]
         pool = self.pools[attempt.pool]
         error = JobInterrupted("The worker has stopped the handler by force.")
-        # Do nothing if the attempt has already ended. A second exception would hit its thread
-        # while that cleans up after the first.
-        if not end(attempt.chunk_members, error=error, is_running=True):
+        has_ended_it = end(attempt.chunk_members, error=error, is_running=True)
+        if not has_ended_it:
+            # The attempt had already ended. A second exception would hit its thread while that
+            # cleans up after the first.
             return
         first.handler_context._is_cut_short = True
         stack = ""

@@ -1,9 +1,14 @@
-"""GIL contention: name the jobs whose Python code slows the other threads of a worker.
+"""GIL contention: warn of the jobs whose Python code slows the other threads of a worker.
 
-While this code runs, every other thread is stopped where it gave up the GIL. A thread that waits,
-or runs C code without the GIL, is in the middle of a call. A thread at the end of a loop or the
-start of a function was preempted: it had kept another thread waiting for a whole switch interval.
-A thread's CPU time could not tell Python code from such C code.
+The worker regularly samples the stacks of its handler threads. During a sample, each of them is
+stopped where it gave up the GIL:
+
+- A thread that waits, or runs C code without the GIL, is in the middle of a call. It is harmless.
+- A thread at the end of a loop or the start of a function was *preempted*: Python took the GIL
+  from it, after it had kept another thread waiting for a whole switch interval.
+
+A job that is often found preempted is CPU-bound. Measuring a thread's CPU time instead could not
+tell Python code from C code that runs without the GIL.
 
 Free-threaded Python has no such contention, until an import turns the GIL on. That is logged too.
 """
@@ -31,8 +36,8 @@ _PREEMPTIONS: Final = frozenset(
     code for name, code in opmap.items() if name == "RESUME" or "JUMP_BACKWARD" in name
 )
 
-#: A job is named when this many of the recent checks have found it preempted.
-_SIGHTINGS: Final = 5
+#: A job gets a warning when this many of the recent checks have found it preempted.
+_WARN_AFTER_SAMPLES: Final = 5
 _RECENT_CHECKS: Final = 30
 
 #: Seconds that a handler must have run. A thread is also preempted in a series of tiny jobs.
@@ -61,21 +66,21 @@ class GilWatch:
     """Samples the threads of handlers, and warns once for each job name."""
 
     def __init__(self) -> None:
-        self._recent: deque[set[str]] = deque(maxlen=_RECENT_CHECKS)
-        self._named: set[str] = set()
+        self._recent_samples: deque[set[str]] = deque(maxlen=_RECENT_CHECKS)
+        self._warned_names: set[str] = set()
         self._checks_with_gil = 0
 
     def check(self, running: Mapping[int, Attempt]) -> None:
         """Take one sample of these attempts, which are given by thread."""
-        self._check_turned_on()
+        self._warn_if_gil_turned_on()
         names = _find_preempted(running)
-        self._recent.append(names)
-        for name in names - self._named:
-            if sum(name in sample for sample in self._recent) >= _SIGHTINGS:
-                self._named.add(name)
+        self._recent_samples.append(names)
+        for name in names - self._warned_names:
+            if sum(name in sample for sample in self._recent_samples) >= _WARN_AFTER_SAMPLES:
+                self._warned_names.add(name)
                 log_in_thread(logging.WARNING, _MESSAGE, name)
 
-    def _check_turned_on(self) -> None:
+    def _warn_if_gil_turned_on(self) -> None:
         # PYTHON_GIL=1 sets the flag.
         if not IS_FREE_THREADED or getattr(sys.flags, "gil", None):
             return
@@ -104,11 +109,13 @@ def _find_preempted(running: Mapping[int, Attempt]) -> set[str]:
     if not running or not _is_gil_on():
         return set()
     now = perf_counter()
-    return {
-        attempt.job.job_name
-        for ident, frame in innermost_frames().items()
-        if (attempt := running.get(ident))
-        and now - (attempt.started_at or now) >= _SHORTEST_RUN
-        and frame.f_code.co_code[frame.f_lasti] in _PREEMPTIONS
-        and is_inside(ident, call.__code__)
-    }
+    job_names = set()
+    for ident, frame in innermost_frames().items():
+        attempt = running.get(ident)
+        if attempt is None or now - (attempt.started_at or now) < _SHORTEST_RUN:
+            continue
+        instruction = frame.f_code.co_code[frame.f_lasti]
+        # The thread must be in the call of the handler, and not in the worker's code around it.
+        if instruction in _PREEMPTIONS and is_inside(ident, call.__code__):
+            job_names.add(attempt.job.job_name)
+    return job_names

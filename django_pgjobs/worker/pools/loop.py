@@ -78,6 +78,7 @@ class LoopPool:
         self._on_stuck = on_stuck
         self._on_stuck_threads = on_stuck_threads
         self._orm_threads = [OrmThread() for _ in range(threads)]
+        # Assigns the ORM threads to attempts in turn. None until those threads have started.
         self._orm_thread_cycle: Iterator[OrmThread] | None = None
         self._waiting: deque[Attempt] = deque()
         # When an attempt was last submitted or started.
@@ -86,9 +87,10 @@ class LoopPool:
         self._running: dict[Attempt, tuple[asyncio.Task[None], OrmThread]] = {}
         self._interrupted: set[Attempt] = set()
         self._abandoned: dict[Attempt, OrmThread] = {}
+        # Whether may_start() has said no, so that _fill() waits for _resume().
         self._is_paused = False
-        self._is_ending = False
-        self._is_stuck = False
+        self._is_stopping = False
+        self._has_reported_stuck_threads = False
         self._loop: asyncio.AbstractEventLoop
         self._finished = asyncio.Event()
         self._thread = VitalThread(self._run, name="pgjobs-loop")
@@ -103,10 +105,9 @@ class LoopPool:
     @property
     def is_busy(self) -> bool:
         """Whether a handler is running, or is keeping the loop's thread from exiting."""
-        is_running = bool(self._running) or any(
-            orm_thread.abandoned for orm_thread in self._orm_threads
-        )
-        return is_running or (self._is_ending and self._thread.is_alive())
+        if self._running or any(orm_thread.abandoned for orm_thread in self._orm_threads):
+            return True
+        return self._is_stopping and self._thread.is_alive()
 
     @property
     def stuck(self) -> int:
@@ -138,8 +139,8 @@ class LoopPool:
 
         If attempts wait although a slot is free, the loop is blocked. LoopWatch handles that.
         """
-        is_free = len(self._running) < self.size
-        if is_free or monotonic() - self._last_activity < after:
+        has_free_slot = len(self._running) < self.size
+        if has_free_slot or monotonic() - self._last_activity < after:
             return []
         return take_all(self._waiting)
 
@@ -171,7 +172,7 @@ class LoopPool:
 
     def stop(self) -> None:
         """Cancel running handlers and stop the loop. Waits briefly for them to clean up."""
-        self._is_ending = True
+        self._is_stopping = True
         self._watch.stop()
         self.call(self._shut_down)
         self._thread.join(_CLEANUP_SECONDS)
@@ -200,27 +201,24 @@ class LoopPool:
     # Called in the loop's thread.
 
     def sweep(self) -> None:
-        """Replace stuck ORM threads, and requeue attempts whose tasks were cancelled unstarted.
-
-        Such a task never runs ``work``. Polling is cheaper than a done callback on every task.
-        """
+        """Replace stuck ORM threads, and requeue the attempts whose tasks never ran."""
         for orm_thread in self._orm_threads:
-            orm_thread.replace_if_stuck(self._is_over)
-        if (
-            not self._is_stuck
-            and sum(orm_thread.abandoned for orm_thread in self._orm_threads) > MAX_ABANDONED
-        ):
-            self._is_stuck = True
+            orm_thread.replace_if_stuck(self._is_done_or_cleaning_up)
+        abandoned_threads = sum(orm_thread.abandoned for orm_thread in self._orm_threads)
+        if abandoned_threads > MAX_ABANDONED and not self._has_reported_stuck_threads:
+            self._has_reported_stuck_threads = True
             self._on_stuck_threads()
             log_in_thread(
                 logging.ERROR, "too many sync_to_async calls are stuck, stopping the worker"
             )
+        # A task that is cancelled before its first step never runs ``work``, and so never frees
+        # its slot. Polling for such tasks is cheaper than a done callback on every task.
         for attempt, (task, _) in list(self._running.items()):
             if task.done():
                 end(attempt.chunk_members, is_running=True)
                 self._free_slot(attempt)
 
-    def _is_over(self, attempt: Attempt) -> bool:
+    def _is_done_or_cleaning_up(self, attempt: Attempt) -> bool:
         """Whether an attempt has ended, or its handler can only be cleaning up."""
         time_left = attempt.context.time_left
         is_late = time_left is not None and time_left < timedelta(0)
@@ -234,7 +232,7 @@ class LoopPool:
             self._run_main(runner.get_loop())
         finally:
             self._close(runner)
-        if not self._is_ending:
+        if not self._is_stopping:
             self._on_stuck(None)
 
     def _run_main(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -258,7 +256,7 @@ class LoopPool:
         except RuntimeError:
             # close() starts a thread to wait for the default executor, which Python 3.12 and later
             # don't allow while the process is exiting. The loop is closed anyway.
-            if not self._is_ending:
+            if not self._is_stopping:
                 raise
 
     async def _main(self) -> None:
@@ -288,7 +286,7 @@ class LoopPool:
         self._fill()
 
     def _start(self, attempt: Attempt, orm_thread: OrmThread) -> None:
-        orm_thread.replace_if_stuck(self._is_over)
+        orm_thread.replace_if_stuck(self._is_done_or_cleaning_up)
         orm_thread.clean_if_needed()
         context = orm_thread.build_job_context(attempt)
         task = self._loop.create_task(self._run_attempt(attempt), context=context)
@@ -315,7 +313,7 @@ class LoopPool:
 
     def _interrupt(self, attempt: Attempt) -> None:
         task, _ = self._running.get(attempt, (None, None))
-        if attempt.is_lost or self._is_ending:
+        if attempt.is_lost or self._is_stopping:
             attempt.lifecycle.abort(attempt.context)
         if task is not None and attempt not in self._interrupted:
             self._interrupted.add(attempt)
@@ -330,7 +328,7 @@ class LoopPool:
         self._finish_if_idle()
 
     def _finish_if_idle(self) -> None:
-        if self._is_ending and not self._running:
+        if self._is_stopping and not self._running:
             self._finished.set()
 
 
@@ -342,22 +340,23 @@ class LoopWatch:
 
     def __init__(
         self,
-        loop: LoopPool,
+        pool: LoopPool,
         *,
         grace: timedelta,
         longest_block: timedelta,
         on_overdue: Callable[[Attempt], None],
         on_stuck: Callable[[Attempt | None], None],
     ) -> None:
-        self._loop = loop
+        self._pool = pool
         self._grace = grace
         self._longest_block = longest_block.total_seconds()
         self._on_overdue = on_overdue
         self._on_stuck = on_stuck
-        self._reported: set[Attempt] = set()
+        self._reported_overdue: set[Attempt] = set()
+        # When the ping was sent that the loop has yet to answer, or None if there is none.
         self._pinged_at: float | None = None
         self._has_warned = False
-        self._is_stuck = False
+        self._has_reported_stuck = False
         self._stopped = threading.Event()
         self._thread = VitalThread(self._run, name="pgjobs-loop-watch")
 
@@ -373,14 +372,14 @@ class LoopWatch:
         """Check that the loop answered the last ping, and look for overdue handlers."""
         pinged_at = self._pinged_at
         if pinged_at is not None:
-            self._note_block(monotonic() - pinged_at)
+            self._report_blocked_loop(monotonic() - pinged_at)
         else:
             self._pinged_at = monotonic()
-            self._loop.call(self._note_response)
-        overdue = set(filter(self._is_overdue, self._loop.running()))
-        for attempt in overdue - self._reported:
+            self._pool.call(self._answer_ping)
+        overdue = set(filter(self._is_overdue, self._pool.running()))
+        for attempt in overdue - self._reported_overdue:
             run_in_thread(self._on_overdue, attempt)
-        self._reported = overdue
+        self._reported_overdue = overdue
 
     def _is_overdue(self, attempt: Attempt) -> bool:
         time_left = attempt.context.time_left
@@ -390,19 +389,19 @@ class LoopWatch:
         while not self._stopped.wait(_CHECK_EVERY):
             self.check()
 
-    def _note_response(self) -> None:
+    def _answer_ping(self) -> None:
         self._pinged_at = None
         self._has_warned = False
-        self._loop.sweep()
+        self._pool.sweep()
 
-    def _note_block(self, seconds: float) -> None:
+    def _report_blocked_loop(self, seconds: float) -> None:
         """Warn once of a loop that is blocked, and call ``on_stuck`` if that lasts too long."""
-        is_stuck = seconds > self._longest_block and not self._is_stuck
-        if self._has_warned and not is_stuck:
+        must_report_stuck = seconds > self._longest_block and not self._has_reported_stuck
+        if self._has_warned and not must_report_stuck:
             return
-        attempt, stack = self._loop.current()
-        if is_stuck:
-            self._is_stuck = True
+        attempt, stack = self._pool.current()
+        if must_report_stuck:
+            self._has_reported_stuck = True
             self._on_stuck(attempt)
         if not self._has_warned:
             self._has_warned = True
@@ -410,8 +409,8 @@ class LoopWatch:
                 logging.WARNING,
                 "The event loop is blocked: id=%s name=%s for_s=%.1f. All other async jobs are "
                 "waiting. Await slow calls, or wrap them in asyncio.to_thread(). Stack:\n%s",
-                attempt and attempt.job.id,
-                attempt and attempt.job.job_name,
+                attempt.job.id if attempt else None,
+                attempt.job.job_name if attempt else None,
                 seconds,
                 stack,
             )

@@ -24,12 +24,19 @@ from ...store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from ...store.job_rows import UrlBreaker
 from ..run.stacks import Snapshot
 
-#: Commands from the worker.
+# The commands from the worker. Those that end in a space are followed by numbers.
+
+#: The worker has begun a graceful shutdown.
 STOPPING: Final = b"stopping"
+#: Tell the handler to stop. Followed by the attempt's fencing token and a ``StopReason``.
 CANCEL: Final = b"cancel "
+#: End what an earlier attempt has left running. Followed by its job's id and its fencing token.
 END_LEFTOVERS: Final = b"end leftovers "
+#: The output of a flush is stored. Followed by the number of the flush.
 STORED: Final = b"stored "
+#: Send a ``Snapshot`` of the running handler.
 INSPECT: Final = b"inspect"
+#: Cancel the handler's queries, and then kill the process.
 FORCE_STOP: Final = b"force stop"
 
 
@@ -68,7 +75,13 @@ class ProgressMessage:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class OutputMessage:
-    """Sections and their text. The worker answers a ``flush`` with STORED and that number."""
+    """Text that a handler has written to its job's output.
+
+    Attributes:
+        writes: Each piece of text, after the ``Section`` of the output that it belongs to.
+        flush: If the handler waits until the text is stored, the number of that flush. The worker
+            answers with STORED and this number.
+    """
 
     writes: list[tuple[Any, str]]
     flush: int | None
@@ -76,7 +89,10 @@ class OutputMessage:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class TimeLimits:
-    """The time limits of the running job, in seconds from now. See ``extensions.LimitTime``."""
+    """The time limits of a running Celery task, in seconds from now.
+
+    See ``extensions.LimitTime``.
+    """
 
     soft: float | None
     hard: float | None
@@ -84,7 +100,10 @@ class TimeLimits:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Shielded:
-    """The handler of a cancelled job has work to record first. Repeated until it has."""
+    """Don't kill the process yet: its job is cancelled, but has work to record, such as a step.
+
+    The process repeats this message until that work is recorded.
+    """
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

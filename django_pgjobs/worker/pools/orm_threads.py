@@ -51,8 +51,11 @@ MAX_ABANDONED: Final = 16
 _STUCK_AFTER: Final = 1.0
 
 #: The attempt that the current task belongs to.
-_caller: Final[ContextVar[Attempt | None]] = ContextVar("pgjobs_lane_caller", default=None)
+_calling_attempt: Final[ContextVar[Attempt | None]] = ContextVar(
+    "pgjobs_lane_caller", default=None
+)
 
+#: A queued call: its future, the function, and the attempt that made it, if any.
 _Call = tuple[Future[Any], Callable[[], Any], Attempt | None]
 
 
@@ -69,15 +72,15 @@ class OrmThread(Executor):
         # The process in which the thread is running, or None if it isn't running.
         self._pid: int | None = None
         # Executors by process id, for calls that arrive after close() or in a fork.
-        self._fallbacks = defaultdict[int, Executor](partial(ThreadPoolExecutor, 1))
+        self._fallback_executors = defaultdict[int, Executor](partial(ThreadPoolExecutor, 1))
         self._connections: list[BaseDatabaseWrapper] = []
-        self._cleaning: asyncio.Task[None] | None = None
+        self._cleanup_task: asyncio.Task[None] | None = None
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
         # Only the last thread takes calls. The earlier ones were abandoned in a stuck call.
         self._threads: list[threading.Thread] = []
         # The attempt whose call is running, and since when.
-        self._current: tuple[Attempt, float] | None = None
-        self._replacing = threading.Lock()
+        self._running_call: tuple[Attempt, float] | None = None
+        self._replace_lock = threading.Lock()
 
     @property
     def abandoned(self) -> int:
@@ -91,22 +94,24 @@ class OrmThread(Executor):
         self._context.run(apply_script_prefix)
         self._context.run(RedisPools().activate)
         pass_scope_to(self._context)
-        with self._replacing:
+        with self._replace_lock:
             self._add_thread()
 
     def build_job_context(self, attempt: Attempt) -> Context:
         """Return a fresh context for an attempt, which sends its calls to this ORM thread."""
         context = self._context.copy()
-        context.run(_caller.set, attempt)
+        context.run(_calling_attempt.set, attempt)
         return context
 
     def submit(self, function: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Run ``function`` in the thread, after the earlier calls. asgiref calls this."""
         if (pid := os.getpid()) != self._pid:
             # The thread has stopped, or a handler has forked. The call would wait forever.
-            return self._fallbacks[pid].submit(function, *args, **kwargs)
+            return self._fallback_executors[pid].submit(function, *args, **kwargs)
         future: Future[Any] = Future()
-        self._calls.put((future, haltable(partial(function, *args, **kwargs)), _caller.get()))
+        self._calls.put(
+            (future, haltable(partial(function, *args, **kwargs)), _calling_attempt.get())
+        )
         return future
 
     def replace_if_stuck(self, is_over: Callable[[Attempt], bool]) -> None:
@@ -114,13 +119,13 @@ class OrmThread(Executor):
 
         Cancelling a task doesn't interrupt its call, which would block all the calls behind it.
         """
-        if (current := self._current) is None:
+        if (current := self._running_call) is None:
             return
         attempt, since = current
         if monotonic() - since < _STUCK_AFTER or not is_over(attempt):
             return
-        with self._replacing, errors_logged("Could not replace a stuck sync_to_async thread"):
-            if self._current is not current:
+        with self._replace_lock, errors_logged("Could not replace a stuck sync_to_async thread"):
+            if self._running_call is not current:
                 return
             stack = stack_of_thread(self._threads[-1].ident)
             self._add_thread()
@@ -135,9 +140,9 @@ class OrmThread(Executor):
 
     def clean_if_needed(self) -> None:
         """Start resetting the connections before or after a handler, if needed. Does not wait."""
-        if self._cleaning is None and any(map(needs_cleaning, self._connections)):
+        if self._cleanup_task is None and any(map(needs_cleaning, self._connections)):
             # Tasks start in order, so this reaches the thread before any call of the next handler.
-            self._cleaning = asyncio.create_task(self._clean(), context=self._context.copy())
+            self._cleanup_task = asyncio.create_task(self._clean(), context=self._context.copy())
 
     async def close(self) -> None:
         """Close the connections and stop the thread."""
@@ -152,22 +157,23 @@ class OrmThread(Executor):
         try:
             await sync_to_async(clean_connections)()
         finally:
-            self._cleaning = None
+            self._cleanup_task = None
 
     def _add_thread(self) -> None:
         """Start a thread that takes all further calls. This abandons the previous thread."""
         thread = VitalThread(self._run, name="pgjobs-async-orm")
         thread.start()
         self._threads.append(thread)
-        self._current = None
+        self._running_call = None
         self._connections = []
 
     def _run(self) -> None:
         """Run calls until the executor is closed, or another thread has replaced this one."""
         thread = threading.current_thread()
-        with self._replacing:
+        with self._replace_lock:
             # Keep references to the thread's connections, so that the loop can check their state.
-            self._connections = connections = share_connections()
+            connections = share_connections()
+            self._connections = connections
         while self._threads[-1] is thread:
             if not self._run_next(thread, connections):
                 return
@@ -181,24 +187,24 @@ class OrmThread(Executor):
         future, function, attempt = call
         if not future.set_running_or_notify_cancel():
             return True
-        self._current = None if attempt is None else (attempt, monotonic())
+        self._running_call = None if attempt is None else (attempt, monotonic())
         return_connections()
         try:
-            settle = partial(future.set_result, function())
+            resolve_future = partial(future.set_result, function())
         except BaseException as error:
-            settle = partial(future.set_exception, error)
+            resolve_future = partial(future.set_exception, error)
         if attempt is not None:
             repair_slot(attempt, has_ended=False)
-            _hand_over(attempt, connections)
+            _detach_connections(attempt, connections)
         # Clear this before the handler goes on, or its end could make an idle thread look stuck.
-        with self._replacing:
+        with self._replace_lock:
             if self._threads[-1] is thread:
-                self._current = None
-        settle()
+                self._running_call = None
+        resolve_future()
         return True
 
 
-def _hand_over(attempt: Attempt, connections: list[Any]) -> None:
+def _detach_connections(attempt: Attempt, connections: list[Any]) -> None:
     """Detach the shared connections from an attempt whose call has returned.
 
     When an attempt is stopped, the queries of the connections that name it in ``pgjobs_origin``

@@ -1,7 +1,11 @@
 """The interface of the pools that run handlers, and the choice of a pool for each job.
 
-An *express* attempt is one that goes ahead of the prefetched ones (claim/by_name.py). A handler's
-*cleanup* ends the programs and queries that it has left running, in a thread of its own.
+``Pool`` is the interface, ``PoolGroup`` is the worker's handle on all of its pools, and
+``Routing`` says which pool runs a job.
+
+An *express* attempt is one that goes ahead of the prefetched ones (claim/by_name.py). A *lost*
+attempt is one whose lease this worker no longer holds. A handler's *cleanup* ends the subprocesses
+and queries that it has left running, in a thread of its own.
 """
 
 from __future__ import annotations
@@ -29,7 +33,7 @@ from ..watchdog import StallDetector, run_in_thread, running_in_threads
 from .gil_watch import GilWatch
 from .threads import ThreadPool
 
-_pool_of: Final = attrgetter("pool")
+_get_pool_name: Final = attrgetter("pool")
 
 #: Seconds that a stopping worker waits for the programs and queries of one more handler to end.
 _NEXT_CLEANUP_WITHIN: Final = 3.0
@@ -123,7 +127,7 @@ class PoolGroup:
 
     def submit(self, attempts: Sequence[Attempt]) -> None:
         """Submit each attempt to its pool, keeping their order."""
-        for name, group in groupby(sorted(attempts, key=_pool_of), key=_pool_of):
+        for name, group in groupby(sorted(attempts, key=_get_pool_name), key=_get_pool_name):
             self._pools[name].submit(list(group))
 
     def begin_drain(self) -> list[Attempt]:
@@ -153,12 +157,14 @@ class PoolGroup:
         if attempt.context._stop_reason is StopReason.FORCE_STOP:
             # Cancelling a query needs the network, and the caller has leases to renew.
             run_in_thread(self._force_stop, attempt)
-        elif all(member.context._stop_reason for member in attempt.chunk):
-            # This includes a job that runs alone, whose chunk is empty.
-            self._pools[attempt.pool].interrupt(attempt.chunk_members[0])
-            # A process pool kills the handler itself after the grace period. The others don't.
-            if attempt.is_lost and attempt.pool not in CHILD_POOLS:
-                self._watch.add(monotonic() + self._grace, Alarm(lambda: self._stop_lost(attempt)))
+            return
+        # The chunk of a job that runs alone is empty, so its handler is always interrupted.
+        if any(not member.context._stop_reason for member in attempt.chunk):
+            return
+        self._pools[attempt.pool].interrupt(attempt.chunk_members[0])
+        # A process pool kills the handler itself after the grace period. The others don't.
+        if attempt.is_lost and attempt.pool not in CHILD_POOLS:
+            self._watch.add(monotonic() + self._grace, Alarm(lambda: self._stop_lost(attempt)))
 
     def interrupt_within(self, attempt: Attempt, timeout: timedelta) -> None:
         """Like ``interrupt`` for a lost attempt, but force stop it after ``timeout``."""
@@ -213,7 +219,8 @@ def _wait_for_cleanups() -> None:
     deadline = monotonic() + _ALL_CLEANUPS_WITHIN
     while (seconds_left := deadline - monotonic()) > 0:
         timeout = min(seconds_left, _NEXT_CLEANUP_WITHIN)
-        if not wait(running_in_threads.copy(), timeout, FIRST_COMPLETED).done:
+        finished = wait(running_in_threads.copy(), timeout, FIRST_COMPLETED).done
+        if not finished:
             return
 
 
@@ -270,10 +277,10 @@ def _find_suitable_pool(definition: JobDefinition, default: str, pools: Collecti
     pool = choose_pool(definition, default)
     if pool == COMMANDS:
         return COMMANDS if COMMANDS in pools else PROCESSES
-    return PROCESSES if _is_hindered_by_patches(definition) else pool
+    return PROCESSES if _conflicts_with_green_threads(definition) else pool
 
 
-def _is_hindered_by_patches(definition: JobDefinition) -> bool:
+def _conflicts_with_green_threads(definition: JobDefinition) -> bool:
     """Return whether a job needs a real thread, but gevent or eventlet has patched threads."""
     needs_real_thread = definition.is_async or definition.effective_timeout is not None
     return needs_real_thread and not definition.lifecycle.is_external and has_green_threads()

@@ -77,7 +77,7 @@ class ProcessEnded(Exception):
     def __init__(
         self, exit_code: int, killed: Killed | None, crash_stack: str, *, has_begun: bool = True
     ) -> None:
-        super().__init__(_describe(exit_code) + (f" {killed.value}" if killed else ""))
+        super().__init__(_describe_exit(exit_code) + (f" {killed.value}" if killed else ""))
         self.exit_code = exit_code
         self.killed = killed
         self.crash_stack = crash_stack
@@ -95,11 +95,12 @@ class PoolProcess:
     """
 
     def __init__(self, worker_id: WorkerId) -> None:
+        # There are four channels to the child. child.main() describes them.
         self._jobs, child_jobs = Pipe()
         child_commands, self._commands = Pipe(duplex=False)
         self._crash_stack, child_crash_stack = os.pipe()
         self._dump, child_dump = os.pipe()
-        self._commanding = threading.Lock()
+        self._command_lock = threading.Lock()
         # gevent and eventlet create non-blocking sockets.
         os.set_blocking(self._jobs.fileno(), True)
         os.set_blocking(child_jobs.fileno(), True)
@@ -165,7 +166,7 @@ class PoolProcess:
         try:
             self._jobs.send_bytes(encode(job))
         except OSError:
-            raise self._ended(has_begun=False) from None
+            raise self._reap(has_begun=False) from None
         while not isinstance(message := self._receive(), Done):
             if isinstance(message, Snapshot):
                 self._snapshot = message
@@ -188,15 +189,15 @@ class PoolProcess:
 
     def cancel(self, job: JobContext) -> None:
         """Tell the process that a job should stop, and why."""
-        self._command(CANCEL + f"{job._fence_token} {job._stop_reason}".encode())
+        self._send_command(CANCEL + f"{job._fence_token} {job._stop_reason}".encode())
 
     def confirm_output(self, flush: int) -> None:
         """Tell the process that the output that it waits for is stored."""
-        self._command(STORED + str(flush).encode())
+        self._send_command(STORED + str(flush).encode())
 
     def end_leftovers(self, job: JobContext) -> None:
         """Tell the process to end what an earlier attempt has started."""
-        self._command(END_LEFTOVERS + f"{job.id} {job._fence_token}".encode())
+        self._send_command(END_LEFTOVERS + f"{job.id} {job._fence_token}".encode())
 
     def inspect(self) -> Snapshot:
         """Return the stack and log of the running handler.
@@ -205,9 +206,10 @@ class PoolProcess:
         the GIL, but it only has the stack, so the log is then that of the last answer.
         """
         self._has_answered.clear()
-        self._command(INSPECT)
+        self._send_command(INSPECT)
         if self._has_answered.wait(_SNAPSHOT_WITHIN):
             return self._snapshot
+        # Discard any older dump.
         self._read_dump()
         self._popen.send_signal(DUMP_SIGNAL)
         sleep(_SNAPSHOT_WITHIN)
@@ -217,7 +219,8 @@ class PoolProcess:
         return Snapshot(stack, self._snapshot.log)
 
     def _read_dump(self) -> str:
-        with self._commanding, suppress(OSError):
+        """Return and remove what faulthandler has written to the dump pipe."""
+        with self._command_lock, suppress(OSError):
             if not self._commands.closed:
                 return os.read(self._dump, _MAX_STACK_BYTES).decode(errors="replace")
         return ""
@@ -225,7 +228,7 @@ class PoolProcess:
     def force_stop(self, reason: Killed) -> None:
         """Tell the process to cancel its queries and kill itself. It can't be used again."""
         self.killed = self.killed or reason
-        self._command(FORCE_STOP)
+        self._send_command(FORCE_STOP)
 
     def signal_soft_limit(self) -> None:
         """Tell the process that its job has reached its soft time limit."""
@@ -233,12 +236,12 @@ class PoolProcess:
 
     def notify_stopping(self) -> None:
         """Tell the process that the worker is stopping."""
-        self._command(STOPPING)
+        self._send_command(STOPPING)
 
     def kill(self, reason: Killed) -> None:
         """Kill the process and its children. If called repeatedly, the first reason is kept."""
         self.killed = self.killed or reason
-        self._kill()
+        self._kill_if_alive()
 
     def end(self, *, within: float) -> None:
         """Ask the process to exit, and kill it after ``within`` seconds."""
@@ -246,11 +249,11 @@ class PoolProcess:
         try:
             self._popen.wait(within)
         except subprocess.TimeoutExpired:
-            self._kill()
+            self._kill_if_alive()
             self._popen.wait()
         self._close()
 
-    def _kill(self) -> None:
+    def _kill_if_alive(self) -> None:
         if self._popen.poll() is None:
             self.kill_group()
 
@@ -267,19 +270,19 @@ class PoolProcess:
             return decode(self._jobs.recv_bytes())
         except (EOFError, OSError, ValueError, LookupError, TypeError):
             # The last three mean that a handler wrote to our file descriptor.
-            raise self._ended() from None
+            raise self._reap() from None
 
-    def _command(self, command: bytes) -> None:
-        with self._commanding, suppress(OSError):
+    def _send_command(self, command: bytes) -> None:
+        with self._command_lock, suppress(OSError):
             self._commands.send_bytes(command)
 
-    def _ended(self, *, has_begun: bool = True) -> ProcessEnded:
+    def _reap(self, *, has_begun: bool = True) -> ProcessEnded:
         """Reap a process whose socket has failed, kill its children, and return the exception."""
         try:
             exit_code = self._popen.wait(_DEAD_WITHIN)
         except subprocess.TimeoutExpired:
             # It closed its socket but is still running.
-            self._kill()
+            self._kill_if_alive()
             exit_code = self._popen.wait()
         self.kill_group()
         crash_stack = b""
@@ -293,13 +296,13 @@ class PoolProcess:
     def _close(self) -> None:
         self._jobs.close()
         # Don't close it during another thread's write: the descriptor number may be reused.
-        with self._commanding:
+        with self._command_lock:
             self._commands.close()
             os.close(self._dump)
         os.close(self._crash_stack)
 
 
-def _describe(exit_code: int) -> str:
+def _describe_exit(exit_code: int) -> str:
     if exit_code >= 0:
         return f"The process exited with code {exit_code}."
     try:

@@ -1,9 +1,14 @@
 """Run attempts in one child process, and replace the process when it dies or reaches a limit.
 
-A *suspect* is a job that may be a poison pill. A handler's *leftovers* are the programs, threads
-and queries that it has left running. A handler is *shielded* while it has work to record before it
-can be cancelled, such as a workflow's step. The soft and hard *time limits* are Celery's. An
-``Alarm`` is a callback that the worker's timer thread, ``DeadlineWatch``, runs at a deadline.
+The process pool (processes.py) has a ``ProcessRunner`` for each slot. The runner starts the child
+through a ``PoolProcess``, sends it a job, and kills it if the job overruns a deadline. Terms:
+
+- A *suspect* is a job that may be a poison pill, because it was in flight in processes that died.
+- A handler's *leftovers* are the subprocesses, threads and queries that it has left running.
+- A handler is *shielded* while it has work to record before it can be cancelled, such as a
+  workflow's step.
+- The soft and hard *time limits* are Celery's.
+- An ``Alarm`` is a callback that the worker's timer thread, ``DeadlineWatch``, runs at a deadline.
 """
 
 from __future__ import annotations
@@ -18,7 +23,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
 from time import monotonic, perf_counter
-from typing import Any, Final
+from typing import Final, NamedTuple
 
 from django.core.exceptions import ImproperlyConfigured
 
@@ -50,7 +55,7 @@ _END_WITHIN: Final = 5.0
 
 #: Seconds that a process gets to exit if it has leftovers. They keep running meanwhile, so this is
 #: short, but the process may still have errors to report.
-_LEAVE_WITHIN: Final = 1.0
+_END_WITH_LEFTOVERS_WITHIN: Final = 1.0
 
 #: Seconds after the grace period that a hung process gets to write its stack.
 _STACK_DUMP_SECONDS: Final = 0.5
@@ -73,6 +78,14 @@ class ProcessOptions:
     grace: timedelta
     max_jobs: int | None
     max_memory: int | None
+
+
+class _RecordedFailure(NamedTuple):
+    """A failed attempt that is in the database, and has yet to be logged and sent to Sentry."""
+
+    job: EndedJob
+    #: Reports it from the worker, without a traceback, in case the child can't.
+    report_in_worker: Callable[[EndedJob], None]
 
 
 class ProcessRunner:
@@ -98,10 +111,9 @@ class ProcessRunner:
         self._last_suspect_succeeded = False
         # The deadlines of the running attempt, and where it was at its hard time limit.
         self._alarms: list[Alarm] = []
-        self._stack_at_limit = ""
-        # After a failure, let_child_report() waits on this future. It gets the recorded outcome,
-        # and the function with which the worker can report it if the child can't.
-        self._stored: Future[tuple[EndedJob, Callable[[EndedJob], None]]] | None = None
+        self._stack_at_hard_limit = ""
+        # After a failure, let_child_report() waits on this future until the outcome is recorded.
+        self._recorded_failure: Future[_RecordedFailure] | None = None
 
     @property
     def is_busy(self) -> bool:
@@ -125,7 +137,7 @@ class ProcessRunner:
             self._process = process
             if self._is_stopped:
                 process.kill(Killed.STOPPED)
-        self._after(_START_WITHIN, lambda: self._kill_unless_ready(process))
+        self._schedule(_START_WITHIN, lambda: self._kill_unless_ready(process))
         try:
             process.wait_until_ready()
         except ProcessEnded as end:
@@ -176,21 +188,23 @@ class ProcessRunner:
 
         If the write takes long or the child dies, the worker reports without a traceback.
         """
-        stored, self._stored = self._stored, None
+        future = self._recorded_failure
+        self._recorded_failure = None
         process = self._process
-        if stored is None or process is None:
+        if future is None or process is None:
             return
-        wait([stored], _WRITE_WITHIN)
-        if stored.cancel():
+        wait([future], _WRITE_WITHIN)
+        if future.cancel():
+            # The outcome isn't recorded yet. When it is, _pass_to_child() reports it.
             return
-        job, report_here = stored.result()
-        alarm = self._after(_START_WITHIN, lambda: process.kill(Killed.NOT_READY))
+        job, report_in_worker = future.result()
+        alarm = self._schedule(_START_WITHIN, lambda: process.kill(Killed.NOT_READY))
         try:
             process.report(job)
         except ProcessEnded:
             with self._lock:
                 self._process = None
-            run_in_thread(report_here, job)
+            run_in_thread(report_in_worker, job)
         self._watch.drop(alarm)
 
     def needs_fresh_process(self, attempt: Attempt) -> bool:
@@ -206,7 +220,8 @@ class ProcessRunner:
     def close(self, *, within: float = _END_WITHIN) -> None:
         """Ask the process to exit, and wait for it."""
         with self._lock:
-            process, self._process = self._process, None
+            process = self._process
+            self._process = None
         if process is not None:
             process.end(within=within)
 
@@ -217,7 +232,7 @@ class ProcessRunner:
                 return
             self._is_cancelled = True
             self._process.cancel(attempt.context)
-        self._after(self._cancel_grace, lambda: self._kill_unless_shielded(attempt))
+        self._schedule(self._cancel_grace, lambda: self._kill_unless_shielded(attempt))
 
     def _kill_unless_shielded(self, attempt: Attempt) -> None:
         """Kill a cancelled attempt's process, or check again later if it is still shielded.
@@ -227,7 +242,7 @@ class ProcessRunner:
         process = self._process
         seconds_left = process.shielded_at + self._cancel_grace - monotonic() if process else 0
         if seconds_left > 0 and not attempt.is_lost:
-            self._after(seconds_left, lambda: self._kill_unless_shielded(attempt))
+            self._schedule(seconds_left, lambda: self._kill_unless_shielded(attempt))
         else:
             self._kill_if_running(attempt, Killed.CANCELLED)
 
@@ -278,19 +293,20 @@ class ProcessRunner:
         except ProcessEnded as end:
             with self._lock:
                 self._process = None
-            decide(attempt, *self._ending_after(end, attempt, is_first=is_first))
+            ending, error = self._explain_exit(end, attempt, is_first=is_first)
+            decide(attempt, ending, error)
             return
         finally:
             while self._alarms:
                 self._watch.drop(self._alarms.pop())
-        self._accept(done, process, attempt)
+        self._accept_outcome(done, process, attempt)
 
-    def _accept(self, done: Done, process: PoolProcess, attempt: Attempt) -> None:
+    def _accept_outcome(self, done: Done, process: PoolProcess, attempt: Attempt) -> None:
         """Give an attempt the outcome that its process has sent."""
         if done.has_leftovers:
             # End the process and its children before the outcome is recorded, so that nothing runs
             # beside the retry.
-            self.close(within=_LEAVE_WITHIN)
+            self.close(within=_END_WITH_LEFTOVERS_WITHIN)
             process.kill_group()
         attempt.end_leftovers = process.end_leftovers
         attempt.seconds = done.seconds
@@ -302,9 +318,10 @@ class ProcessRunner:
         attempt.take_signals()
         report = attempt.report
         # Only the child has a failure's exception, so pass its report to let_child_report().
-        if done.outcome.outcome in FAILURES and self._process and not attempt.is_lost and report:
-            self._stored = Future()
-            attempt.report = partial(_pass_on, self._stored, report)
+        has_failed = done.outcome.outcome in FAILURES
+        if report and has_failed and self._process and not attempt.is_lost:
+            self._recorded_failure = Future()
+            attempt.report = partial(_pass_to_child, self._recorded_failure, report)
 
     def _note(self, attempt: Attempt, message: Update) -> None:
         """Act on a message that the process sends while its handler runs."""
@@ -321,9 +338,13 @@ class ProcessRunner:
             return
         # The remaining kind of message is TimeLimits.
         if message.soft:
-            self._alarms.append(self._after(message.soft, lambda: self._signal(attempt)))
+            self._alarms.append(
+                self._schedule(message.soft, lambda: self._signal_soft_limit(attempt))
+            )
         if message.hard:
-            self._alarms.append(self._after(message.hard, lambda: self._kill_at_limit(attempt)))
+            self._alarms.append(
+                self._schedule(message.hard, lambda: self._kill_at_hard_limit(attempt))
+            )
 
     def _store_output(self, attempt: Attempt, message: OutputMessage) -> None:
         if (output := open_output(attempt.context)) and (process := self._process):
@@ -332,16 +353,16 @@ class ProcessRunner:
             if message.flush is not None and output.flush():
                 process.confirm_output(message.flush)
 
-    def _signal(self, attempt: Attempt) -> None:
+    def _signal_soft_limit(self, attempt: Attempt) -> None:
         with self._lock:
             if self._attempt is attempt and self._process is not None:
                 self._process.signal_soft_limit()
 
-    def _kill_at_limit(self, attempt: Attempt) -> None:
-        self._stack_at_limit = (self.inspect(attempt) or Snapshot()).stack
+    def _kill_at_hard_limit(self, attempt: Attempt) -> None:
+        self._stack_at_hard_limit = (self.inspect(attempt) or Snapshot()).stack
         self._kill_if_running(attempt, Killed.TIME_LIMIT)
 
-    def _ending_after(
+    def _explain_exit(
         self, end: ProcessEnded, attempt: Attempt, *, is_first: bool
     ) -> tuple[UnsuccessfulEnding, Exception]:
         """Return the ending and the error of an attempt whose process has ended."""
@@ -355,7 +376,7 @@ class ProcessRunner:
             return stopped_at(attempt, timeout, end.crash_stack), timeout
         if end.killed is Killed.TIME_LIMIT:
             timeout = JobTimeout(f"The hard time limit was exceeded. {end}")
-            return stopped_at(attempt, timeout, self._stack_at_limit), timeout
+            return stopped_at(attempt, timeout, self._stack_at_hard_limit), timeout
         death = ProcessDied(str(end), exit_code=end.exit_code)
         if end.killed is None:
             return process_died(attempt, death, end.crash_stack, is_first=is_first), death
@@ -381,37 +402,39 @@ class ProcessRunner:
                 logging.WARNING, "process replaced after a MemoryError: pid=%s", process.pid
             )
             return True
-        # A suspected poison pill failed, or the process was killed just after its handler ended.
-        return (
-            attempt.is_suspect and not self._last_suspect_succeeded
-        ) or process.killed is not None
+        if attempt.is_suspect and not self._last_suspect_succeeded:
+            return True
+        # The process may have been killed just after its handler ended.
+        return process.killed is not None
 
     def _kill_after(self, seconds: float, attempt: Attempt, reason: Killed) -> Alarm:
-        return self._after(seconds, lambda: self._kill_if_running(attempt, reason))
+        return self._schedule(seconds, lambda: self._kill_if_running(attempt, reason))
 
     def _kill_if_running(self, attempt: Attempt, reason: Killed) -> None:
         with self._lock:
             if self._attempt is attempt and (process := self._process) is not None:
                 process.force_stop(reason)
-                self._after(_CANCEL_QUERIES_WITHIN, lambda: process.kill(reason))
+                self._schedule(_CANCEL_QUERIES_WITHIN, lambda: process.kill(reason))
 
     def _kill_unless_ready(self, process: PoolProcess) -> None:
         with self._lock:
             if self._process is process and not process.is_ready:
                 process.kill(Killed.NOT_READY)
 
-    def _after(self, seconds: float, callback: Callable[[], None]) -> Alarm:
+    def _schedule(self, seconds: float, callback: Callable[[], None]) -> Alarm:
         alarm = Alarm(callback)
         self._watch.add(monotonic() + seconds, alarm)
         return alarm
 
 
-def _pass_on(waiting: Future[Any], report: Callable[[EndedJob], None], stored: EndedJob) -> None:
-    """Give a recorded outcome to ``let_child_report``, or report it if that has given up."""
-    if waiting.set_running_or_notify_cancel():
-        waiting.set_result((stored, report))
+def _pass_to_child(
+    future: Future[_RecordedFailure], report: Callable[[EndedJob], None], job: EndedJob
+) -> None:
+    """Give a recorded outcome to ``let_child_report``, or report it here if that has given up."""
+    if future.set_running_or_notify_cancel():
+        future.set_result(_RecordedFailure(job, report))
     else:
-        report(stored)
+        report(job)
 
 
 @contextmanager

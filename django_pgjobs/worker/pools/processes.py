@@ -68,13 +68,15 @@ class ProcessPool:
         self._watch = watch
         self._random = random
         self._waiting: deque[Attempt] = deque()
+        # Suspects wait here until it is their turn to join _waiting.
         self._suspects: deque[Attempt] = deque()
         self._is_running_suspect = False
         self._changed = threading.Condition()
         self._runners: dict[ProcessRunner, threading.Thread] = {}
-        # Runners without an attempt, and those of them whose process is ready for one.
-        self._free = 0
-        self._ready = 0
+        # How many runners have no attempt.
+        self._free_runners = 0
+        # How many of those have a process that is ready, and wait in _take_attempt().
+        self._ready_runners = 0
         self._is_draining = False
         # When an attempt was last submitted or started.
         self._last_activity = 0.0
@@ -94,21 +96,21 @@ class ProcessPool:
             add_waiting(self._waiting, (attempt for attempt in attempts if not attempt.is_suspect))
             if suspects := [attempt for attempt in attempts if attempt.is_suspect]:
                 self._suspects.extend(suspects)
-                self._admit_suspect()
-                alarm = Alarm(lambda: self._postpone(suspects))
+                self._queue_next_suspect()
+                alarm = Alarm(lambda: self._requeue_suspects(suspects))
                 self._watch.add(monotonic() + _SUSPECT_WAIT, alarm)
-            missing = len(self._waiting) - self._free
-            for _ in range(min(missing, self.size - len(self._runners))):
+            missing_runners = len(self._waiting) - self._free_runners
+            for _ in range(min(missing_runners, self.size - len(self._runners))):
                 self._add_runner()
             self._changed.notify(len(attempts))
 
-    def _admit_suspect(self) -> None:
+    def _queue_next_suspect(self) -> None:
         """Move the next suspect to the waiting attempts, unless another is waiting or running."""
-        is_taken = self._is_running_suspect or any(attempt.is_suspect for attempt in self._waiting)
-        if self._suspects and not is_taken:
+        is_suspect_waiting = any(attempt.is_suspect for attempt in self._waiting)
+        if self._suspects and not (self._is_running_suspect or is_suspect_waiting):
             self._waiting.append(self._suspects.popleft())
 
-    def _postpone(self, suspects: list[Attempt]) -> None:
+    def _requeue_suspects(self, suspects: list[Attempt]) -> None:
         """Requeue, with a random delay, those of ``suspects`` that haven't had their turn."""
         with self._changed:
             still_waiting = set(suspects).intersection(self._suspects)
@@ -137,10 +139,11 @@ class ProcessPool:
         Attempts whose process is still starting are kept.
         """
         with self._changed:
-            surplus = len(self._waiting) - self._free
+            surplus = len(self._waiting) - self._free_runners
             if surplus <= 0 or monotonic() - self._last_activity < after:
                 return []
-            return [self._waiting.pop() for _ in range(surplus)][::-1]
+            last_first = [self._waiting.pop() for _ in range(surplus)]
+            return last_first[::-1]
 
     def interrupt(self, attempt: Attempt) -> None:
         """Mark an attempt as cancelled in its process, and kill that after the grace period."""
@@ -176,7 +179,7 @@ class ProcessPool:
         # Start before registering, so that stop() never joins a thread that failed to start.
         thread.start()
         self._runners[runner] = thread
-        self._free += 1
+        self._free_runners += 1
 
     def _run(self, runner: ProcessRunner) -> None:
         """Keep a runner's process ready and give it attempts, until the pool drains."""
@@ -184,42 +187,47 @@ class ProcessPool:
         while not self._is_draining:
             if not self._may_start(CHECK_EVERY):
                 continue
-            is_ready = runner.prepare() is not None
-            failures = 0 if is_ready else failures + 1
-            if not is_ready:
+            if runner.prepare() is None:
+                failures += 1
                 self._back_off(failures)
                 continue
-            attempt = self._next()
+            failures = 0
+            attempt = self._take_attempt()
             if attempt is not None:
                 self._run_attempt(runner, attempt)
-                if runner.needs_fresh_process(attempt) and self._retire(runner):
+                if runner.needs_fresh_process(attempt) and self._retire_if_unneeded(runner):
                     break
         runner.close()
         close_connections()
 
-    def _retire(self, runner: ProcessRunner) -> bool:
-        """Remove a free runner unless an attempt needs it, so that it starts no idle process."""
+    def _retire_if_unneeded(self, runner: ProcessRunner) -> bool:
+        """Remove a free runner, so that it starts no idle process. Return whether it was removed.
+
+        It stays if a waiting attempt needs it.
+        """
         with self._changed:
-            if len(self._waiting) >= self._free:
+            if len(self._waiting) >= self._free_runners:
                 return False
-            self._free -= 1
+            self._free_runners -= 1
             del self._runners[runner]
             # Wake another runner, in case this one has admitted a suspect that it won't run.
             self._changed.notify()
             return True
 
-    def _next(self) -> Attempt | None:
+    def _take_attempt(self) -> Attempt | None:
         """Wait for an attempt and take it. Return None if the pool drains first."""
         with self._changed:
-            self._ready += 1
+            self._ready_runners += 1
             self._changed.wait_for(lambda: self._waiting or self._is_draining)
-            self._ready -= 1
+            self._ready_runners -= 1
             if not self._waiting:
                 return None
-            self._free -= 1
+            self._free_runners -= 1
             self._last_activity = monotonic()
-            self._is_running_suspect |= self._waiting[0].is_suspect
-            return self._waiting.popleft()
+            attempt = self._waiting.popleft()
+            if attempt.is_suspect:
+                self._is_running_suspect = True
+            return attempt
 
     def _run_attempt(self, runner: ProcessRunner, attempt: Attempt) -> None:
         """Run an attempt, submit its outcome, and replace the process if necessary."""
@@ -228,11 +236,11 @@ class ProcessPool:
         if attempt.outcome is not None:
             self._run_time.note(monotonic() - started)
         with self._changed:
-            self._free += 1
+            self._free_runners += 1
             if attempt.is_suspect:
                 self._is_running_suspect = False
                 # Don't wake another runner for the next suspect: it would need a new process.
-                self._admit_suspect()
+                self._queue_next_suspect()
         # Submit the outcome. If there is none, no process could be started: requeue the job.
         end([attempt], without_process)
         runner.let_child_report()
@@ -242,7 +250,7 @@ class ProcessPool:
         """Requeue the waiting attempts if no process can run them, then pause before retrying."""
         with self._changed:
             unrunnable = []
-            if not self._ready and not self.is_busy:
+            if not self._ready_runners and not self.is_busy:
                 unrunnable = list(self._waiting)
                 self._waiting.clear()
         end(unrunnable, without_process)

@@ -2,7 +2,8 @@
 
 A handler is stuck when it keeps running after its timeout and grace period, or blocks the event
 loop. Its attempt is recorded as timed out, the pool replaces its thread or task, and its code is
-halted: see run/stopping/halts.py.
+*halted*: the worker keeps raising an exception in it (run/stopping/halts.py). The thread pools and
+the async pool are the ones that need this. A process pool kills its child instead.
 """
 
 from __future__ import annotations
@@ -62,7 +63,11 @@ class StuckHandlers:
     on_stuck_loop: Callable[[], None]
 
     def abandon_overdue(self, attempt: Attempt) -> None:
-        """Abandon an attempt whose grace period is over, but first wait for its cleanup."""
+        """Abandon an attempt whose grace period is over.
+
+        If its handler has returned, and the worker is still ending the subprocesses and queries
+        that it has left, wait for that first. The attempt then usually ends by itself.
+        """
         while monotonic() < attempt.spared_until:
             sleep(_RECHECK_EVERY)
             if attempt.has_ended:
