@@ -89,7 +89,7 @@ def assert_enqueued(job: JobRequest[...] | Task | str, /, *args: Any, **kwargs: 
     expected = _bind(request, args, kwargs)
     if not _is_enqueued(request, expected):
         sentence = f"No unfinished job matches {_format_expected(request, expected)}."
-        raise AssertionError(f"{sentence} {_list_unfinished()}{_explain_callbacks()}")
+        raise AssertionError(f"{sentence} {_describe_unfinished()}{_explain_callbacks()}")
 
 
 def assert_not_enqueued(
@@ -107,13 +107,13 @@ def assert_not_enqueued(
     __tracebackhide__ = True
     if job is None:
         if _read_all_shards(ActiveJob.objects.all()[:1]):
-            raise AssertionError(f"Expected no unfinished jobs. {_list_unfinished()}")
+            raise AssertionError(f"Expected no unfinished jobs. {_describe_unfinished()}")
         return
     request = _as_request(job)
     expected = _bind(request, args, kwargs)
     if _is_enqueued(request, expected):
         sentence = f"An unfinished job matches {_format_expected(request, expected)}."
-        raise AssertionError(f"{sentence} {_list_unfinished()}")
+        raise AssertionError(f"{sentence} {_describe_unfinished()}")
 
 
 def _as_request(job: object) -> JobRequest[...]:
@@ -160,7 +160,11 @@ def _bind(
 def _uses_stored_form(
     request: JobRequest[...], args: tuple[Any, ...], kwargs: dict[str, Any]
 ) -> bool:
-    """Return whether a Django task's arguments are given as stored: ``args`` and ``kwargs``."""
+    """Return whether a test gives a Django task's arguments in the form that its job stores.
+
+    That form is ``args=[1], kwargs={"to": "ann"}``, where the task was called with
+    ``(1, to="ann")``.
+    """
     if not args:
         return is_wrapped(kwargs)
     if isinstance(request, _TaskRequest) or len(args) > len(WRAPPER) or kwargs.keys() - {KWARGS}:
@@ -179,7 +183,7 @@ def _as_json(value: Any) -> Any:
 
 
 def _list_stored_arguments(request: JobRequest[...]) -> list[dict[str, Any]]:
-    return [request.definition.rebuilt(stored_arguments(row)) for row in _unfinished(request)]
+    return [request.definition.rebuilt(stored_arguments(row)) for row in _find_unfinished(request)]
 
 
 def _is_enqueued(request: JobRequest[...], expected: Mapping[str, Any]) -> bool:
@@ -189,30 +193,38 @@ def _is_enqueued(request: JobRequest[...], expected: Mapping[str, Any]) -> bool:
         # What an enqueue with exactly these arguments would store.
         with suppress(InvalidPayload):
             converted = request.definition.bind((), dict(expected))
-    return any(
-        actual == converted
-        or all(name in actual and actual[name] == value for name, value in expected.items())
-        for stored in _list_stored_arguments(request)
-        for actual in (stored, request.definition.by_name(stored))
-    )
+    for stored in _list_stored_arguments(request):
+        # A Django task's arguments may be expected as they are stored, or by parameter name.
+        for actual in (stored, request.definition.by_name(stored)):
+            if actual == converted or _includes(actual, expected):
+                return True
+    return False
 
 
-def _unfinished(request: JobRequest[...]) -> list[ActiveJob]:
+def _includes(actual: Mapping[str, Any], expected: Mapping[str, Any]) -> bool:
+    """Return whether ``actual`` has all of the expected arguments. It may have more."""
+    return all(name in actual and actual[name] == value for name, value in expected.items())
+
+
+def _find_unfinished(request: JobRequest[...]) -> list[ActiveJob]:
     """Return the unfinished jobs that match the request's options."""
     options = request.options
+    lookups = {column.name: getattr(options, column.option) for column in COLUMNS if column.option}
+    lookups["scheduled_at"] = _expected_time(
+        at=options.at, delay=options.delay, start=F("created_at")
+    )
+    # ``expires`` is either a datetime or a timedelta.
     expires = options.expires
-    columns = {
-        **{column.name: getattr(options, column.option) for column in COLUMNS if column.option},
-        "scheduled_at": _instant(options.at, options.delay, F("created_at")),
-        # ``expires`` is either a datetime or a timedelta.
-        "expires_at": _instant(expires, expires, F("scheduled_at")),
-        "meta__tags__contains": list(options.tags) or None,
-        "meta__data__contains": options.meta
-        and json.loads(encode_value(dict(options.meta), "meta")),
-    }
-    named = {column: value for column, value in columns.items() if value is not None}
+    lookups["expires_at"] = _expected_time(at=expires, delay=expires, start=F("scheduled_at"))
+    lookups["meta__tags__contains"] = list(options.tags) or None
+    meta = options.meta
+    if meta:
+        meta = json.loads(encode_value(dict(meta), "meta"))
+    lookups["meta__data__contains"] = meta
+    # An option that the test hasn't set matches any job.
+    filters = {lookup: value for lookup, value in lookups.items() if value is not None}
     job = request.task if isinstance(request, _TaskRequest) else request.definition.name
-    jobs: JobQuerySet = ActiveJob.objects.of_job(job).filter(**named)
+    jobs: JobQuerySet = ActiveJob.objects.of_job(job).filter(**filters)
     for parent in options.dependencies:
         # The dependencies table has no model.
         waiting = RawSQL(
@@ -229,7 +241,7 @@ def _read_all_shards(jobs: QuerySet[ActiveJob]) -> list[ActiveJob]:
     return list(merge(*by_shard, key=lambda job: job.created_at))
 
 
-def _instant(at: object, delay: object, start: F) -> Any:
+def _expected_time(at: object, delay: object, start: F) -> Any:
     """Return the time to filter by: ``at``, the column ``start`` plus ``delay``, or None."""
     if isinstance(at, datetime):
         return aware(at)
@@ -245,15 +257,17 @@ def _format_expected(request: JobRequest[...], expected: Mapping[str, Any]) -> s
     return _format_enqueue(request.definition.name, chosen, expected)
 
 
-def _list_unfinished() -> str:
+def _describe_unfinished() -> str:
     rows = _read_all_shards(ActiveJob.objects.order_by("id")[: _LISTED_AT_MOST + 1])
     if not rows:
         return "There are no unfinished jobs."
-    lines = [f"\n  {_describe(row)}" for row in rows[:_LISTED_AT_MOST]]
-    return f"Unfinished jobs:{''.join(lines)}" + ("\n  …" if len(rows) > _LISTED_AT_MOST else "")
+    lines = [f"\n  {_format_row(row)}" for row in rows[:_LISTED_AT_MOST]]
+    if len(rows) > _LISTED_AT_MOST:
+        lines.append("\n  …")
+    return f"Unfinished jobs:{''.join(lines)}"
 
 
-def _describe(row: ActiveJob) -> str:
+def _format_row(row: ActiveJob) -> str:
     """Return the code that would enqueue this job."""
     options = {
         **{column.option: getattr(row, column.name) for column in COLUMNS if column.option},
@@ -267,6 +281,7 @@ def _describe(row: ActiveJob) -> str:
         "queue": definition and conf.default_queue,
         "max_attempts": conf.default_max_attempts,
     }
+    # Leave out the options that the job gets anyway, from its declaration or from the settings.
     for name in carried_fields(DECLARED):
         if options[name] == (getattr(definition, name, None) or defaults.get(name)):
             del options[name]

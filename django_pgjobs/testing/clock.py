@@ -4,10 +4,9 @@ No clock is changed. Any process that reads the rows afterward finds them due, w
 get the current time.
 
 A test may also *freeze* Python's clock with time-machine or freezegun, which our statements then
-follow. If it moves that clock and calls ``advance`` for the same duration, the time would pass
-twice. The ``stopwatch`` detects this *double counted* time, and the rows are moved forward again.
-It measures how far the clock has moved since our last statement, and its ``advanced`` is what
-``advance`` has added in that time.
+follow. Suppose that it moves that clock by an hour and also calls ``advance("1 hour")``, in either
+order. It means one hour, but the rows would age by two. The ``stopwatch`` (frozen_clock.py)
+detects this *double counted* time, and the rows are moved forward again by that much.
 """
 
 from __future__ import annotations
@@ -93,11 +92,11 @@ def advance(duration: Duration, *, schedules: Iterable[JobRequest[...] | Task | 
     passed = parse_duration(duration)
     if passed <= timedelta(0):
         raise ValueError(f"advance() takes a positive duration, not {duration!r}.")
-    ids = [pk for schedule in schedules for pk in find_schedules(schedule)]
+    schedule_ids = [pk for schedule in schedules for pk in find_schedules(schedule)]
     double_counted = stopwatch.counted_twice(passed)
     measured_since = stopwatch.started_at
     advanced = stopwatch.advanced + passed
-    ask_each(lambda: _advance(passed, double_counted, ids))
+    ask_each(lambda: _advance_shard(passed, double_counted, schedule_ids))
     if double_counted:
         stopwatch.restart(datetime.now(UTC))
     else:
@@ -106,7 +105,7 @@ def advance(duration: Duration, *, schedules: Iterable[JobRequest[...] | Task | 
         stopwatch.restart(measured_since, advanced)
 
 
-def count_time_once() -> None:
+def undo_double_counting() -> None:
     """Undo the latest ``advance`` if the test has since moved its frozen clock by as much."""
     if double_counted := stopwatch.counted_twice():
         ask_each(lambda: _make_younger(double_counted))
@@ -120,7 +119,7 @@ def _make_younger(duration: timedelta) -> None:
             make_older(model.objects.all(), -duration)
 
 
-def _advance(passed: timedelta, double_counted: timedelta, schedule_ids: list[int]) -> None:
+def _advance_shard(passed: timedelta, double_counted: timedelta, schedule_ids: list[int]) -> None:
     """Age the current shard's rows by ``passed``, and fire these schedules for that time."""
     for model in _AGING_MODELS:
         make_older(model.objects.all(), passed)
@@ -151,8 +150,12 @@ def _drop_elapsed_uses() -> None:
 
 def count_for_quotas() -> None:
     """Update the job counts of all quotas, as the maintenance process does every second."""
-    if get_settings().quotas and (quotas := Quota.objects.update(counted_at=None)):
-        count_pending_jobs(get_connection(), limit=quotas)
+    if not get_settings().quotas:
+        return
+    # Clearing counted_at makes every quota due for a count.
+    quota_count = Quota.objects.update(counted_at=None)
+    if quota_count:
+        count_pending_jobs(get_connection(), limit=quota_count)
         count_backlogs(get_connection())
 
 
@@ -169,7 +172,10 @@ def make_older(rows: models.QuerySet[Any], duration: timedelta) -> None:
 
 
 def _pin_uids(jobs: models.QuerySet[Any]) -> None:
-    """Keep the uids that handlers have seen, which are derived from ``created_at``."""
+    """Store the uid of each job that has run and may run again, so that it stays the same.
+
+    A job's uid is otherwise derived from its ``created_at``, which is about to change.
+    """
     seen = jobs.filter(claims__gt=0).exclude(status="completed")
     for pk, created_at, meta in seen.values_list("pk", "created_at", "meta"):
         if UID not in (meta or {}):
@@ -202,15 +208,18 @@ def fire_schedules(
     # out schedules that the scheduler has never handled: their active_since comes from the
     # server's clock.
     fired_until = _read_time(rows.exclude(next_run_at=None), Max("active_since"))
-    start: datetime = max(now - elapsed, fired_until or now - elapsed)
+    start: datetime = now - elapsed
+    if fired_until is not None:
+        start = max(start, fired_until)
+    end = start + duration
     rows.update(active_since=start, next_run_at=start)
-    ahead = start + duration - now
+    ahead = end - now
     fired: list[JobId] = []
     with _without_other_schedules(rows), _retries_on_simulated_clock(rows, ahead):
-        while (due := _read_time(rows, Min("next_run_at"))) and due <= start + duration:
+        while (due := _read_time(rows, Min("next_run_at"))) and due <= end:
             # The scheduler's report lists the jobs that it has enqueued as ``touched``.
             fired += scheduler.run_once(connection, batch_size=_ALL, now=due).touched
-    rows.update(active_since=start + duration)
+    rows.update(active_since=end)
     return fired, ahead
 
 
@@ -240,12 +249,12 @@ def _read_time(rows: QuerySet[CronSchedule], aggregate: Aggregate) -> datetime |
 def find_schedules(schedule: JobRequest[...] | Task | str) -> list[int]:
     """Return the ids of the schedules with this name or job. Raise LookupError if none exist."""
     if isinstance(schedule, str):
-        is_meant = Q(name=schedule)
+        matches = Q(name=schedule)
     elif is_task(schedule):
-        is_meant = Q(job_name__in=possible_job_names(schedule))
+        matches = Q(job_name__in=possible_job_names(schedule))
     else:
-        is_meant = Q(job_name=schedule.definition.name)
-    rows = CronSchedule.objects.filter(is_meant, enabled=True, removed_at=None)
+        matches = Q(job_name=schedule.definition.name)
+    rows = CronSchedule.objects.filter(matches, enabled=True, removed_at=None)
     schedules = [row for alias in shards_in_reach() for row in rows.using(alias)]
     if not schedules:
         known_names = ", ".join(

@@ -5,7 +5,9 @@ its own transaction. A ``TestCase`` runs in one transaction that never commits, 
 differently: a failed query breaks all later ones, ``on_commit`` callbacks never run,
 ``select_for_update`` is allowed anywhere, and foreign keys aren't checked until the test ends.
 
-So handlers get connections whose transactions are savepoints on the test's connection.
+So handlers get connections whose transactions are savepoints on the test's connection. Django's
+connection object of the test is the *lender*. While a handler runs, it is replaced with a
+*borrower*, which uses the same database session.
 """
 
 from __future__ import annotations
@@ -65,7 +67,7 @@ class _Borrower(BaseDatabaseWrapper):
         self._lender = lender
         # If the test has a transaction open, ours are emulated with savepoints. Otherwise they are
         # real.
-        self._is_nested = lender.in_atomic_block or not lender.get_autocommit()
+        self._is_in_test_transaction = lender.in_atomic_block or not lender.get_autocommit()
         self._has_savepoint = False
         self.queries_log = _QueryLog(lender.queries_log)
         self.force_debug_cursor = lender.force_debug_cursor
@@ -77,25 +79,25 @@ class _Borrower(BaseDatabaseWrapper):
 
     def _close(self) -> None:
         # Roll back an open transaction, as the server would on disconnect.
-        if self._is_nested:
+        if self._is_in_test_transaction:
             self._roll_back_savepoint()
         elif not self.autocommit:
             self._base._rollback()
             self._base._set_autocommit(True)
 
     def _set_autocommit(self, autocommit: bool) -> None:
-        if not self._is_nested:
+        if not self._is_in_test_transaction:
             self._base._set_autocommit(autocommit)
 
     def _commit(self) -> None:
-        if not self._is_nested:
+        if not self._is_in_test_transaction:
             self._base._commit()
             return
         with debug_transaction(self, "COMMIT"), self.wrap_database_errors:
             self._release_savepoint()
 
     def _rollback(self) -> None:
-        if not self._is_nested:
+        if not self._is_in_test_transaction:
             self._base._rollback()
             return
         with debug_transaction(self, "ROLLBACK"), self.wrap_database_errors:
@@ -115,7 +117,7 @@ class _Borrower(BaseDatabaseWrapper):
         context: Mapping[str, Any],
     ) -> Any:
         """Execute a query, in its own emulated transaction if none is open."""
-        if not self._is_nested or self._has_savepoint:
+        if not self._is_in_test_transaction or self._has_savepoint:
             return execute(sql, params, many, context)
         self._send(f"SAVEPOINT {_SAVEPOINT}")
         self._has_savepoint = True
@@ -152,7 +154,7 @@ class _SqliteBorrower(_Borrower):
     """For SQLite, where Django starts transactions explicitly."""
 
     def _start_transaction_under_autocommit(self) -> None:
-        if not self._is_nested:
+        if not self._is_in_test_transaction:
             self._base._start_transaction_under_autocommit()
 
 

@@ -16,7 +16,7 @@ from .runs import JobRun, helper_calls, run_jobs
 from .statements import statement_executed
 
 #: The statements after which a job may be due. ``reserve_ids`` precedes a COPY.
-_ENQUEUES: Final = (
+_ENQUEUE_STATEMENTS: Final = (
     "enqueue_",
     "reserve_ids",
     "replace_jobs",
@@ -25,8 +25,8 @@ _ENQUEUES: Final = (
     "insert_message",
 )
 
-#: The open blocks, of which only the innermost runs jobs.
-_blocks: Final[list[_EagerBlock]] = []
+#: The ``eager_jobs`` blocks that are open, of which only the innermost runs jobs.
+_eager_blocks: Final[list[_EagerBlock]] = []
 
 
 class eager_jobs(TestContextDecorator):
@@ -54,12 +54,12 @@ class eager_jobs(TestContextDecorator):
     def enable(self) -> list[JobRun]:
         """Start eager mode, and return the list that collects the attempts."""
         block = _EagerBlock(raise_errors=self._raise_errors)
-        _blocks.append(block)
+        _eager_blocks.append(block)
         return block.runs
 
     def disable(self) -> None:
         """End eager mode."""
-        _blocks.pop().hooks.close()
+        _eager_blocks.pop().hooks.close()
 
 
 class _EagerBlock:
@@ -69,8 +69,9 @@ class _EagerBlock:
         self.runs: list[JobRun] = []
         self._raise_errors = raise_errors
         self._has_new_jobs = False
-        # These belong to the test, and don't end before it has checked the results.
-        self._outer_blocks = _list_atomic_blocks()
+        # The atomic blocks that are open already belong to the test, and don't end before it has
+        # checked the results. So jobs don't wait for them.
+        self._outer_atomic_blocks = _list_atomic_blocks()
         leave = Atomic.__exit__
 
         def leave_and_run(block: Atomic, kind: Any, error: Any, trace: Any) -> None:
@@ -87,18 +88,21 @@ class _EagerBlock:
     @property
     def _is_active(self) -> bool:
         # What a handler enqueues is left to the call of run_jobs() that runs the handler.
-        is_innermost = bool(_blocks) and _blocks[-1] is self
+        is_innermost = bool(_eager_blocks) and _eager_blocks[-1] is self
         return is_innermost and not helper_calls.depth
 
     def _note_statement(self, *, name: str, **kwargs: Any) -> None:
-        if self._is_active and name.startswith(_ENQUEUES):
+        if self._is_active and name.startswith(_ENQUEUE_STATEMENTS):
             self._has_new_jobs = True
             self._run_if_committed()
 
     def _run_if_committed(self) -> None:
         if not (self._has_new_jobs and self._is_active):
             return
-        if any(block not in self._outer_blocks for block in _list_atomic_blocks()):
+        is_uncommitted = any(
+            block not in self._outer_atomic_blocks for block in _list_atomic_blocks()
+        )
+        if is_uncommitted:
             return
         self._has_new_jobs = False
         # The enqueue has chosen its shard, but the job may enqueue on others.

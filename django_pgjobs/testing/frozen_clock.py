@@ -68,7 +68,8 @@ class Stopwatch:
     """Notices a test that moves its frozen clock and calls ``advance`` for the same time span.
 
     Attributes:
-        advanced: What ``advance`` has added since the last statement.
+        started_at: Python's time at the package's last statement.
+        advanced: What ``advance`` has added since then.
     """
 
     def __init__(self) -> None:
@@ -87,8 +88,10 @@ class Stopwatch:
         """
         moved = datetime.now(UTC) - self.started_at
         advanced = self.advanced + more
-        is_same = is_frozen() and abs(moved - advanced) < min(advanced / 2, _TOLERANCE)
-        return min(moved, advanced) if is_same else timedelta(0)
+        is_same_span = abs(moved - advanced) < min(advanced / 2, _TOLERANCE)
+        if is_frozen() and is_same_span:
+            return min(moved, advanced)
+        return timedelta(0)
 
 
 stopwatch: Final = Stopwatch()

@@ -1,8 +1,11 @@
 """Replay a handler after each of its steps, and notice if the replay takes another path.
 
 This implements ``run_jobs(replay_steps=True)``. A *journal* is the object that runs and records
-the steps of one attempt. ``ReplayingJournal`` suspends the job when the handler goes on from a
-newly recorded step, and notes in a ``Stop`` where it was going. The replay must go there too.
+the steps of one attempt, and ``ReplayingJournal`` is the one that this option uses.
+
+Suppose that a handler has recorded step "charge", and is about to begin step "ship". The journal
+suspends the job, and notes both names in a ``Stop``. The job is then replayed from the top, and
+must again go from "charge" to "ship". If it begins another step instead, that is a *detour*.
 """
 
 from __future__ import annotations
@@ -54,12 +57,12 @@ class ReplayingJournal(Journal):
         self.detour: str | None = None
         self._expected = expected
         # The name of the step that this attempt has recorded last, if any.
-        self._recorded: str | None = None
+        self._last_recorded_step: str | None = None
 
     def _note(self, step: Step) -> Step:
         # Remember a step that was stored with its result. A wait has another kind.
         if step.kind == "step" and step.result is not None:
-            self._recorded = step.name
+            self._last_recorded_step = step.name
         return super()._note(step)
 
     def _check_may_begin(self, step: Step) -> None:
@@ -71,18 +74,18 @@ class ReplayingJournal(Journal):
         if expected and not expected.is_parallel and step.name != expected.before:
             self.detour = step.name
             self.suspend(step.name, timedelta(0))
-        if self._recorded is not None:
-            self._stop(self._recorded, step.name)
+        if self._last_recorded_step is not None:
+            self._suspend_for_replay(self._last_recorded_step, step.name)
 
     def _settle(self, error: BaseException | None, suspension: BaseException | None) -> None:
         """When the handler returns after recording a step, suspend it for one more replay."""
         super()._settle(error, suspension)
         # Don't replay a job whose cancellation the journal or the handler has noticed.
         is_cancelled = self._cancel_requested or has_seen_stop(self.context)
-        if error is None and self._recorded is not None and not is_cancelled:
-            self._stop(self._recorded, None)
+        if error is None and self._last_recorded_step is not None and not is_cancelled:
+            self._suspend_for_replay(self._last_recorded_step, None)
 
-    def _stop(self, after: str, before: str | None) -> NoReturn:
+    def _suspend_for_replay(self, after: str, before: str | None) -> NoReturn:
         """Remember where the handler was, and suspend the job without a delay."""
         is_parallel = self._branches is not None and self._branches.is_concurrent
         self.stop = self.stop or Stop(after, before, is_parallel)

@@ -25,7 +25,10 @@ from .runs import helper_calls
 _WAIT: Final = timedelta(hours=1)
 
 #: A job is moved here to be claimed, away from other jobs, paused queues and tenant caps.
-_ISOLATED: Final[dict[str, Any]] = {"queue_name": "django_pgjobs.make_job", "tenant_id": -(2**62)}
+_PRIVATE_QUEUE: Final[dict[str, Any]] = {
+    "queue_name": "django_pgjobs.make_job",
+    "tenant_id": -(2**62),
+}
 
 _ERROR: Final = {
     "error_class": "builtins.Exception",
@@ -63,6 +66,7 @@ def make_job(
         InvalidPayload: The arguments don't match the handler, or cannot be serialized.
     """
     target_status = JobStatus(status)
+    # Give a scheduled job a delay unless it has one, and take the debounce delay from any other.
     if is_task(job):
         if not runs_as_job(job):
             raise TypeError(explain_other_backend(job))
@@ -75,10 +79,10 @@ def make_job(
     with helper_calls:
         job_id = JobId(int(job.enqueue(*args, **kwargs).id))
         with on_shard_of(job_id):
-            return _put_into(target_status, job_id)
+            return _move_to_status(target_status, job_id)
 
 
-def _put_into(target_status: JobStatus, job_id: JobId) -> ActiveJob | CompletedJob:
+def _move_to_status(target_status: JobStatus, job_id: JobId) -> ActiveJob | CompletedJob:
     match target_status:
         case JobStatus.PENDING | JobStatus.SCHEDULED:
             pass
@@ -87,13 +91,13 @@ def _put_into(target_status: JobStatus, job_id: JobId) -> ActiveJob | CompletedJ
         case JobStatus.CANCELLED:
             cancel(None, [job_id])
         case _:
-            _run(job_id, target_status)
+            _simulate_attempt(job_id, target_status)
     model = CompletedJob if target_status in FINAL else ActiveJob
     row: ActiveJob | CompletedJob = model.objects.get(pk=job_id)
     return row
 
 
-def _run(job_id: JobId, target_status: JobStatus) -> None:
+def _simulate_attempt(job_id: JobId, target_status: JobStatus) -> None:
     """Start an attempt, and finish it unless the job should stay running."""
     settings = get_settings()
     connection = get_connection()
@@ -119,12 +123,12 @@ def _claim(job_id: JobId, worker_id: WorkerId) -> ClaimedJob:
     """Claim exactly this job, by moving it to a queue and tenant of its own for the claim."""
     settings = get_settings()
     rows = ActiveJob.objects.filter(pk=job_id)
-    (original,) = rows.values(*_ISOLATED)
-    rows.update(status=JobStatus.PENDING, **_ISOLATED)
+    (original,) = rows.values(*_PRIVATE_QUEUE)
+    rows.update(status=JobStatus.PENDING, **_PRIVATE_QUEUE)
     (claimed,) = claim_jobs_of_tenant(
         connections[settings.database],
-        queue=_ISOLATED["queue_name"],
-        tenant_id=_ISOLATED["tenant_id"],
+        queue=_PRIVATE_QUEUE["queue_name"],
+        tenant_id=_PRIVATE_QUEUE["tenant_id"],
         worker_id=worker_id,
         limit=1,
         lease=settings.lease_duration,

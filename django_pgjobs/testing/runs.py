@@ -33,7 +33,7 @@ from ..shards import ask_for, shards_in_reach
 from ..states import Outcome
 from ..store.finish import AttemptOutcome, UnsuccessfulEnding
 from ..worker.attempts import Attempt
-from .clock import count_time_once
+from .clock import undo_double_counting
 from .replays import ReplayingJournal, Stop, find_difference
 from .worker import InlineWorker
 
@@ -148,7 +148,7 @@ def run_jobs(
     _check_options(crash_after, crash_after_step, replay_steps, max_jobs)
     runs: list[JobRun] = []
     run_attempt = partial(_run_to_next_step, stops={}) if replay_steps else _run_to_end
-    count_time_once()
+    undo_double_counting()
     with helper_calls, ExitStack() as stack:
         workers = [
             stack.enter_context(closing(InlineWorker(get_shards()[alias].settings, registry)))
@@ -156,31 +156,35 @@ def run_jobs(
         ]
         unfinished = sum(worker.count_unfinished() for worker in workers)
         limit = max_jobs or max(MOST_RUNS, _RUNS_PER_JOB * unfinished)
-        for worker, attempt in _claims(workers):
-            latest = (
-                run_attempt(worker, attempt, crash_after_step)
-                if crash_after is None
-                else _crash(worker, attempt, crash_after)
-            )
-            for run in latest:
-                if run.error is not None and (
-                    raise_errors or not isinstance(run.error, _HANDLER_ERRORS)
-                ):
-                    run.error.add_note(_explain(run))
+        for worker, attempt in _claim_all(workers):
+            if crash_after is None:
+                new_runs = run_attempt(worker, attempt, crash_after_step)
+            else:
+                new_runs = _crash(worker, attempt, crash_after)
+            for run in new_runs:
+                must_raise = raise_errors or not isinstance(run.error, _HANDLER_ERRORS)
+                if run.error is not None and must_raise:
+                    run.error.add_note(_describe_failed_run(run))
                     raise run.error.with_traceback(_handler_traceback(run.error))
-            runs += latest
+            runs += new_runs
             if len(runs) > limit:
                 raise AssertionError(
                     f"run_jobs() has run more than {limit:,} jobs. Does {runs[-1].name} enqueue "
                     "itself in an endless loop? If not, pass a higher max_jobs."
                 )
+    _check_crashed(runs, crash_after, crash_after_step)
+    return runs
+
+
+def _check_crashed(runs: list[JobRun], crash_after: object, crash_after_step: object) -> None:
+    """Fail the test if it has asked for a crash that didn't happen."""
+    __tracebackhide__ = True
     if crash_after is not None and not runs:
         raise AssertionError("run_jobs(crash_after=…) cannot simulate a crash: no job is due.")
     if crash_after_step is not None and all(run.outcome != Outcome.LOST for run in runs):
         raise AssertionError(
             f"run_jobs() cannot simulate a crash: no job has finished step {crash_after_step!r}."
         )
-    return runs
 
 
 def _check_options(
@@ -196,7 +200,7 @@ def _check_options(
         logger.warning("crash_after takes 'claim' or 'handler'. %r means 'claim'.", crash_after)
 
 
-def _claims(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Attempt]]:
+def _claim_all(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Attempt]]:
     """Yield attempts until no shard has any. A job may enqueue on a shard that was empty."""
     for worker in workers:
         worker.maintain()
@@ -276,7 +280,7 @@ def _build_ended_run(
     # A handler that returns after finding ``is_cancelled`` true is cancelled, not completed.
     if outcome.outcome is Outcome.COMPLETED and has_seen_stop(attempt.context):
         return _build_run(attempt, Outcome.CANCELLED)
-    return _build_run(attempt, outcome.outcome, _failure(attempt, outcome, errors))
+    return _build_run(attempt, outcome.outcome, _find_error(attempt, outcome, errors))
 
 
 def _crash(worker: InlineWorker, attempt: Attempt, point: str) -> list[JobRun]:
@@ -285,14 +289,14 @@ def _crash(worker: InlineWorker, attempt: Attempt, point: str) -> list[JobRun]:
     if point == "handler":
         with _collect_errors() as errors:
             ended = worker.execute_uncommitted(attempt)
-        failures = {member: _failure(member, outcome, errors) for member, outcome in ended}
+        failures = {member: _find_error(member, outcome, errors) for member, outcome in ended}
     worker.abandon(attempt)
     return [
         _build_run(member, Outcome.LOST, failures.get(member)) for member in attempt.chunk_members
     ]
 
 
-def _failure(
+def _find_error(
     attempt: Attempt, outcome: AttemptOutcome, errors: Mapping[int, BaseException]
 ) -> BaseException | None:
     """Return the exception that failed an attempt, or None if it didn't fail."""
@@ -348,7 +352,7 @@ def _collect_errors() -> Iterator[dict[int, BaseException]]:
         signals.job_finished.disconnect(note)
 
 
-def _explain(run: JobRun) -> str:
+def _describe_failed_run(run: JobRun) -> str:
     arguments = shorten(repr(run.arguments))
     return (
         f"Raised by attempt {run.attempt} of {run.name}, enqueued with {arguments}. "

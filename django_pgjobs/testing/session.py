@@ -17,6 +17,7 @@ from ..store.connections.poolers import is_direct
 from ..store.connections.sessions import Session
 from .frozen_clock import on_frozen_clock
 
+#: The OID of the type ``job_status``, and the start of a prepared statement if it exists.
 _FIND_PREPARED: Final = """
     SELECT to_regtype('job_status')::oid,
         (SELECT left(statement, 100) FROM pg_prepared_statements WHERE name = %s)
@@ -37,14 +38,14 @@ class CallersSession(Session):
         super().__init__(alias, "run_jobs")
         # This connects, and fails if the test isn't allowed to use the database.
         with connections[alias].cursor():
-            lent = connections[alias].connection
-            keeps_state = get_shards()[alias].settings.keeps_state and is_direct(lent)
-            self._lent: Any = _DjangoConnectionProxy(lent, keeps_state=keeps_state)
+            connection_in_use = connections[alias].connection
+            keeps_state = get_shards()[alias].settings.keeps_state and is_direct(connection_in_use)
+            self._proxy: Any = _DjangoConnectionProxy(connection_in_use, keeps_state=keeps_state)
 
     @property
     def connection(self) -> psycopg.Connection[Any]:
         """The connection. It supports only what our statements need."""
-        connection: psycopg.Connection[Any] = self._lent
+        connection: psycopg.Connection[Any] = self._proxy
         return connection
 
     def count_unfinished(self) -> int:
@@ -62,12 +63,12 @@ class CallersSession(Session):
         Just trying the statement in a savepoint is unsafe, because that could overlap with a
         savepoint in an async handler's ORM thread.
         """
-        with self._lent.cursor() as cursor:
+        with self._proxy.cursor() as cursor:
             can_read, can_update = cursor.execute(_READ_ACCESS, {}).fetchone()
         return bool(can_read), bool(can_update)
 
     def _count(self, query: str) -> int:
-        with self._lent.cursor() as cursor:
+        with self._proxy.cursor() as cursor:
             count: int = cursor.execute(query, {}).fetchone()[0]
         return count
 
@@ -122,10 +123,11 @@ class _PreparingCursor(psycopg.ClientCursor[Any]):
         ((type_id, prepared),) = super().execute(_FIND_PREPARED, [name]).fetchall()
         # PostgreSQL plans again for new tables, but fails if a migration test recreates a type. So
         # the statement includes the type's OID, and is prepared again when that changes.
-        start = f"PREPARE {name} /* {type_id} */ AS "
-        if not (prepared or "").startswith(start):
+        prefix = f"PREPARE {name} /* {type_id} */ AS "
+        is_up_to_date = prepared is not None and prepared.startswith(prefix)
+        if not is_up_to_date:
             if prepared:
                 super().execute(f"DEALLOCATE {name}".encode())
-            super().execute(start.encode() + text)
+            super().execute(prefix.encode() + text)
         values = f" ({', '.join(['%s'] * len(names))})" if names else ""
         return super().execute(f"EXECUTE {name}{values}".encode(), [params[key] for key in names])

@@ -134,6 +134,7 @@ class InlineWorker(Worker):
     _pools: _CollectingPools
 
     def __init__(self, settings: PgJobsSettings, registry: Registry) -> None:
+        # Whether the latest claim has found no job.
         self._is_empty = False
         options = WorkerOptions(
             queues={},
@@ -233,6 +234,7 @@ class InlineWorker(Worker):
         """
         ended: list[Submission] = []
         for member in attempt.chunk_members:
+            # Collect the attempt and its outcome, instead of submitting them to the finisher.
             member.record = lambda *pair: ended.append(pair)
         with worker_connections():
             Context().run(self._execute, attempt)
@@ -295,12 +297,11 @@ class InlineWorker(Worker):
     def _unblock_held(self) -> bool:
         """Unblock jobs as the maintenance process would. Return whether any were unblocked."""
         connection = self._session.connection
-        blocked = self._session.count_blocked()
+        blocked_before = self._session.count_blocked()
+        if self._database_worker.unblocker.unblock_all(connection):
+            return True
         # Unblocking also cancels jobs, which may enqueue their hooks or open other gates.
-        if (
-            self._database_worker.unblocker.unblock_all(connection)
-            or self._session.count_blocked() < blocked
-        ):
+        if self._session.count_blocked() < blocked_before:
             return True
         # Resume the jobs that have a new message, or that wait for a job or batch that has
         # finished. A maintenance task's report has ``notes`` or ``touched`` jobs if it did
