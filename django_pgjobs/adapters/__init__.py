@@ -1,4 +1,9 @@
-"""Check what we assume of other libraries' internals. See docs/internals/adapters.md."""
+"""The package's uses of other libraries' internals, and the checks that they still work.
+
+A module that relies on undocumented behavior declares an ``Assumption``. Its callers then either
+do without an optimization (``holds``) or refuse to go on (``require``) if a new version of the
+library behaves differently. See docs/internals/adapters.md.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +22,9 @@ from django.core.exceptions import ImproperlyConfigured
 class Assumption:
     """Undocumented behavior of a library, which is probed once, when it is first needed.
 
-    The probe returns a false value or raises if the behavior has changed. It may be async.
+    Attributes:
+        consequence: What goes wrong if the behavior has changed, as the end of a sentence.
+        probe: Returns a false value or raises if the behavior has changed. It may be async.
     """
 
     library: str

@@ -23,8 +23,10 @@ def raise_in_thread(thread_id: int, kind: type[BaseException], is_due: Callable[
 
     Return whether the exception was sent.
     """
-    target, exception = ctypes.c_ulong(thread_id), ctypes.py_object(kind)
-    sender, own_exception = ctypes.c_ulong(threading.get_ident()), ctypes.py_object(_Received)
+    target = ctypes.c_ulong(thread_id)
+    exception = ctypes.py_object(kind)
+    sender = ctypes.c_ulong(threading.get_ident())
+    own_exception = ctypes.py_object(_Received)
     # The target can't move on between the check and the call, because the GIL isn't released
     # between the return from a Python function and the next call.
     if is_sent := is_due():

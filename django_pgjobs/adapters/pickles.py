@@ -69,6 +69,7 @@ def unpickled_with_defaults(cls: C) -> C:
 
     def restore(self: Any, state: list[Any] | tuple[Any, dict[str, Any]]) -> None:
         names = [field.name for field in fields(self)]
+        # A frozen dataclass has a list of values. Any other has its __dict__, and then its slots.
         values = dict(zip(names, state, strict=False)) if isinstance(state, list) else state[1]
         for field in fields(self):
             object.__setattr__(self, field.name, values.get(field.name, _default_value(field)))
@@ -122,6 +123,7 @@ def pickled_without_defaults(cls: C) -> C:
                 required.append(value)
             if value != default:
                 changed[field.name] = value
+        # The state is a pair of the __dict__, which this class lacks, and the slots to set.
         return type(self), tuple(required), (None, changed)
 
     cls.__reduce_ex__ = reduce  # type: ignore[assignment]

@@ -89,9 +89,11 @@ def bounded(
 ) -> Generator[Any, Any, Answer]:
     """Wrap one of psycopg's waits, and close the connection if it is lost.
 
-    ``is_lost`` is called after every ``seconds`` without a response.
+    After every ``seconds`` without a response, this calls ``is_lost``. If that returns True, as it
+    does by default, the connection is closed and OperationalError is raised.
     """
     started = monotonic()
+    # When the server last responded, or is_lost() last said to keep waiting.
     checked = started
     try:
         awaited_event = next(gen)
@@ -141,7 +143,8 @@ def run_pipeline(
             connection.wait(_receive(connection.pgconn, results))
         except BaseException as error:
             connection.close()
-            # A server that ends a session says why first, and the reason may be no outage.
+            # A server that ends a session first sends the reason, which may not be an outage. If
+            # the results have one, return them, so that the caller raises that error instead.
             has_reason = any(result.error_field(DiagnosticField.SQLSTATE) for result in results)
             if not (has_reason and isinstance(error, psycopg.OperationalError)):
                 raise

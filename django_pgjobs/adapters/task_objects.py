@@ -120,7 +120,8 @@ def possible_job_names(task: Task) -> list[str]:
 def options_from_using(task: Task) -> dict[str, Any]:
     """Return what ``using`` has set on a task, as the options of a job's ``using``."""
     declared = _as_declared(task)
-    # The defaults of a routed task's job come from whichever copy a process saw first.
+    # A task is *routed* if using() has chosen another backend. The defaults of its job then come
+    # from whichever copy of the task a process saw first, so always set these options.
     is_routed = task.backend != declared.backend
     options: dict[str, Any] = {}
     if is_routed or task.queue_name != declared.queue_name:
@@ -133,6 +134,7 @@ def options_from_using(task: Task) -> dict[str, Any]:
 
 
 def _as_declared(task: Task) -> Task:
+    """Return the task as its module declares it, without the changes of ``using``."""
     declared = getattr(sys.modules.get(task.func.__module__), task.name, None)
     return declared if is_task(declared) else task
 

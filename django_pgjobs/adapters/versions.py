@@ -23,7 +23,7 @@ def explain_outdated(library: str) -> str | None:
     except PackageNotFoundError:
         return None
     minimum = _MINIMUM[library]
-    if _numbers(installed) >= _numbers(minimum):
+    if _parse_version(installed) >= _parse_version(minimum):
         return None
     return f"django-pgjobs needs {library} {minimum} or later, but {installed} is installed."
 
@@ -34,7 +34,7 @@ def explain_untested() -> str | None:
     untested = [
         f"{name} {running[name]} (the newest tested is {newest})"
         for name, newest in NEWEST_TESTED.items()
-        if _numbers(running[name])[:2] > _numbers(newest)
+        if _parse_version(running[name])[:2] > _parse_version(newest)
     ]
     if not untested:
         return None
@@ -45,5 +45,5 @@ def explain_untested() -> str | None:
     )
 
 
-def _numbers(text: str) -> list[int]:
+def _parse_version(text: str) -> list[int]:
     return [int(number) for number in re.findall(r"\d+", text)]
