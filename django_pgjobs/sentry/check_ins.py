@@ -43,10 +43,12 @@ def check_in(context: JobContext, status: str) -> None:
     """Report the status of a scheduled run. All attempts of its job share one check-in."""
     if not get_settings().sentry_check_ins or context.tenant_id:
         return
+    # The schedule and the scheduled time that the job was enqueued for, if any.
     slot = context.slot
     if slot is None or slot.at is None:
         return
     for schedule in registry.schedules:
+        # A schedule's key is its name and its tenant.
         if schedule.key == (slot.schedule, 0):
             if config := build_monitor_config(schedule.options):
                 config["max_runtime"] = max_runtime_minutes(
@@ -65,7 +67,9 @@ def monitor_slug(name: str) -> str:
     slug = re.sub(r"[^a-z0-9_]+", "-", name.lower()).strip("-")
     if name.isascii() and 0 < len(slug) <= _LONGEST_SLUG:
         return slug
-    return f"{slug[9 - _LONGEST_SLUG :]}-{_digest(name)[:8]}".lstrip("-")
+    suffix = f"-{_digest(name)[:8]}"
+    room = _LONGEST_SLUG - len(suffix)
+    return f"{slug[-room:]}{suffix}".lstrip("-")
 
 
 def build_monitor_config(options: ScheduleOptions) -> Any:
@@ -94,10 +98,12 @@ def max_runtime_minutes(job: JobDefinition, attempts: int) -> int:
     backoff = job.backoff.cap if isinstance(job.backoff, Backoff) else job.backoff
     delay = backoff if isinstance(backoff, timedelta) else get_settings().backoff_cap
     timeout = None if job.progress_extends_timeout else job.effective_timeout
-    work_minutes = (
-        attempts * ((timeout + _MARGIN) / _MINUTE) if timeout else timedelta(days=1) / _MINUTE
-    )
-    return ceil(min(work_minutes + (attempts - 1) * (delay / _MINUTE), _LONGEST_RUN / _MINUTE))
+    if timeout:
+        work_minutes = attempts * ((timeout + _MARGIN) / _MINUTE)
+    else:
+        work_minutes = timedelta(days=1) / _MINUTE
+    backoff_minutes = (attempts - 1) * (delay / _MINUTE)
+    return ceil(min(work_minutes + backoff_minutes, _LONGEST_RUN / _MINUTE))
 
 
 def _digest(text: str) -> str:

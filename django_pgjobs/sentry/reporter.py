@@ -35,12 +35,16 @@ _LONGEST_HEADER: Final = 2_000
 
 
 @dataclass(slots=True)
-class _Running:
+class _AttemptState:
+    """What the reporter knows of the attempt in the current context."""
+
     is_private: bool
     has_failed: bool = False
 
 
-_running: Final[ContextVar[_Running | None]] = ContextVar("pgjobs_sentry", default=None)
+_current_attempt: Final[ContextVar[_AttemptState | None]] = ContextVar(
+    "pgjobs_sentry", default=None
+)
 
 
 class Reporter:
@@ -59,7 +63,7 @@ class Reporter:
         SCRUBBING.require()
 
     def _is_private(self) -> bool:
-        running = _running.get()
+        running = _current_attempt.get()
         return running.is_private if running else self._is_process_private
 
     def trace_headers(self) -> dict[str, str] | None:
@@ -88,13 +92,14 @@ class Reporter:
             is_private: whether the jobs have encrypted arguments.
         """
         first = contexts[0]
-        running = _Running(is_private)
+        running = _AttemptState(is_private)
         # The jobs of a chunk come from different traces.
         headers = claimed_meta(first).get(SENTRY_TRACE) if len(contexts) == 1 else None
         with ExitStack() as stack:
-            stack.callback(_running.reset, _running.set(running))
+            token = _current_attempt.set(running)
+            stack.callback(_current_attempt.reset, token)
             scope = stack.enter_context(_sdk.isolation_scope())
-            _describe(scope, first)
+            _tag_scope(scope, first)
             if is_private:
                 install_scrubbers(self._is_private)
                 scope.add_event_processor(mark_private)
@@ -107,6 +112,7 @@ class Reporter:
                     if context.claims == 1:
                         check_in(context, "in_progress")
             yield
+            # The SDK's two tracing APIs set a status differently.
             if hasattr(span, "set_status"):
                 span.set_status("internal_error" if running.has_failed else "ok")
             elif span is not None and running.has_failed:
@@ -117,17 +123,17 @@ class Reporter:
 
         The copy has its own Sentry scope, which remains usable after the attempt's has closed.
         """
-        if has_failed and (running := _running.get()):
+        if has_failed and (running := _current_attempt.get()):
             running.has_failed = True
         with _sdk.isolation_scope():
             return copy_context()
 
     def note_end(self, context: JobContext, error: BaseException | None, *, is_dead: bool) -> None:
         """Check in for a job that is over, and send its error if it is dead."""
-        running = _running.get()
+        running = _current_attempt.get()
         # A new scope, because a chunk has several jobs, and a killed process leaves no scope.
         with _sdk.isolation_scope() as scope:
-            _describe(scope, context, is_new=running is None)
+            _tag_scope(scope, context, is_new=running is None)
             # An error that is marked as expected gets no event.
             if is_dead and error is not None and IS_EXPECTED not in vars(error):
                 scope.add_event_processor(_mark_unhandled)
@@ -163,7 +169,7 @@ def _trace_headers() -> dict[str, str] | None:
     return {key: text for key, text in headers.items() if text and len(text) <= _LONGEST_HEADER}
 
 
-def _describe(scope: Scope, context: JobContext, *, is_new: bool = True) -> None:
+def _tag_scope(scope: Scope, context: JobContext, *, is_new: bool = True) -> None:
     """Tag a scope with a job. If ``is_new``, also drop what it has inherited, and name it."""
     if is_new:
         scope.clear_breadcrumbs()

@@ -40,9 +40,11 @@ class _Scrubber:
     def __call__(self, event: Any, hint: Any) -> Any:
         if _ON_PROBE in hint:
             return hint[_ON_PROBE](event)
-        if not hint.get(IS_PRIVATE, self.is_private()):
+        is_private = hint.get(IS_PRIVATE, self.is_private())
+        if not is_private:
             return self.original(event, hint)
         if self.option == "before_send_log":
+            # Drop the log entry, which is free text.
             return None
         if self.option == "before_send_span":
             # Scrub a span even if the project's function raises or returns None. The SDK would
