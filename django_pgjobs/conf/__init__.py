@@ -144,24 +144,28 @@ def _read_shard(project: PgJobsSettings, alias: str, config: Mapping[str, Any]) 
         raise ImproperlyConfigured(f"{name}: {error}") from None
     is_first = alias == project.database
     number = config.get("NUMBER", 0)
-    # The first shard must have the number 0, and no other may.
-    if type(number) is not int or not 0 <= number < MAX_SHARDS or (number == 0) != is_first:
+    valid_numbers = [0] if is_first else range(1, MAX_SHARDS)
+    if type(number) is not int or number not in valid_numbers:
         raise ImproperlyConfigured(
             f"{name}['NUMBER'] must be 0 for PGJOBS['DATABASE'], and from 1 to {MAX_SHARDS - 1} "
             f"for other shards, not {config.get('NUMBER')!r}."
         )
-    value_sets = []
-    for key, kind in (("TENANTS", int), ("QUEUES", str)):
-        values = config.get(key, ())
-        is_list = isinstance(values, list | tuple | set | frozenset | range)
-        if not (is_list and all(type(value) is kind for value in values)):
-            raise ImproperlyConfigured(
-                f"{name}[{key!r}] must be a list of {kind.__name__}, not {short_repr(values)}."
-            )
-        value_sets.append(frozenset(values))
+    tenants = _read_set(name, config, "TENANTS", int)
+    queues = _read_set(name, config, "QUEUES", str)
     listen = config.get("LISTEN_DATABASE", project.listen_database if is_first else None)
     shard_settings = dataclasses.replace(project, database=alias, listen_database=listen)
-    return Shard(shard_settings, number, *value_sets)
+    return Shard(shard_settings, number, tenants, queues)
+
+
+def _read_set(name: str, config: Mapping[str, Any], key: str, kind: type) -> frozenset[Any]:
+    """Return the values of a shard's key, which must all be of the type ``kind``."""
+    values = config.get(key, ())
+    is_list = isinstance(values, list | tuple | set | frozenset | range)
+    if not (is_list and all(type(value) is kind for value in values)):
+        raise ImproperlyConfigured(
+            f"{name}[{key!r}] must be a list of {kind.__name__}, not {short_repr(values)}."
+        )
+    return frozenset(values)
 
 
 def _parse_text_values(shard: Mapping[str, Any]) -> dict[str, Any]:
@@ -174,14 +178,12 @@ def _parse_text_values(shard: Mapping[str, Any]) -> dict[str, Any]:
         values["NUMBER"] = parse_integer(values["NUMBER"])
     for key, read in (("TENANTS", parse_tenant), ("QUEUES", str)):
         entries = values.get(key) or ()
-        if isinstance(entries, list | tuple | set) and any(
-            isinstance(entry, UUID) for entry in entries
-        ):
+        is_list = isinstance(entries, list | tuple | set)
+        if is_list and any(isinstance(entry, UUID) for entry in entries):
             # Turn UUID objects into text, so that they are read below like UUIDs from a variable.
             entries = [*map(str, entries)]
-        if isinstance(entries, str | list | tuple) and all(
-            isinstance(entry, str) for entry in entries
-        ):
+        may_be_text = isinstance(entries, str | list | tuple)
+        if may_be_text and all(isinstance(entry, str) for entry in entries):
             values[key] = [read(entry) for entry in parse_list(entries, spaces=True)]
     return values
 

@@ -1,4 +1,9 @@
-"""Versioned defaults: the values that ``PGJOBS["DEFAULTS"]`` gives to other settings."""
+"""Versioned defaults: the values that ``PGJOBS["DEFAULTS"]`` gives to other settings.
+
+A release must not change how an existing project behaves, so better defaults are opt-in. With
+``"DEFAULTS": "0.8"``, a project gets those of 0.8 and of all earlier releases. A setting that the
+project sets itself always wins.
+"""
 
 from __future__ import annotations
 
@@ -88,9 +93,9 @@ _CHANGES: Final[Mapping[str, Mapping[str, Any]]] = {
     "0.14": _SINCE_0_14,
 }
 
-_WITH_CHANGES: Final = [version for version, changes in _CHANGES.items() if changes]
+_RELEASES_WITH_CHANGES: Final = [version for version, changes in _CHANGES.items() if changes]
 
-NEWEST: Final = _WITH_CHANGES[-1]
+NEWEST: Final = _RELEASES_WITH_CHANGES[-1]
 
 
 def is_at_least(version: str | None, release: str) -> bool:
@@ -110,5 +115,5 @@ def versioned_defaults(version: object) -> Mapping[str, Any]:
             return values
     raise ImproperlyConfigured(
         "PGJOBS['DEFAULTS'] must be a string with a released minor version, such as "
-        f"{' or '.join(map(repr, _WITH_CHANGES))}, not {short_repr(version)}."
+        f"{' or '.join(map(repr, _RELEASES_WITH_CHANGES))}, not {short_repr(version)}."
     )

@@ -68,9 +68,6 @@ _TYPES: Final[dict[str, tuple[type[Any], str]]] = {
     "timedelta": (timedelta, "a timedelta, such as timedelta(seconds=30)"),
 }
 
-if TYPE_CHECKING:
-    from .values import PgJobsSettings
-
 logger: Final = logging.getLogger("django_pgjobs")
 
 _ADDRESS: Final = re.compile(r"[^@\s,;]+@[^@\s,;]+")
@@ -89,7 +86,8 @@ def check_fields(values: PgJobsSettings) -> None:
             continue
         expected, description = _TYPES[kind]
         # bool is a subclass of int, so also reject True and False where a number is expected.
-        if not isinstance(value, expected) or isinstance(value, bool) is not (expected is bool):
+        is_misplaced_bool = isinstance(value, bool) and expected is not bool
+        if not isinstance(value, expected) or is_misplaced_bool:
             raise _invalid(field.name, description, value)
         if expected is int:
             _check_range(field.name, value, 0, _MAXIMUMS.get(field.name, _MAX_INTEGER))
@@ -135,9 +133,8 @@ def _invalid(name: str, expected: str, value: object) -> ImproperlyConfigured:
 
 def _check_range(name: str, value: Any, zero: int | timedelta, maximum: int | timedelta) -> None:
     if value < zero or (value == zero and name not in _ZERO_ALLOWED):
-        raise _invalid(
-            name, "zero or more" if name in _ZERO_ALLOWED else "greater than zero", value
-        )
+        expected = "zero or more" if name in _ZERO_ALLOWED else "greater than zero"
+        raise _invalid(name, expected, value)
     if value > maximum:
         limit = f"{maximum.days} days" if isinstance(maximum, timedelta) else maximum
         raise _invalid(name, f"at most {limit}", value)
@@ -145,9 +142,9 @@ def _check_range(name: str, value: Any, zero: int | timedelta, maximum: int | ti
 
 def _check_list(name: str, entries: object, *, of: str) -> None:
     if not (isinstance(entries, tuple) and all(isinstance(entry, str) for entry in entries)):
-        raise _invalid(
-            name, f"a list of {of}", list(entries) if isinstance(entries, tuple) else entries
-        )
+        # reading.py has turned the project's list into a tuple. Show it as a list again.
+        shown = list(entries) if isinstance(entries, tuple) else entries
+        raise _invalid(name, f"a list of {of}", shown)
 
 
 def _check_sensitive(values: PgJobsSettings) -> None:

@@ -344,16 +344,23 @@ class PgJobsSettings:
     @property
     def current_release(self) -> str:
         """The code version from the setting, or else from the environment. May be empty."""
-        candidates = (os.environ.get(name, "")[:MAX_RELEASE_LENGTH] for name in _RELEASE_VARIABLES)
-        return self.release or next(
-            (name for name in candidates if name and name.isprintable()), ""
-        )
+        if self.release:
+            return self.release
+        for variable in _RELEASE_VARIABLES:
+            release = os.environ.get(variable, "")[:MAX_RELEASE_LENGTH]
+            if release and release.isprintable():
+                return release
+        return ""
 
     @property
     def whole_middleware(self) -> tuple[str, ...]:
         """Dotted paths of the built-in middleware, followed by the project's."""
-        built_in = {_TRACING: self.tracing, _HAND_OVER: self.celery_queues}
-        return (*(path for path, is_on in built_in.items() if is_on), *self.middleware)
+        built_in = []
+        if self.tracing:
+            built_in.append(_TRACING)
+        if self.celery_queues:
+            built_in.append(_HAND_OVER)
+        return (*built_in, *self.middleware)
 
     def __post_init__(self) -> None:
         check_fields(self)
