@@ -151,6 +151,7 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
     note_origin(using, plan)
     module, _ = MigrationLoader.migrations_module("django_pgjobs")
     if module is None:
+        # The project has turned our migrations off, with MIGRATION_MODULES.
         make_tables(connections[using])
 
 
@@ -170,7 +171,10 @@ def _warn_of_unfinished_jobs(alias: str) -> None:
 
 
 def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
-    """Number and mark a new shard, advance lagging sequences, and store what the code declares.
+    """Prepare a job database once all of our migrations are applied.
+
+    A new database gets its shard number and its environment. Sequences that lag behind restored
+    rows are advanced. The hooks, jobs and schedules that the code declares are stored.
 
     ``flush`` also sends this signal, without a plan.
     """
@@ -189,8 +193,10 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     for alias in get_shards():
         if advise_on_error in (wrappers := connections[alias].execute_wrappers):
             wrappers.remove(advise_on_error)
-    # Not our database, or our migrations are not all applied.
-    if using not in get_shards() or ("plan" in kwargs and list_unapplied(connections[using])):
+    is_flush = "plan" not in kwargs
+    if using not in get_shards():
+        return
+    if not is_flush and list_unapplied(connections[using]):
         return
     settings = get_settings()
     connection = connections[using]
@@ -203,7 +209,7 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     _number_new_shard(using, verbosity)
     _mark_environment(using, verbosity)
     # A flush leaves no rows for a sequence to lag behind.
-    advanced = advance_sequences(connection) if "plan" in kwargs else []
+    advanced = [] if is_flush else advance_sequences(connection)
     if verbosity and advanced:
         print(f"  Sequences advanced past the existing rows: {', '.join(advanced)}")
     hooks = registry.hooks(
@@ -215,7 +221,7 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
         changes = synchronize(registry)
     if verbosity and changes:
         print(f"  Schedules declared in code: {changes}")
-    _warn_of_changed_meanings(using, is_flush="plan" not in kwargs)
+    _warn_of_changed_meanings(using, is_flush=is_flush)
 
 
 def _number_new_shard(alias: str, verbosity: int) -> None:

@@ -54,11 +54,11 @@ def schedule_command(command: str, /, *arguments: object, **options: Any) -> Job
         DuplicateJobName: another job has the same name.
     """
     words = (*_split(command), *map(str, arguments))
-    name = options["name"] = options.get("name") or f"manage.{words[0]}"
+    name = options.get("name") or f"manage.{words[0]}"
+    options["name"] = name
     options.setdefault("max_attempts", 1)
-    is_limit_implied = options.get("overlap") != "allow" and not (
-        options.keys() & {"concurrency", "at_a_time"}
-    )
+    has_own_limit = "concurrency" in options or "at_a_time" in options
+    is_limit_implied = options.get("overlap") != "allow" and not has_own_limit
     if is_limit_implied:
         # The overlap policy knows nothing of manual runs, or of the job's other schedules.
         options["concurrency"] = 1
@@ -135,7 +135,8 @@ def _capture_process(buffer: _OutputBuffer) -> Iterator[TextIO]:
     is_done = Event()
 
     def copy() -> None:
-        # End of file may never come: a helper such as multiprocessing's keeps the pipe open.
+        # End of file may never come: a helper such as multiprocessing's keeps the pipe open. So
+        # once the command is done, read one last time and stop.
         is_last = False
         while not is_last:
             is_last = is_done.is_set()
@@ -202,7 +203,10 @@ class _StreamProxy:
 
 
 class _OutputBuffer(io.RawIOBase):
-    """Writes to a job's output. Of a long one it also keeps the end, which has the result."""
+    """Writes to a job's output, and leaves out the middle if there is too much.
+
+    The start is written at once. The end, which has the command's result, is written on exit.
+    """
 
     def __init__(self, context: JobContext) -> None:
         self._context = context

@@ -1,4 +1,9 @@
-"""Model fields for PostgreSQL types: the enum ``job_status``, ``text[]``, any ``timestamptz``."""
+"""The model fields that the job tables need, beyond Django's own.
+
+Some are PostgreSQL types, such as the enum ``job_status`` and arrays. The others change how a
+standard column is read or assigned. Their ``deconstruct()`` names Django's own class, so that
+migrations see no difference.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,7 @@ from .parsing.tenants import HashedTenant, keyed_tenant, plain_tenant
 from .states import JobStatus
 
 if TYPE_CHECKING:
-    # Generic for the type checker only.
+    # The base classes are generic for the type checker only.
     TextField = models.CharField[Any, Any]
     TextBase = models.TextField[Any, Any]
     ListField = models.Field[Any, Any]

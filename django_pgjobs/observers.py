@@ -42,7 +42,9 @@ _printer: Final = logging.NullHandler()
 
 def observing(observer: str) -> AbstractContextManager[None]:
     """Log and suppress the error of a block that calls an observer."""
-    return _contained(lambda: logger.exception("%s failed, which does not affect jobs", observer))
+    return _suppressing_errors(
+        lambda: logger.exception("%s failed, which does not affect jobs", observer)
+    )
 
 
 @contextmanager
@@ -66,13 +68,13 @@ def notify(signal: Signal, sender: object, **named: Any) -> list[tuple[Any, Any]
     """Like ``send_robust``, but let a timeout through, and don't raise if logging fails."""
     if not signal.receivers:
         return []
-    handled = sys.exception()
+    already_handling = sys.exception()
     responses: list[tuple[Any, Any]] = []
     with observing("A signal receiver"):
         responses = Signal.send_robust(signal, sender, **named)
     for _receiver, response in responses:
         if isinstance(response, Exception):
-            _raise_interruption(response, handled)
+            _reraise_if_timeout(response, already_handling)
     return responses
 
 
@@ -103,13 +105,13 @@ def _make_record(guarded: logging.Logger, *args: Any, **options: Any) -> logging
         return logging.LogRecord(name, level, path, line, message, values, exc_info)
 
     record: logging.LogRecord | None = None
-    with _contained(lambda: _print_error(make_plain_record())):
+    with _suppressing_errors(lambda: _print_error(make_plain_record())):
         record = type(guarded).makeRecord(guarded, *args, **options)
     return make_plain_record() if record is None else record
 
 
 def _handle(guarded: logging.Logger, record: logging.LogRecord) -> None:
-    with _contained(partial(_print_error, record)):
+    with _suppressing_errors(partial(_print_error, record)):
         type(guarded).handle(guarded, record)
 
 
@@ -120,31 +122,31 @@ def _print_error(record: logging.LogRecord) -> None:
 
 
 @contextmanager
-def _contained(report: Callable[[], None]) -> Iterator[None]:
+def _suppressing_errors(report: Callable[[], None]) -> Iterator[None]:
     """Suppress an observer's error in the block, and call ``report`` instead."""
-    handled = sys.exception()
+    already_handling = sys.exception()
     # The transaction can only be broken already if the caller is handling an error of its own.
     # Otherwise, skip the check to save time.
-    was_broken = handled is not None and _has_broken_transaction()
+    was_broken = already_handling is not None and _has_broken_transaction()
     try:
         yield
     except Exception as error:
-        _raise_interruption(error, handled)
+        _reraise_if_timeout(error, already_handling)
         if not was_broken and _has_broken_transaction():
             raise
         report()
 
 
-def _raise_interruption(error: BaseException, handled: BaseException | None) -> None:
+def _reraise_if_timeout(error: BaseException, already_handling: BaseException | None) -> None:
     """If an observer's error is a timeout, or was raised while handling one, raise that timeout.
 
-    ``handled`` is the exception that the caller was already handling. It didn't arrive during the
-    observer, so the search ends there.
+    ``already_handling`` is the exception that the caller was handling before. It didn't arrive
+    during the observer, so the search ends there.
     """
     # Looked up, because Celery is optional.
     billiard = sys.modules.get("billiard.exceptions")
     celery_limit: type[Exception] = getattr(billiard, "SoftTimeLimitExceeded", JobTimeout)
-    seen = {id(handled)}
+    seen = {id(already_handling)}
     current: BaseException | None = error
     while current is not None and id(current) not in seen:
         if isinstance(current, (JobTimeout, celery_limit)):

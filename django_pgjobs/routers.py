@@ -50,16 +50,21 @@ class PgJobsRouter:
 
 
 def _find_primary(model: type[Model], hints: dict[str, Any], job_id: int) -> str | None:
-    """Return the database that a model is written to, unless the model lives only in another."""
+    """Return the database that a model is written to, or None if its table isn't there.
+
+    A model may exist only in a read-only database, such as a data warehouse. Its reads must still
+    go there, so None leaves them to the next router.
+    """
     primary = router.db_for_write(model, **hints)
     if model._meta.managed and router.allow_migrate_model(primary, model):
         return primary
     writers = [other for other in router.routers if hasattr(other, "db_for_write")]
     if not any(writer.db_for_write(model, **hints) for writer in writers):
-        # Django falls back to the default database, which lacks the tables of a read-only one.
+        # No router has chosen this database. It is only Django's fallback, the default one.
         return None
-    # A router that sends all writes to one database also answers for a warehouse's models. In
-    # doubt, use the primary: a missing table raises an error, but a stale read goes unnoticed.
+    # A router may send all writes to one database, even those of a warehouse's models. So look for
+    # the table. In doubt, use the primary: a missing table raises an error, but a stale read goes
+    # unnoticed.
     with suppress(Exception):
         if _lacks_table(primary, model._meta.db_table, job_id):
             return None

@@ -123,7 +123,7 @@ def _search(ids: list[int], read: Callable[[list[int]], dict[int, T]]) -> dict[i
     """Call ``read`` on one shard after another, the likeliest first, until all ids are found."""
     answers: dict[int, T] = {}
     errors: dict[str, Exception] = {}
-    origins = [_likeliest_first(job_id)[0] for job_id in ids]
+    origins = [_find_origin(job_id) for job_id in ids]
     aliases = list(dict.fromkeys([*origins, *get_shards()]))
     # Two passes, because a job may move to a shard that was already checked.
     for alias in [*aliases, *aliases]:
@@ -162,11 +162,12 @@ def split_by_shard(ids: list[int]) -> dict[str, list[int]]:
         alias = get_settings().database
         return dict.fromkeys(find_known_ids(connections[alias], missing), alias)
 
-    origins = {job_id: _likeliest_first(job_id)[0] for job_id in ids}
-    parts: dict[str, list[int]] = {}
-    for job_id, alias in (origins | _search(ids, locate)).items():
-        parts.setdefault(alias, []).append(job_id)
-    return parts
+    origins = {job_id: _find_origin(job_id) for job_id in ids}
+    found = _search(ids, locate)
+    ids_by_shard: dict[str, list[int]] = {}
+    for job_id, alias in (origins | found).items():
+        ids_by_shard.setdefault(alias, []).append(job_id)
+    return ids_by_shard
 
 
 @contextmanager
@@ -184,8 +185,10 @@ def noting_outage(alias: str, errors: dict[str, Exception]) -> Iterator[None]:
             connections[alias].close()
 
 
-def _likeliest_first(job_id: int) -> list[str]:
-    """Return all aliases, first the one that generated the id. A job stays there unless moved."""
+def _find_origin(job_id: int) -> str:
+    """Return the shard that generated an id, or else the first. A job stays there unless moved."""
     number = int(job_id) % MAX_SHARDS if int(job_id) >= FIRST_ID else 0
-    shards = get_shards()
-    return sorted(shards, key=lambda alias: shards[alias].number != number)
+    for alias, shard in get_shards().items():
+        if shard.number == number:
+            return alias
+    return first_shard()

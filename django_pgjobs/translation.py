@@ -56,8 +56,11 @@ def context_for(message: str) -> str:
     return ""
 
 
-class _Missing(NullTranslations):
-    """A fallback that tells a missing entry from one that equals its English string."""
+class _EmptyFallback(NullTranslations):
+    """Makes a catalog return "" for a missing entry.
+
+    By default it would return the English string, which may also be the real translation.
+    """
 
     def gettext(self, *_: Any, **__: Any) -> str:
         return ""
@@ -80,7 +83,7 @@ def _list_catalogs(language: str) -> list[NullTranslations]:
                 catalog = read_catalog("django", folder, [translation.to_locale(code)])
             except FileNotFoundError:
                 continue
-            catalog.add_fallback(_Missing())
+            catalog.add_fallback(_EmptyFallback())
             catalogs.append(catalog)
     return catalogs
 

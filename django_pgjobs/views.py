@@ -154,9 +154,10 @@ def _refuse_batch(job: object) -> None:
 
 
 def _sign(view: str, job: EnqueuedJob | Batch | TaskResult | int | str, expires: Duration) -> str:
-    subject = [isinstance(job, Batch), parse_id(id_in(job))]
+    is_batch = isinstance(job, Batch)
+    subject_id = parse_id(id_in(job))
     seconds = int(parse_duration(expires).total_seconds())
-    token = signing.dumps([*subject, seconds], salt=_SALT.format(view=view))
+    token = signing.dumps([is_batch, subject_id, seconds], salt=_SALT.format(view=view))
     try:
         return reverse(f"pgjobs:{view}", args=[token])
     except NoReverseMatch as error:
@@ -193,12 +194,12 @@ def output(request: HttpRequest, token: str) -> HttpResponse:
 def _serve(view: str, token: str, respond: Callable[[Any], HttpResponse]) -> HttpResponse:
     salt = _SALT.format(view=view)
     try:
+        # The token says how long it is valid, so read it first, and then check its age.
         is_batch, subject_id, seconds = signing.loads(token, salt=salt)
         signing.loads(token, salt=salt, max_age=seconds)
         # The handle is lazy, so only what the view needs is read.
-        return respond(
-            Batch(subject_id) if is_batch else EnqueuedJob(subject_id, "", created=False)
-        )
+        handle = Batch(subject_id) if is_batch else EnqueuedJob(subject_id, "", created=False)
+        return respond(handle)
     except signing.SignatureExpired:
         return HttpResponse("This link has expired.", status=410, content_type="text/plain")
     except (signing.BadSignature, JobNotFound) as error:
