@@ -67,7 +67,7 @@ def run(context: Context) -> None:
     context.report.print_table(
         "enqueue_many",
         "enqueue_many: rows/s of one transaction, arguments encoded "
-        f"(COPY from {inserting.COPY_FROM:,} rows on)",
+        f"(COPY from {inserting.MIN_JOBS_FOR_COPY:,} rows on)",
         ["rows", "INSERT", "COPY", "COPY/INSERT", "as chosen", "bare INSERT", "ratio"],
     )
 
@@ -164,7 +164,7 @@ def _measure_many(
             rates[way].append(count / seconds)
     clear(connection)
     insert, copy, bare = (median(rates[way]) for way in ("INSERT", "COPY", "bare INSERT"))
-    chosen = copy if count >= inserting.COPY_FROM else insert
+    chosen = copy if count >= inserting.MIN_JOBS_FOR_COPY else insert
     return {
         "rows": count,
         "INSERT": insert,
@@ -188,12 +188,12 @@ def _each_way(connection: psycopg.Connection[Any], count: int) -> dict[str, floa
 def _enqueue_many(count: int, *, copy_from: int) -> None:
     from .jobs import numbered  # noqa: PLC0415
 
-    chosen = inserting.COPY_FROM
-    inserting.COPY_FROM = copy_from  # type: ignore[misc]
+    chosen = inserting.MIN_JOBS_FOR_COPY
+    inserting.MIN_JOBS_FOR_COPY = copy_from  # type: ignore[misc]
     try:
         enqueue_many(numbered.prepare(number=number) for number in range(count))
     finally:
-        inserting.COPY_FROM = chosen  # type: ignore[misc]
+        inserting.MIN_JOBS_FOR_COPY = chosen  # type: ignore[misc]
 
 
 def _seconds(act: Callable[[], object]) -> float:

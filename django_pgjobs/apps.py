@@ -184,7 +184,7 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     from .definitions.registry import registry  # noqa: PLC0415
     from .migrations._dependencies import advise_on_error  # noqa: PLC0415
     from .migrations._names import find_own_schema  # noqa: PLC0415
-    from .observability.database.schema import list_unapplied  # noqa: PLC0415
+    from .observability.database.schema import list_unapplied_migrations  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
     from .store.enqueue import store_declarations  # noqa: PLC0415
     from .store.gates.hooks import declare_hooks  # noqa: PLC0415
@@ -196,7 +196,7 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     is_flush = "plan" not in kwargs
     if using not in get_shards():
         return
-    if not is_flush and list_unapplied(connections[using]):
+    if not is_flush and list_unapplied_migrations(connections[using]):
         return
     settings = get_settings()
     connection = connections[using]

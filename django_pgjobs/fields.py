@@ -20,7 +20,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.models.query_utils import DeferredAttribute
 from django.db.models.sql.compiler import SQLCompiler
 
-from .parsing.tenants import HashedTenant, keyed_tenant, plain_tenant
+from .parsing.tenants import HashedTenant, plain_tenant, tenant_id_with_key
 from .states import JobStatus
 
 if TYPE_CHECKING:
@@ -132,7 +132,7 @@ class IntervalField(IntervalBase):
 class _TenantAttribute(DeferredAttribute):
     def __set__(self, instance: models.Model, value: Any) -> None:
         # Converted on assignment, so that validation, signals and routing see the id.
-        tenant = value if type(value) is int else keyed_tenant(value)
+        tenant = value if type(value) is int else tenant_id_with_key(value)
         if type(tenant) is HashedTenant:
             # A schedule stores the key when it is saved.
             vars(instance)["_hashed_tenant"] = tenant

@@ -114,10 +114,10 @@ def raise_if_outcome(result: Any) -> None:
         raise outcome
 
 
-def suspension_in(error: BaseException | None) -> Suspended | None:
+def find_suspension(error: BaseException | None) -> Suspended | None:
     """Return the suspension that ``error`` is, or that a task group has wrapped in it."""
     if isinstance(error, BaseExceptionGroup):
-        suspensions = [suspension_in(inner) for inner in error.exceptions]
+        suspensions = [find_suspension(inner) for inner in error.exceptions]
         return suspensions[0] if all(suspensions) else None
     return error if isinstance(error, Suspended) else None
 

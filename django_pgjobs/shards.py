@@ -73,7 +73,7 @@ def on_shard(alias: str | None) -> Iterator[None]:
         chosen_shard.reset(token)
 
 
-def shards_in_reach() -> list[str]:
+def selected_shards() -> list[str]:
     """Return the aliases of all shards, or only the one selected by ``on_shard``."""
     chosen = chosen_shard.get()
     return list(get_shards()) if chosen is None else [chosen]
@@ -92,7 +92,7 @@ def ask_each(ask: Callable[[], T], aliases: Iterable[str] | None = None) -> dict
     answers: dict[str, T] = {}
     errors: dict[str, Exception] = {}
     if aliases is None:
-        aliases = shards_in_reach()
+        aliases = selected_shards()
     for alias in aliases:
         with on_shard(alias), noting_outage(alias, errors):
             answers[alias] = ask()

@@ -92,10 +92,10 @@ FREE_SHUTDOWNS = 10
 KILLED_WHILE_STOPPING = "00d7c1a95e3b62f4"
 
 #: The fingerprint of a job that was cancelled because it had expired.
-EXPIRED = "expired"
+EXPIRED_FINGERPRINT = "expired"
 
 #: The fingerprint of a dead job that is no incident: its error is in a Celery task's ``throws``.
-EXPECTED = "expected"
+EXPECTED_FINGERPRINT = "expected"
 
 #: How the error message of a superseded job starts.
 SUPERSEDED_BY = "Superseded by "

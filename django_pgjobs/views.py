@@ -23,10 +23,10 @@ from django.views.decorators.http import require_safe
 
 from .adapters.pickles import unpickled_with_defaults
 from .adapters.task_objects import TaskResult
-from .definitions.attempts.progress import percent_of
+from .definitions.attempts.progress import percent_done
 from .exceptions import JobNotFound
 from .parsing import Duration, parse_duration, parse_id
-from .producer.handles.enqueued import Batch, EnqueuedJob, id_in
+from .producer.handles.enqueued import Batch, EnqueuedJob, unwrap_job_id
 from .producer.handles.event_stream import END, astream_events, stream_events
 from .producer.handles.following import follow_in_request
 from .states import JobStatus
@@ -130,7 +130,7 @@ def output_stream(
     elif timeout != inf:
         timeout = parse_duration(timeout)
     try:
-        job_id = parse_id(id_in(job))
+        job_id = parse_id(unwrap_job_id(job))
     except ValueError:
         job_id = 0  # No job has this id.
     handle = EnqueuedJob(JobId(job_id), "", created=False)
@@ -155,7 +155,7 @@ def _refuse_batch(job: object) -> None:
 
 def _sign(view: str, job: EnqueuedJob | Batch | TaskResult | int | str, expires: Duration) -> str:
     is_batch = isinstance(job, Batch)
-    subject_id = parse_id(id_in(job))
+    subject_id = parse_id(unwrap_job_id(job))
     seconds = int(parse_duration(expires).total_seconds())
     token = signing.dumps([is_batch, subject_id, seconds], salt=_SALT.format(view=view))
     try:
@@ -262,7 +262,7 @@ def _batch_progress(batch: Batch) -> ShownProgress:
     counts = batch.progress()
     finished = counts.total - counts.unfinished
     if counts.unfinished:
-        percent = percent_of(finished, counts.total)
+        percent = percent_done(finished, counts.total)
         return ShownProgress("running", percent, finished, counts.total)
     # Unneeded jobs, such as fallbacks that didn't have to run, count as successful.
     if counts.completed + counts.unneeded == counts.total:

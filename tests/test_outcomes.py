@@ -9,7 +9,7 @@ from decimal import Decimal
 import pytest
 
 from django_pgjobs import Cancel, Retry, Snooze
-from django_pgjobs.outcomes import Suspended, suspension_in
+from django_pgjobs.outcomes import Suspended, find_suspension
 
 MINUTE = timedelta(minutes=1)
 
@@ -69,5 +69,5 @@ def test_a_task_group_is_suspended_only_if_none_of_its_tasks_has_failed():
     first, second = Suspended("a", MINUTE), Suspended("b", MINUTE)
     inner = BaseExceptionGroup("", [first, second])
 
-    assert suspension_in(BaseExceptionGroup("", [inner])) is first
-    assert suspension_in(BaseExceptionGroup("", [inner, KeyError()])) is None
+    assert find_suspension(BaseExceptionGroup("", [inner])) is first
+    assert find_suspension(BaseExceptionGroup("", [inner, KeyError()])) is None

@@ -265,11 +265,11 @@ def test_the_process_pool_is_occasional_while_only_commands_use_it(settings):
     jobs = Registry()
     jobs.add(schedule_command("check", cron="@daily").definition)
     routing = Routing(jobs, "threads", ["threads", "processes"])
-    assert routing.occasional_pools() == {"processes"}
+    assert routing.command_only_pools() == {"processes"}
 
     jobs.add(replace(noop.definition, pool="processes"))
 
-    assert routing.occasional_pools() == set()
+    assert routing.command_only_pools() == set()
 
 
 def test_run_jobs_runs_an_isolated_command_in_the_tests_transaction(nightly, settings):

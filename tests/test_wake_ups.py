@@ -21,7 +21,7 @@ from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.maintenance.stager import Stager
 from django_pgjobs.maintenance.unblocking.breakers import BreakerKeeper
 from django_pgjobs.models import QueueConfig, TenantConfig
-from django_pgjobs.producer.inserting import COPY_FROM
+from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.producer.waking import awake
 from django_pgjobs.states import JobStatus, Outcome
 from tests import factories
@@ -92,7 +92,7 @@ def enqueue_some(connection):
 
 @event("it was enqueued", TRANSACTION)
 def enqueue_by_copy(connection):
-    enqueue_many([noop.prepare()] * COPY_FROM)
+    enqueue_many([noop.prepare()] * MIN_JOBS_FOR_COPY)
 
 
 @event("its queue was resumed", TRANSACTION)

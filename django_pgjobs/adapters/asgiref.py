@@ -14,11 +14,11 @@ from asgiref.sync import AsyncToSync, SyncToAsync, ThreadSensitiveContext, sync_
 from . import Assumption
 
 #: The class of what ``sync_to_async`` returns.
-ThreadCall: Final = SyncToAsync
+SyncToAsyncCall: Final = SyncToAsync
 
 #: The class of what ``async_to_sync`` returns. Its ``main_wrap()`` is called in the caller's
 #: thread, and returns the coroutine that the event loop runs.
-LoopCall: Final = AsyncToSync
+AsyncToSyncCall: Final = AsyncToSync
 
 
 async def context_for(executor: Executor) -> Context:
@@ -57,7 +57,8 @@ async def _probe_caller() -> bool:
 
 def _probe_tasks() -> bool:
     return (
-        callable(LoopCall.main_wrap) and wrapped_function(LoopCall(_probe_caller)) is _probe_caller
+        callable(AsyncToSyncCall.main_wrap)
+        and wrapped_function(AsyncToSyncCall(_probe_caller)) is _probe_caller
     )
 
 

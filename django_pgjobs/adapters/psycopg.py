@@ -40,7 +40,9 @@ def _closed_libpq() -> PGconn:
     return libpq
 
 
-def renew(used: psycopg.Connection[Any], adapters: AdaptersMap) -> psycopg.Connection[Any]:
+def move_to_new_connection(
+    used: psycopg.Connection[Any], adapters: AdaptersMap
+) -> psycopg.Connection[Any]:
     """Move a session to a new connection that has these type adapters. Needs ``REUSE``."""
     connection = psycopg.Connection(take_libpq(used))
     connection._adapters = adapters
@@ -76,12 +78,14 @@ class TimedConnection(psycopg.Connection[Any]):
             psycopg.OperationalError: the server did not respond in time.
         """
         started = monotonic()
-        answer = super().wait(bounded(self, gen, self.response_timeout), *args, **options)
+        answer = super().wait(
+            with_response_timeout(self, gen, self.response_timeout), *args, **options
+        )
         self.round_trip = min(self.round_trip or inf, monotonic() - started)
         return answer
 
 
-def bounded(
+def with_response_timeout(
     connection: psycopg.Connection[Any],
     gen: Generator[Any, Any, Answer],
     seconds: float,
@@ -189,7 +193,9 @@ def _probe_timeouts() -> bool:
 
 def _probe_reuse() -> bool:
     adapters = AdaptersMap()
-    return renew(psycopg.Connection(_closed_libpq()), adapters).adapters is adapters
+    return (
+        move_to_new_connection(psycopg.Connection(_closed_libpq()), adapters).adapters is adapters
+    )
 
 
 def _probe_pipelines() -> bool:

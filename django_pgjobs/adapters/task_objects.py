@@ -93,7 +93,7 @@ def explain_other_backend(task: Task) -> str:
     )
 
 
-def definition_of(task: Task, error: type[Exception]) -> Any:
+def get_task_definition(task: Task, error: type[Exception]) -> Any:
     """Return the task's JobDefinition, or raise ``error`` if the task has another backend.
 
     Raises:

@@ -15,7 +15,7 @@ from ..administration.access.tenants import tenant_scope
 from ..models import ActiveJob, CompletedJob, JobAttempt
 from ..translation import gettext_lazy as _
 from .common.base import ReadOnlyAdmin
-from .common.columns import moment, span
+from .common.columns import datetime_column, format_duration_between
 from .lazy import views
 
 
@@ -82,12 +82,12 @@ class JobAttemptAdmin(ReadOnlyAdmin):
         id_column = _job_link(self.admin_site.name, visible[0].model) if visible else "job_id"
         return (id_column, *others)
 
-    started = moment("started_at", _("started at"))
+    started = datetime_column("started_at", _("started at"))
 
     @admin.display(description=_("duration"))
     def duration(self, attempt: JobAttempt) -> str:
         """Return how long the attempt took."""
-        return span(attempt.started_at, attempt.finished_at)
+        return format_duration_between(attempt.started_at, attempt.finished_at)
 
     @admin.display(description=_("job id"))
     def job_link(self, attempt: JobAttempt) -> str:

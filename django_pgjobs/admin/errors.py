@@ -13,24 +13,24 @@ from django.db import connections
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.text import Truncator
 
-from ..administration.access.actors import may
+from ..administration.access.actors import has_permission
 from ..administration.access.tenants import tenant_scope
 from ..administration.operations import REDRIVE_JOB
 from ..administration.operations.mutes import MUTE_ERROR, mute, unmute
 from ..conf import get_settings
-from ..observability.durations import age_of
+from ..observability.durations import time_since
 from ..observability.errors import is_muted
 from ..observability.status.health import DEAD_WITHIN
 from ..shards import on_shard
 from ..store.monitoring.errors import ErrorGroup, list_muted_errors, read_error_groups
 from ..translation import gettext as _
 from ..translation import gettext_lazy
-from .common.base import LinkedAdmin, is_storable, may_see_payloads
+from .common.base import ExtraPagesAdmin, is_storable, may_see_payloads
 from .common.charts import Sparkline, sparkline
 from .common.links import admin_url
 from .common.markup import error_location, short_class_name
 from .common.pagers import Paged, Pager
-from .common.timeouts import cached
+from .common.timeouts import cached_with_timeout
 from .jobs.filters import PERIODS
 
 #: The periods that the user can choose from.
@@ -65,7 +65,7 @@ class ErrorRow:
     redrive: str
 
 
-def show_error_groups(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+def show_error_groups(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """Show the error groups of a period and job name. A POST request mutes or unmutes one.
 
     Raises:
@@ -99,8 +99,8 @@ def show_error_groups(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         ],
         period=chosen,
         job=job,
-        may_redrive=may(request.user, REDRIVE_JOB),
-        may_mute=may(request.user, MUTE_ERROR),
+        may_redrive=has_permission(request.user, REDRIVE_JOB),
+        may_mute=has_permission(request.user, MUTE_ERROR),
     )
 
 
@@ -125,7 +125,7 @@ def read_errors(request: HttpRequest, **options: Any) -> list[ErrorRow] | None:
         groups = read_error_groups(connection, **options)
         return groups, list_muted_errors(connection, release=settings.current_release)
 
-    result = cached(request, read, "errors", options)
+    result = cached_with_timeout(request, read, "errors", options)
     if result is None:
         return None
     groups, muted = result
@@ -153,7 +153,7 @@ def _error_rows(
     for group in groups:
         # ``first_within`` is how far back the query looked for the error's first occurrence. If it
         # found that in the earlier half of that time, the error may be older still.
-        is_first = first_within is None or age_of(group.first_seen) < first_within / 2
+        is_first = first_within is None or time_since(group.first_seen) < first_within / 2
         yield ErrorRow(
             group=group,
             text=_error_text(group, shows_messages=shows_messages),
@@ -177,7 +177,7 @@ def _error_text(group: ErrorGroup, *, shows_messages: bool) -> str:
 
 
 def _mute_or_unmute(request: HttpRequest) -> str:
-    if not may(request.user, MUTE_ERROR):
+    if not has_permission(request.user, MUTE_ERROR):
         raise PermissionDenied
     fingerprint = request.POST.get("fingerprint", "")
     if "unmute" in request.POST:

@@ -12,7 +12,7 @@ from django.http import HttpRequest, HttpResponse
 from ..conf import get_settings
 from ..definitions.definition import queue_problems
 from ..models import Quota
-from ..observability.tenant_names import with_labels
+from ..observability.tenant_names import replace_hashed_ids
 from ..translation import gettext as _
 from .common.base import ConfigAdmin
 from .lazy import views
@@ -83,9 +83,11 @@ class QuotaAdmin(ConfigAdmin):
     def get_changelist_instance(self, request: HttpRequest) -> Any:
         """Label the tenants of the page's rows, with one query for all of them."""
         changelist = super().get_changelist_instance(request)
-        names = views.tenant_labels.read_tenant_labels(request, map(str, changelist.result_list))
+        names = views.tenant_labels.visible_tenant_labels(
+            request, map(str, changelist.result_list)
+        )
         for quota in changelist.result_list:
-            setattr(quota, _LABEL, with_labels(str(quota), names))
+            setattr(quota, _LABEL, replace_hashed_ids(str(quota), names))
         return changelist
 
     def render_change_form(

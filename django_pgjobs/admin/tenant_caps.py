@@ -10,16 +10,16 @@ from django.contrib.admin.utils import flatten_fieldsets
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 
-from ..administration.access.actors import may
-from ..administration.access.tenants import is_own
+from ..administration.access.actors import has_permission
+from ..administration.access.tenants import may_access_tenant
 from ..administration.operations.tenant_caps import ADD_TENANT, CHANGE_TENANT, set_cap
 from ..exceptions import OperationError
 from ..models import TenantConfig
-from ..observability.tenant_keys import names_or_keys
-from ..observability.tenant_names import format_tenant, tenant_in
+from ..observability.tenant_keys import read_tenant_labels
+from ..observability.tenant_names import find_tenant_id, format_tenant
 from ..translation import gettext as _
 from ..translation import gettext_lazy
-from .common.base import LinkedAdmin, may_see_payloads, reason_field
+from .common.base import ExtraPagesAdmin, may_see_payloads, reason_field
 from .common.fields import IntegerField
 from .common.links import overview_url, parse_url_id
 from .confirmations.base import Confirmation
@@ -53,9 +53,9 @@ class _CapConfirmation(Confirmation[Tenant]):
     Like the tenant's settings form, it applies only to the page's shard.
     """
 
-    def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
-        tenant_id = tenant_in(request.GET.get("tenant", ""))
-        if tenant_id is None or not is_own(request.user, tenant_id):
+    def respond(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
+        tenant_id = find_tenant_id(request.GET.get("tenant", ""))
+        if tenant_id is None or not may_access_tenant(request.user, tenant_id):
             raise Http404("There is no such tenant.")
         config = page.get_object(request, str(tenant_id))
         if config is None and TenantConfig.objects.filter(pk=tenant_id).exists():
@@ -63,7 +63,7 @@ class _CapConfirmation(Confirmation[Tenant]):
             raise Http404("There is no such tenant.")
         if not _may_edit_cap(page, request, config):
             raise PermissionDenied
-        names = names_or_keys([tenant_id], shows_payloads=may_see_payloads(request))
+        names = read_tenant_labels([tenant_id], shows_payloads=may_see_payloads(request))
         tenant = Tenant(
             tenant_id,
             format_tenant(tenant_id, names),
@@ -73,7 +73,7 @@ class _CapConfirmation(Confirmation[Tenant]):
         return self.confirm(page, request, tenant)
 
     def perform(
-        self, page: LinkedAdmin, request: HttpRequest, subject: Tenant, form: forms.Form
+        self, page: ExtraPagesAdmin, request: HttpRequest, subject: Tenant, form: forms.Form
     ) -> HttpResponse | None:
         cap = form.cleaned_data.get("max_concurrent_jobs")
         try:
@@ -85,10 +85,12 @@ class _CapConfirmation(Confirmation[Tenant]):
         return HttpResponseRedirect(overview_url(request))
 
 
-def _may_edit_cap(page: LinkedAdmin, request: HttpRequest, config: TenantConfig | None) -> bool:
+def _may_edit_cap(
+    page: ExtraPagesAdmin, request: HttpRequest, config: TenantConfig | None
+) -> bool:
     """Return whether the tenant's form allows it, which a project's subclass may restrict."""
     if config is None:
-        may_save = may(request.user, ADD_TENANT) and page.has_add_permission(request)
+        may_save = has_permission(request.user, ADD_TENANT) and page.has_add_permission(request)
     else:
         # set_cap() refuses a tenant that is being moved, and says why.
         may_save = page.has_change_permission(request, None if is_being_moved(config) else config)
@@ -101,7 +103,9 @@ class _Cap(_CapConfirmation):
     def make_form(self, subject: Tenant, data: QueryDict | None) -> forms.Form:
         return CapForm(data, initial={"max_concurrent_jobs": subject.proposed})
 
-    def describe(self, page: LinkedAdmin, request: HttpRequest, subject: Tenant) -> dict[str, Any]:
+    def describe(
+        self, page: ExtraPagesAdmin, request: HttpRequest, subject: Tenant
+    ) -> dict[str, Any]:
         effect = _(
             "The cap applies to all of the tenant's jobs, in every queue. Running jobs continue, "
             "and the others wait for their turn."
@@ -115,7 +119,9 @@ class _Cap(_CapConfirmation):
 
 
 class _Uncap(_CapConfirmation):
-    def describe(self, page: LinkedAdmin, request: HttpRequest, subject: Tenant) -> dict[str, Any]:
+    def describe(
+        self, page: ExtraPagesAdmin, request: HttpRequest, subject: Tenant
+    ) -> dict[str, Any]:
         is_paused = subject.cap == 0
         title = _("Resume tenant %(tenant)s?") if is_paused else _("Remove the cap of %(tenant)s?")
         effect = _("Without a cap, its jobs start as fast as the workers can take them.")

@@ -15,20 +15,20 @@ from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils import timezone
 
-from ..administration.access.tenants import is_own, tenant_scope
+from ..administration.access.tenants import may_access_tenant, tenant_scope
 from ..conf import get_settings
 from ..models import ActiveJob, CompletedJob, CronSchedule, Limit, Quota, TenantConfig
-from ..observability.tenant_keys import names_or_keys
-from ..observability.tenant_names import format_tenant, tenant_in
+from ..observability.tenant_keys import read_tenant_labels
+from ..observability.tenant_names import find_tenant_id, format_tenant
 from ..states import EVENT_JOBS, JobStatus
 from ..translation import gettext as _
-from .common.base import LinkedAdmin, may_see_payloads
+from .common.base import ExtraPagesAdmin, may_see_payloads
 from .common.links import admin_url
 from .common.pagers import Pager
 from .common.timeouts import with_timeout
 from .gates.limit_pages import COUNT_AT_MOST, read_tenant_limits
 from .jobs.columns import COLUMNS, RETRY_COLUMNS, Column
-from .jobs.facts import read_facts
+from .jobs.facts import read_row_details
 from .jobs.filters import JobListFilter
 from .jobs.list_page import TITLES, job_rows, offers_retry, read_page_in_time
 from .jobs.lists import FAILED_BEFORE
@@ -57,16 +57,16 @@ class Section:
     next_url: str = ""
 
 
-def show_tenant(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+def show_tenant(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """Show the tenant in ``?tenant=``, whether or not it has settings or jobs."""
     if not page.has_view_permission(request):
         raise PermissionDenied
-    tenant = tenant_in(request.GET.get("tenant", ""))
+    tenant = find_tenant_id(request.GET.get("tenant", ""))
     if tenant is None:
         return HttpResponseRedirect(admin_url(request, "tenantconfig"))
-    if not is_own(request.user, tenant):
+    if not may_access_tenant(request.user, tenant):
         raise Http404
-    names = names_or_keys([tenant], shows_payloads=may_see_payloads(request))
+    names = read_tenant_labels([tenant], shows_payloads=may_see_payloads(request))
     return page.render(
         request,
         "pgjobs/tenant.html",
@@ -80,7 +80,7 @@ def show_tenant(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
 
 def tenant_title(request: HttpRequest, tenant: int) -> str:
     """Return the title of a page about one tenant."""
-    return _title(tenant, names_or_keys([tenant], shows_payloads=may_see_payloads(request)))
+    return _title(tenant, read_tenant_labels([tenant], shows_payloads=may_see_payloads(request)))
 
 
 def _title(tenant: int, names: dict[int, str]) -> str:
@@ -88,7 +88,7 @@ def _title(tenant: int, names: dict[int, str]) -> str:
 
 
 def _read_jobs(
-    page: LinkedAdmin, request: HttpRequest, tenant: int, names: dict[int, str]
+    page: ExtraPagesAdmin, request: HttpRequest, tenant: int, names: dict[int, str]
 ) -> Iterator[Section]:
     jobs = visible_jobs(page.admin_site, request)
     if not jobs:
@@ -141,13 +141,13 @@ def _build_section(
     is_limited = tenant_scope(request.user) is not None
     are_retrying = status == JobStatus.FAILED
     columns = RETRY_COLUMNS if are_retrying else COLUMNS[status]
-    read = partial(read_facts, jobs, shows_payloads=shows, is_limited=is_limited)
+    read = partial(read_row_details, jobs, shows_payloads=shows, is_limited=is_limited)
     facts = with_timeout(lambda: read(with_last_failures=are_retrying)) if jobs else None
     rows = job_rows(request, jobs, columns, facts and replace(facts, tenant_names=names))
     return Section(title, url, job_page, columns, rows, offers_retry(request, jobs))
 
 
-def _read_schedules(page: LinkedAdmin, request: HttpRequest, tenant: int) -> dict[str, Any]:
+def _read_schedules(page: ExtraPagesAdmin, request: HttpRequest, tenant: int) -> dict[str, Any]:
     rows = visible_rows(page.admin_site, request, CronSchedule)
     if rows is None:
         return {}
@@ -159,7 +159,7 @@ def _read_schedules(page: LinkedAdmin, request: HttpRequest, tenant: int) -> dic
     }
 
 
-def _read_limits(page: LinkedAdmin, request: HttpRequest, tenant: int) -> dict[str, Any]:
+def _read_limits(page: ExtraPagesAdmin, request: HttpRequest, tenant: int) -> dict[str, Any]:
     row = page.get_queryset(request).filter(pk=tenant).first()
     may_edit = (
         page.has_change_permission(request, row) if row else page.has_add_permission(request)

@@ -9,15 +9,15 @@ from django.http import HttpRequest
 
 from ..administration.access.tenants import tenant_scope
 from ..conf import get_connection, get_settings
-from ..observability.durations import age_of
-from ..observability.tenant_keys import names_or_keys
+from ..observability.durations import time_since
+from ..observability.tenant_keys import read_tenant_labels
 from ..store.monitoring.lists import PENDING_AT_MOST, TENANTS_AT_MOST, TenantRow, list_tenants
 from ..translation import gettext as _
 from .common.base import may_see_payloads
 from .common.links import admin_url
 from .common.lists import ListPage
 from .common.pagers import Paged, Pager
-from .common.timeouts import cached
+from .common.timeouts import cached_with_timeout
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,9 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     """Return the tenants that have jobs, and the settings of the tenants not on this page."""
     tenants = tenant_scope(request.user)
     pager = Pager(request, TENANTS_AT_MOST)
-    rows = cached(request, lambda: _read_tenants(tenants, pager), "tenants", tenants, pager.number)
+    rows = cached_with_timeout(
+        request, lambda: _read_tenants(tenants, pager), "tenants", tenants, pager.number
+    )
     busy = [row.tenant_id for row in rows or ()]
     others = Pager(request, TENANTS_AT_MOST, "settings").read(
         page.get_queryset(request).exclude(pk__in=busy).order_by("pk")
@@ -55,7 +57,7 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
         "tenants": None if rows is None else Paged(lines, pager, has_next=has_next),
         "count": rows[0].tenants if rows else 0,
         "others": others,
-        "tenant_names": names_or_keys(tenant_ids, shows_payloads=may_see_payloads(request)),
+        "tenant_names": read_tenant_labels(tenant_ids, shows_payloads=may_see_payloads(request)),
         "may_change": page.has_change_permission(request),
         "may_add": page.has_add_permission(request),
         "counted": PENDING_AT_MOST,
@@ -75,7 +77,7 @@ def _read_tenants(tenants: frozenset[int] | None, pager: Pager) -> list[TenantRo
 
 
 def _tenant_line(request: HttpRequest, row: TenantRow) -> TenantLine:
-    is_late = age_of(row.oldest_at) > row.target
+    is_late = time_since(row.oldest_at) > row.target
     return TenantLine(
         row,
         _explain_wait(row),

@@ -14,15 +14,15 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 
-from ..administration.access.tenants import is_own, tenant_scope
+from ..administration.access.tenants import may_access_tenant, tenant_scope
 from ..conf import get_settings
 from ..observability import tenant_names
-from ..observability.tenant_keys import names_or_keys
-from ..observability.tenant_names import SEARCHED_AT_MOST, find_named, tenant_in
+from ..observability.tenant_keys import read_tenant_labels
+from ..observability.tenant_names import SEARCHED_AT_MOST, find_tenant_id, search_tenants_by_name
 from ..observability.typed_tenants import find_string_tenant
 from ..shards import shard_of_tenant
 from ..translation import gettext as _
-from .common.base import BIGINT, LinkedAdmin, may_see_payloads
+from .common.base import BIGINT, ExtraPagesAdmin, may_see_payloads
 from .common.pagers import search_text
 from .common.shards import ask_available_shards, shard_down_message, with_shard
 from .common.tabs import tenant_url
@@ -32,12 +32,12 @@ from .common.timeouts import with_timeout
 _PAGE_SIZE: Final = 100
 
 
-def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+def show_matches(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """List the tenants that match ``?q=``, or open the only one. An empty search matches all."""
     if not page.has_view_permission(request):
         raise PermissionDenied
     text = search_text(request)
-    after = tenant_in(request.GET.get("after", ""))
+    after = find_tenant_id(request.GET.get("after", ""))
     lacks_names = bool(text) and get_settings().tenant_names is None
     matches: list[int] = []
     next_after = None
@@ -47,7 +47,7 @@ def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         matches, next_after = _search(request, text, BIGINT.start if after is None else after)
     if is_first_page:
         # Add the tenant whose id or string key is the text, if the user may see it.
-        if (by_id := tenant_in(text)) is not None and is_own(request.user, by_id):
+        if (by_id := find_tenant_id(text)) is not None and may_access_tenant(request.user, by_id):
             matches = list(dict.fromkeys([by_id, *matches]))
         if by_key := find_string_tenant(text, tenant_scope(request.user)):
             matches = list(dict.fromkeys([*matches, by_key]))
@@ -63,7 +63,7 @@ def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         title=_("Search tenants") if text else _("All tenants"),
         text=text,
         rows=list(urls.items()),
-        tenant_names=names_or_keys(matches, shows_payloads=may_see_payloads(request)),
+        tenant_names=read_tenant_labels(matches, shows_payloads=may_see_payloads(request)),
         end=next_after,
         is_full=len(matches) >= _PAGE_SIZE,
         lacks_names=lacks_names,
@@ -76,7 +76,7 @@ def _search(request: HttpRequest, text: str, after: int) -> tuple[list[int], int
     candidates = sorted(
         tenant for tenant in _known_tenants(request, after, limit + 1) if tenant and tenant > after
     )
-    matches = find_named(candidates[:limit], text) if text else candidates[:limit]
+    matches = search_tenants_by_name(candidates[:limit], text) if text else candidates[:limit]
     if len(matches) > _PAGE_SIZE:
         return matches[:_PAGE_SIZE], matches[_PAGE_SIZE - 1]
     if len(candidates) > limit:
@@ -88,9 +88,9 @@ def _known_tenants(request: HttpRequest, after: int, limit: int) -> set[int]:
     """Return at least the next ``limit`` of the user's tenants, from all shards."""
     if (own := tenant_scope(request.user)) is not None:
         return set(own)
-    if (ids := tenant_names.ids_of_model(after, limit)) is not None:
+    if (ids := tenant_names.read_model_tenant_ids(after, limit)) is not None:
         return ids
-    read = partial(tenant_names.read_known_ids, after, limit)
+    read = partial(tenant_names.read_known_tenant_ids, after, limit)
     answers, down = ask_available_shards(lambda: with_timeout(read))
     for alias in down:
         messages.warning(request, shard_down_message(alias))

@@ -10,7 +10,7 @@ from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 
 from ..conf import get_connection, get_settings
 from ..models import TenantConfig
-from ..observability.tenant_names import tenant_in
+from ..observability.tenant_names import find_tenant_id
 from ..store.shards.ids import list_held_tenants
 from ..translation import gettext_lazy
 from .common.base import ConfigAdmin, reason_field
@@ -94,7 +94,7 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         """Show or search the tenants, or redirect to the settings of the one in ``?tenant=``."""
         if "q" in request.GET and request.method != "POST":
             return views.tenant_search.show_matches(self, request)
-        if (tenant_id := tenant_in(request.GET.get("tenant", "").strip())) is not None:
+        if (tenant_id := find_tenant_id(request.GET.get("tenant", "").strip())) is not None:
             has_settings = self.get_queryset(request).filter(pk=tenant_id).exists()
             return HttpResponseRedirect(
                 views.tenant_pages.settings_url(request, tenant_id, has_settings)

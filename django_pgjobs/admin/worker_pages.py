@@ -21,7 +21,7 @@ from ..translation import ngettext
 from .common.pagers import Paged, Pager
 from .common.timeouts import with_timeout
 from .confirmations.base import Prompt, RowConfirmation
-from .jobs.lists import BY_STATUS
+from .jobs.lists import LISTS_BY_STATE
 from .jobs.tables import visible_jobs
 from .overview.hosts import Slots, claiming_workers, worker_slots, workers_with_liveness
 from .workers import JobWorkerAdmin
@@ -130,7 +130,7 @@ def read_worker(page: JobWorkerAdmin, request: HttpRequest, worker: JobWorker) -
 def _read_running(
     request: HttpRequest, worker: JobWorker, jobs: models.QuerySet[Any]
 ) -> Paged[Any]:
-    running = BY_STATUS[JobStatus.RUNNING]
+    running = LISTS_BY_STATE[JobStatus.RUNNING]
     rows = running.keyset.order(running.select(jobs).filter(locked_by=worker.pk))
     return Pager(request, _JOBS_AT_MOST).read(rows.only("job_name", "queue_name", "locked_at"))
 

@@ -8,7 +8,7 @@ from django.contrib import admin, messages
 from django.db import models
 from django.http import HttpRequest
 
-from ..administration.access.actors import may
+from ..administration.access.actors import has_permission
 from ..models import JobWorker
 from ..shards import on_shard
 from ..translation import gettext as _
@@ -37,7 +37,7 @@ class JobWorkerAdmin(ReadOnlyListPage):
 
     def has_manage_permission(self, request: HttpRequest) -> bool:
         """Return whether the user may drain, resume and recover workers."""
-        return may(request.user, views.workers.MANAGE_WORKER)
+        return has_permission(request.user, views.workers.MANAGE_WORKER)
 
     @admin.action(description=gettext_lazy("Resume selected workers"), permissions=["manage"])
     def resume_workers(self, request: HttpRequest, queryset: models.QuerySet[JobWorker]) -> None:

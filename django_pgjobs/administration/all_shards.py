@@ -15,7 +15,7 @@ from django.db.models import Model
 
 from ..conf import get_settings, get_shards
 from ..exceptions import OperationError, ShardUnavailable
-from ..shards import ask_each, ask_for, shards_in_reach, split_by_shard
+from ..shards import ask_each, ask_for, selected_shards, split_by_shard
 from .access.actors import Actor
 
 T = TypeVar("T")
@@ -32,7 +32,7 @@ def on_all_shards(operation: Operation) -> Operation:
     return cast(Operation, run_on_shards)
 
 
-def on_shards_that_know(operation: Operation) -> Operation:
+def on_shards_that_accept(operation: Operation) -> Operation:
     """Try an operation on every shard. Raise only if all reject it, as for an unknown worker."""
 
     @wraps(operation)
@@ -62,7 +62,7 @@ def on_shards_of_jobs(operation: Operation) -> Operation:
         ids = list(ids)
         # The operation itself rejects invalid ids.
         has_valid_ids = bool(ids) and all(map(is_id, ids))
-        if len(shards_in_reach()) == 1 or not has_valid_ids:
+        if len(selected_shards()) == 1 or not has_valid_ids:
             return operation(actor, ids, *args, **kwargs)
         ids_by_shard = split_by_shard(ids)
 
@@ -92,7 +92,7 @@ def read_all_shards(read: Callable[[], T]) -> dict[str, T]:
 def shard_of_row(model: type[Model], key: Any) -> str:
     """Return the shard that has the row with this primary key, or else the current shard."""
     row = None
-    if len(shards_in_reach()) > 1 and is_id(key):
+    if len(selected_shards()) > 1 and is_id(key):
         row = ask_for(key, lambda: model._default_manager.filter(pk=key).only("pk").first())
     return get_settings().database if row is None else str(row._state.db)
 

@@ -22,7 +22,7 @@ from ..store.keys import find_next_runs
 from ..store.monitoring.server import read_only
 from ..translation import gettext as _
 from ..translation import gettext_lazy
-from .filters import JobFilter, UnsuccessfulFilter, may_continue, search
+from .filters import JobFilter, UnsuccessfulFilter, may_have_more, search
 
 #: The search for the selected jobs stops after it has examined, or found, this many.
 _EXAMINED: Final = 100_000
@@ -73,7 +73,7 @@ def _find_selected(wanted: JobFilter) -> tuple[list[int], bool]:
     for batch in search(get_connection(), wanted):
         examined += batch.examined
         selected += batch.ids
-        if may_continue(batch) and (examined >= _EXAMINED or len(selected) >= _SELECTED):
+        if may_have_more(batch) and (examined >= _EXAMINED or len(selected) >= _SELECTED):
             return selected, False
     return selected, True
 

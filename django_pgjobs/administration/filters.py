@@ -261,10 +261,10 @@ def search(
     while last_id is not None:
         found = wanted.find(connection, after_id=last_id, until_id=until_id, tenants=tenants)
         yield found
-        last_id = found.last_id if may_continue(found) else None
+        last_id = found.last_id if may_have_more(found) else None
 
 
-def may_continue(found: FoundJobs) -> bool:
+def may_have_more(found: FoundJobs) -> bool:
     """Return whether a search may find more jobs after this batch."""
     return found.examined >= EXAMINED_AT_MOST
 

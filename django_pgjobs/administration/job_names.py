@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, TypeAlias
 
-from ..adapters.task_objects import Task, definition_of, is_task
+from ..adapters.task_objects import Task, get_task_definition, is_task
 from ..definitions.definition import MAX_NAME_BYTES, JobDefinition, is_text
 from ..definitions.registry import registry
 from ..exceptions import OperationError
@@ -17,11 +17,11 @@ JobOrName: TypeAlias = Job[..., Any] | Task | str
 def name_of_job(job: JobOrName, error: type[Exception] = OperationError) -> str:
     """Return the name of a job or a task. Raise ``error`` for a task of another backend."""
     if is_task(job):
-        return str(definition_of(job, error).name)
+        return str(get_task_definition(job, error).name)
     return job.name if isinstance(job, Job) else job
 
 
-def names_of_job(job: JobOrName) -> tuple[str, ...]:
+def current_and_former_names(job: JobOrName) -> tuple[str, ...]:
     """Return the names that a job may be stored under, the current one first.
 
     Raises:
@@ -38,7 +38,7 @@ def names_of_job(job: JobOrName) -> tuple[str, ...]:
 
 def load_job(job: JobOrName) -> JobDefinition:
     """Return a job's definition, or raise OperationError if it can't be enqueued by name."""
-    name = names_of_job(job)[0]
+    name = current_and_former_names(job)[0]
     definition = registry.load(name)
     if definition is None:
         raise OperationError(registry.explain_missing(name))

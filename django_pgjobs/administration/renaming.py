@@ -5,7 +5,7 @@ isn't enough: the new job may encrypt other arguments, or derive another unique 
 the arguments are read, and then encoded as if the new job had been enqueued with them.
 
 ``source`` is the definition of the job's old name, or None if that is no longer registered, and
-``target`` is the definition of the new name. With ``is_trial``, the plan is for a dry run, and
+``target`` is the definition of the new name. With ``is_dry_run``, the plan is for a dry run, and
 writes no files.
 
 A unique key is *shared* if several unfinished jobs may have it, as with ``debounce``. A gate
@@ -22,7 +22,7 @@ from django.db.models import Q
 from django.utils.translation import gettext_noop
 
 from ..conf import get_connection, get_settings
-from ..definitions.arguments.dict_order import order_in, with_order
+from ..definitions.arguments.dict_order import meta_with_key_order, read_key_order
 from ..definitions.arguments.encryption import encrypted_names, stored_arguments, upcast_arguments
 from ..definitions.arguments.files import read_files, referenced_files
 from ..definitions.arguments.payloads import encode, encode_value
@@ -33,7 +33,7 @@ from ..exceptions import AttemptError, EnqueueError
 from ..models import ActiveJob
 from ..models.internal import JobPlace
 from ..producer.enqueueing import new_job
-from ..producer.keys.former_names import all_aliases
+from ..producer.keys.former_names import job_aliases_json
 from ..producer.options import EnqueueOptions
 from ..schema.gate_names import BATCH, DEBOUNCE, JOB, KEY
 from ..schema.job_meta import KEY_GATE
@@ -65,7 +65,7 @@ def plan_renames(
     target: JobDefinition,
     *,
     taken: set[tuple[int, str]],
-    is_trial: bool,
+    is_dry_run: bool,
 ) -> tuple[list[RenamedJob], dict[JobId, str]]:
     """Return the new rows of the locked jobs that can be renamed, and why the others can't.
 
@@ -85,14 +85,14 @@ def plan_renames(
                 raise _Refused(SUPERSEDED)
             rows.append(
                 _build_renamed_row(
-                    job, target, shares_key=job.pk in ids_with_shared_key, is_trial=is_trial
+                    job, target, shares_key=job.pk in ids_with_shared_key, is_dry_run=is_dry_run
                 )
             )
         except _Refused as refusal:
             refused[JobId(job.pk)] = str(refusal)
     # Refuse the jobs whose new unique key is held by a stored job, or by an earlier one of these.
     is_superseded_by_id = find_taken_keys(
-        get_connection(), rows, name=target.name, aliases=all_aliases()
+        get_connection(), rows, name=target.name, aliases=job_aliases_json()
     )
     for row in rows:
         if row.id in is_superseded_by_id:
@@ -105,7 +105,7 @@ def plan_renames(
 
 
 def _build_renamed_row(
-    job: ActiveJob, target: JobDefinition, *, shares_key: bool, is_trial: bool
+    job: ActiveJob, target: JobDefinition, *, shares_key: bool, is_dry_run: bool
 ) -> RenamedJob:
     """Return a job's row as ``target`` would have enqueued it, or raise ``_Refused``."""
     # ``held_by`` is the gate at which the job is blocked, if any.
@@ -136,7 +136,7 @@ def _build_renamed_row(
         encoded_arguments = encode_value(bound, "arguments")
         if target.group_of(encoded_arguments) not in {None, job.group_key}:
             raise _Refused(OTHER_GROUP)
-        if is_trial and referenced_files(job.payload):
+        if is_dry_run and referenced_files(job.payload):
             # Return only the key. Building the row would write its large arguments to the storage.
             return RenamedJob(
                 id=JobId(job.pk),
@@ -149,7 +149,7 @@ def _build_renamed_row(
     except (EnqueueError, ImproperlyConfigured):
         raise _Refused(MISFIT) from None
     # Keep the job's meta, but update its record of the order of the arguments' dict keys.
-    meta = with_order(job.meta, order_in(row.meta))
+    meta = meta_with_key_order(job.meta, read_key_order(row.meta))
     encoded_meta = None if meta is None else encode(meta)
     return RenamedJob(JobId(job.pk), job.tenant_id, row.payload, encoded_meta, row.idempotency_key)
 

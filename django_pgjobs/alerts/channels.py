@@ -44,7 +44,7 @@ def configured_channels(settings: PgJobsSettings) -> dict[str, Channel]:
     return {name: channel for name, channel, is_used in candidates if is_used}
 
 
-def reporters_among(channels: Iterable[str]) -> list[str]:
+def list_problem_channels(channels: Iterable[str]) -> list[str]:
     """Return the channels that can report a problem. A receiver of recoveries alone can't."""
     return [name for name in channels if name != "signal" or signals.problem_started.receivers]
 

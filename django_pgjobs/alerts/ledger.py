@@ -271,7 +271,7 @@ class Ledger:
         if self.unheard_at is not None and at >= self.unheard_at:
             self.unheard_at = None
 
-    def is_unheard(self, now: datetime, interval: timedelta) -> bool:
+    def is_delivery_overdue(self, now: datetime, interval: timedelta) -> bool:
         """Return whether no channel has been able to deliver an alert for too long."""
         return (
             self.unheard_at is not None

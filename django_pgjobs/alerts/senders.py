@@ -34,7 +34,7 @@ DEADLINE: Final = 30.0
 _LONGEST_BACKOFF: Final = 30
 
 
-def start_call(function: Callable[[], None], database: str) -> Future[None]:
+def call_in_thread(function: Callable[[], None], database: str) -> Future[None]:
     """Call a function in a thread that can be abandoned: it doesn't keep the process alive."""
     future: Future[None] = Future()
 
@@ -87,7 +87,7 @@ class Sender:
         self.call: Future[None] | None = None
         self.delivered_at: float | None = None
 
-    def tick_off(self, deliveries: Iterable[Delivery]) -> None:
+    def mark_delivered(self, deliveries: Iterable[Delivery]) -> None:
         """Remove this channel from the deliveries that it has made."""
         delivered = list(self._delivered)
         for delivery in deliveries:
@@ -105,7 +105,7 @@ class Sender:
         alert = next((alert for alert in waiting if alert not in delivered), None)
         if alert is not None and monotonic() >= self._busy_until:
             self._busy_until = monotonic() + self._deadline
-            self.call = start_call(partial(self._send, alert), alert.database)
+            self.call = call_in_thread(partial(self._send, alert), alert.database)
             self.call.add_done_callback(lambda call: self._on_end())
 
     def _send(self, alert: Alert) -> None:

@@ -41,15 +41,15 @@ from ..definitions.attempts.denials import ConnectionFailed, classify_denial
 from ..definitions.registry import registry
 from ..observability.database.schema import first_line
 from ..observability.log_relay import relayed_logging
-from ..observability.status.causes import capped
+from ..observability.status.causes import summarize_excess
 from ..observability.status.denials import explain_denial
 from ..observability.status.disruptions import find_write_problem
 from ..observability.status.health import READ_AT_MOST, HealthData, read_health_data
-from ..observability.status.lateness import GATES_EACH
+from ..observability.status.lateness import MAX_GATES_PER_KIND
 from ..observability.status.named_tenants import find_hashed_tenants
 from ..observability.status.problems import COUNT_AT_MOST, Kind, Problem, problem_key
-from ..observability.tenant_keys import public_names
-from ..observability.tenant_names import with_labels
+from ..observability.tenant_keys import tenant_labels_for_alerts
+from ..observability.tenant_names import replace_hashed_ids
 from ..shards import on_shard
 from ..store.alerts import AlertLease, save_alerts, take_alerts
 from ..store.connections.lending import borrow_instead_of
@@ -57,10 +57,10 @@ from ..store.connections.sessions import Session, SessionOptions, new_process_id
 from ..store.execute import expecting_no_rows
 from ..translation import gettext as _
 from .alert import Alert
-from .channels import configured_channels, reporters_among, request
+from .channels import configured_channels, list_problem_channels, request
 from .ledger import Ledger
 from .outages import Outages
-from .senders import Sender, start_call
+from .senders import Sender, call_in_thread
 
 logger = logging.getLogger("django_pgjobs.alerts")
 
@@ -107,7 +107,7 @@ class Watcher:
             name: Sender(name, channel, interval=self._interval, on_end=self._woken.set)
             for name, channel in configured_channels(settings).items()
         }
-        self._reporters = reporters_among(self._senders)
+        self._reporters = list_problem_channels(self._senders)
         #: The server's clock and the monotonic one, at the last check.
         self._clocks_at_check: tuple[datetime, float] | None = None
         #: None while another process holds the lease.
@@ -268,7 +268,7 @@ class Watcher:
         if self._ledger is None:
             return False
         for sender in self._senders.values():
-            sender.tick_off(self._ledger.deliveries)
+            sender.mark_delivered(self._ledger.deliveries)
         self._note_deliveries(self._ledger)
         state = self._ledger.to_json()
         with self._connect() as connection:
@@ -289,7 +289,7 @@ class Watcher:
 
     def _save_outages(self) -> None:
         for sender in self._senders.values():
-            sender.tick_off(self._outages.ledger.deliveries)
+            sender.mark_delivered(self._outages.ledger.deliveries)
         self._outages.save()
 
     def _note_failure(self, error: psycopg.Error) -> None:
@@ -361,13 +361,13 @@ class Watcher:
         if not url or get_shards()[database].number or monotonic() < self._ping_at:
             return
         self._ping_at = monotonic() + (_PING_EVERY - 0.5) * self._interval_seconds
-        if ledger.is_unheard(now, self._interval):
+        if ledger.is_delivery_overdue(now, self._interval):
             logger.warning(
                 "PGJOBS['ALERT_HEARTBEAT_URL'] is not requested, because no channel has delivered "
                 "an alert. Run manage.py pgjobs_test_alert, and see the problems in the admin."
             )
         else:
-            start_call(partial(request, url), database).add_done_callback(_log_failed_ping)
+            call_in_thread(partial(request, url), database).add_done_callback(_log_failed_ping)
 
 
 def _label_tenants(
@@ -377,13 +377,15 @@ def _label_tenants(
     if not alerts or not tenants:
         return alerts
     try:
-        names = public_names(connection, tenants)
+        names = tenant_labels_for_alerts(connection, tenants)
     except psycopg.Error:
         # The ledger already counts the alerts as sent, so they must go out as they are.
         return alerts
     return [
         replace(
-            alert, text=with_labels(alert.text, names), detail=with_labels(alert.detail, names)
+            alert,
+            text=replace_hashed_ids(alert.text, names),
+            detail=replace_hashed_ids(alert.detail, names),
         )
         for alert in alerts
     ]
@@ -459,7 +461,7 @@ def problems_to_alert(health_data: HealthData) -> list[Problem]:
     """
     return [
         replace(cause, sequels=(*cause.sequels, problem_key("unread", cause.kind)))
-        for cause in capped(health_data.causes, _ALERTS_AT_MOST)
+        for cause in summarize_excess(health_data.causes, _ALERTS_AT_MOST)
     ]
 
 
@@ -471,10 +473,10 @@ def ongoing_keys(health_data: HealthData) -> frozenset[str]:
         Kind.DEAD_JOBS: sum(group.jobs for group in health_data.dead) >= COUNT_AT_MOST,
         Kind.EXPIRED_JOBS: sum(unexpected) >= COUNT_AT_MOST,
         Kind.UNKNOWN_JOB: len(health_data.refused) >= READ_AT_MOST,
-        Kind.UNRESPONSIVE_WORKER: len(health_data.silent) >= READ_AT_MOST,
+        Kind.UNRESPONSIVE_WORKER: len(health_data.unresponsive) >= READ_AT_MOST,
         Kind.LATE_SCHEDULE: len(health_data.late) >= READ_AT_MOST,
-        Kind.FAILING: len(health_data.backlog.failures) >= GATES_EACH,
-        Kind.SKIPPED_SCHEDULE: len(health_data.backlog.skipped) >= GATES_EACH,
+        Kind.FAILING: len(health_data.backlog.failures) >= MAX_GATES_PER_KIND,
+        Kind.SKIPPED_SCHEDULE: len(health_data.backlog.skipped) >= MAX_GATES_PER_KIND,
     }
     return health_data.ongoing | {
         problem_key("unread", kind) for kind in is_cut_off if is_cut_off[kind]

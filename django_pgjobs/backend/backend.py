@@ -29,7 +29,7 @@ from ..exceptions import DeclarationError
 from ..producer.enqueueing import enqueue_one, new_job
 from ..producer.fast_path import fast_enqueue
 from ..producer.guards.mistakes import sync_only
-from ..producer.options import EnqueueOptions, as_stored
+from ..producer.options import EnqueueOptions, to_model_datetime
 from ..producer.routing import on_common_shard
 from ..schema.job_meta import RUN_AFTER
 from ..store.enqueue import InsertedJob, NewJob
@@ -116,7 +116,7 @@ class PgJobsBackend(BaseTaskBackend):
                 task,
                 inserted.id,
                 TaskResultStatus.READY,
-                as_stored(inserted.created_at),
+                to_model_datetime(inserted.created_at),
                 arguments,
             )
             self._send_enqueued(result)

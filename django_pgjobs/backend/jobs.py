@@ -36,7 +36,7 @@ from .context import PgJobsTaskContext
 from .logs import logged_as_cancelled
 from .options import resolve_options
 from .results import as_json, find_result, running_result
-from .tasks import job_name_of
+from .tasks import job_name_for_task
 
 logger = logging.getLogger("django_pgjobs.backend")
 
@@ -67,7 +67,7 @@ def define_job(
     Raises:
         DeclarationError: An option is invalid, or another job has the same name.
     """
-    name = name or job_name_of(task)
+    name = name or job_name_for_task(task)
     with _defining:
         existing = registry.peek(name)
         if isinstance(existing, DjangoTaskDefinition):

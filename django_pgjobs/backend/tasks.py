@@ -62,7 +62,7 @@ class PgJobsTask(Task):  # type: ignore[type-arg]
 JOB_OPTIONS: Final = tuple(field.name for field in fields(PgJobsTask) if field not in fields(Task))
 
 
-def job_name_of(task: Task[..., Any]) -> str:
+def job_name_for_task(task: Task[..., Any]) -> str:
     """Return the job name for ``task``."""
     path = task.module_path
     declared = find_task(path)

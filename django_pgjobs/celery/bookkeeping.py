@@ -28,7 +28,7 @@ from ..definitions.attempts.context import JobContext, claimed_meta, running_job
 from ..definitions.attempts.persistence import is_in_transaction
 from ..producer.guards.mistakes import is_test_run
 from .connections import clean_connection, has_kept_connections, is_in_test, is_sender_thread
-from .messages import task_id_of
+from .messages import find_task_id
 
 #: The attribute of Django's connection that holds the clean connection its thread has borrowed.
 _BORROWED: Final = "pgjobs_borrowed"
@@ -156,7 +156,7 @@ def _has_transaction(connection: BaseDatabaseWrapper) -> bool:
 
 def _is_in_task() -> bool:
     context = running_job()
-    return context is not None and task_id_of(claimed_meta(context)) is not None
+    return context is not None and find_task_id(claimed_meta(context)) is not None
 
 
 def _find_returned_task() -> _ReturnedTask | None:

@@ -30,7 +30,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ..adapters.asgiref import CALLER, find_sync_caller
 from ..conf import get_shards
 from ..definitions.attempts.context import running_job
-from ..definitions.attempts.persistence import outlast_outage, retry_write
+from ..definitions.attempts.persistence import retry_through_outage, retry_write
 from ..producer.guards.mistakes import is_test_run
 from ..store.connections.poolers import is_direct
 from .shared_connections import SharedConnections
@@ -62,7 +62,7 @@ _kept: Final = _KeptConnections()
 _shared_by_process: Final[dict[tuple[int, str], SharedConnections]] = {}
 
 
-def keep_connections() -> None:
+def start_keeping_connections() -> None:
     """Make this thread keep a connection open to each database, for ``kept_connection``.
 
     With ``CONN_MAX_AGE = 0``, even a task that runs no query would otherwise have to connect.
@@ -71,7 +71,7 @@ def keep_connections() -> None:
 
 
 def has_kept_connections() -> bool:
-    """Return whether this thread has called ``keep_connections`` in this process."""
+    """Return whether this thread has called ``start_keeping_connections`` in this process."""
     return _kept.pid == os.getpid()
 
 
@@ -170,7 +170,7 @@ def closing_new_connections() -> Iterator[None]:
 def call_retrying(function: Callable[[], T], policy: Mapping[str, Any]) -> T:
     """Call a function again after an outage. Outside a job, follow one of Celery's policies."""
     if (context := running_job()) is not None:
-        return outlast_outage(context, function)
+        return retry_through_outage(context, function)
     growing = count(policy.get("interval_start", 0), policy.get("interval_step", 0.2))
     pauses = (min(pause, policy.get("interval_max", 1)) for pause in growing)
     return retry_write(function, islice(pauses, policy.get("max_retries")))

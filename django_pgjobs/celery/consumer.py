@@ -154,7 +154,7 @@ def _execution() -> Execution:
     # If a handler is overdue, only Celery can replace the process, at its task_time_limit.
     return Execution(
         registry=registry,
-        chain=sync_chain(settings.whole_middleware, registry),
+        chain=sync_chain(settings.all_middleware, registry),
         watch=DeadlineWatch(),
         grace=settings.timeout_grace,
     )

@@ -14,14 +14,14 @@ from .messages import TaskCall
 from .secret_arguments import mask_call
 
 
-def without_secrets(call: TaskCall) -> TaskCall:
+def mask_secrets(call: TaskCall) -> TaskCall:
     """Mask the values that look like secrets."""
     return mask_call(call, _task_parameters(call))
 
 
 def show_call(call: TaskCall) -> dict[str, Any]:
     """Return the arguments for people to read: by name, and with their secrets masked."""
-    return readable_arguments(without_secrets(call), _task_parameters(call))
+    return readable_arguments(mask_secrets(call), _task_parameters(call))
 
 
 def _task_parameters(call: TaskCall) -> Sequence[str]:
@@ -36,10 +36,12 @@ def summarize(call: TaskCall) -> str:
     """
     args = call.args_repr or (repr(call.args) if call.args else "")
     kwargs = call.kwargs_repr or (repr(call.kwargs) if call.kwargs else "")
-    return as_text(" ".join(part for part in (args, kwargs) if part not in {"", "()", "[]", "{}"}))
+    return format_json_value(
+        " ".join(part for part in (args, kwargs) if part not in {"", "()", "[]", "{}"})
+    )
 
 
-def as_text(value: Any) -> str:
+def format_json_value(value: Any) -> str:
     """Format a JSON value. Unlike a job's argument, it may have NaN or lone surrogates."""
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, default=str)
     return text.encode(errors="backslashreplace").decode()

@@ -46,7 +46,7 @@ class TaskCall:
     embed: dict[str, Any]
 
 
-def task_id_of(meta: Any) -> str | None:
+def find_task_id(meta: Any) -> str | None:
     """Return the task id in a job's meta, or None if the job isn't a Celery task."""
     task_id = meta.get(TASK_ID) if isinstance(meta, Mapping) else None
     return task_id if isinstance(task_id, str) else None

@@ -19,7 +19,7 @@ from ..definitions.attempts.errors import class_path, fingerprint_error, format_
 from ..definitions.attempts.lifecycle import Lifecycle
 from ..definitions.attempts.stderr import message_without_arguments
 from ..outcomes import Snooze
-from ..states import EXPECTED
+from ..states import EXPECTED_FINGERPRINT
 from ..store.finish import UnsuccessfulEnding
 
 #: An attribute of a task's exception: whether it is in the task's ``throws``.
@@ -60,7 +60,7 @@ class TaskLifecycle(Lifecycle):
     ) -> UnsuccessfulEnding:
         """Store a retry's message, and skip the hook for an error that Celery has dealt with."""
         if vars(error).get(IS_IN_THROWS):
-            ending = replace(ending, fingerprint=EXPECTED)
+            ending = replace(ending, fingerprint=EXPECTED_FINGERPRINT)
         if type(error) is not Continuation:
             return replace(ending, runs_hook=not is_final_error(context, error))
         return replace(

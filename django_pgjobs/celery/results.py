@@ -86,7 +86,7 @@ class ResultBackend(ResultStorage):
             task_id, exc, traceback, request, store_result, call_errbacks, state
         )
         if store_result and state in states.PROPAGATE_STATES:
-            end_steps(self, getattr(request, "chain", None), exc, state, traceback)
+            fail_remaining_steps(self, getattr(request, "chain", None), exc, state, traceback)
 
     def mark_as_revoked(
         self,
@@ -98,7 +98,9 @@ class ResultBackend(ResultStorage):
     ) -> None:
         super().mark_as_revoked(task_id, reason, request, store_result, state)
         if store_result:
-            end_steps(self, getattr(request, "chain", None), TaskRevokedError(reason), state)
+            fail_remaining_steps(
+                self, getattr(request, "chain", None), TaskRevokedError(reason), state
+            )
 
     # Chords
 
@@ -211,7 +213,7 @@ class ResultBackend(ResultStorage):
             if self.get_state(task.id) == states.PENDING:
                 self.store_result(task.id, error, states.FAILURE)
             self.on_chord_part_return(task, states.FAILURE, error)
-        end_steps(self, body.options.get("chain"), error, states.FAILURE)
+        fail_remaining_steps(self, body.options.get("chain"), error, states.FAILURE)
 
     def _delete_chord(self, group_id: str) -> None:
         with self._locked(group_id) as connection:
@@ -298,7 +300,7 @@ def _nested_ids(result: Any) -> Any:
     return result.id
 
 
-def end_steps(
+def fail_remaining_steps(
     backend: Any, chain: Any, error: BaseException, state: str, traceback: str | None = None
 ) -> None:
     """Store an error for the tasks that a chain will never reach, in any result backend.

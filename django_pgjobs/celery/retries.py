@@ -18,10 +18,10 @@ from django.db import Error
 
 from ..conf import LONGEST_DURATION
 from ..definitions.attempts.context import JobContext
-from ..definitions.attempts.persistence import outlast_outage
+from ..definitions.attempts.persistence import retry_through_outage
 from ..store.celery_tasks import save_retry, withdraw_retry
 from .bookkeeping import connection_outside_transaction
-from .broker.sending import MAX_ATTEMPTS, Outgoing
+from .broker.sending import MAX_ATTEMPTS, OutgoingMessage
 from .outcomes import Continuation
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
@@ -32,7 +32,7 @@ class HeldRetry:
     """A retry of the task that runs in ``context``. ``payload`` encodes its message for a job."""
 
     context: JobContext
-    outgoing: Outgoing
+    outgoing: OutgoingMessage
     payload: str
     #: The job's own payload, once the retry has taken its place.
     _original_payload: str | None = None
@@ -66,7 +66,7 @@ class HeldRetry:
         If the lease is lost, the task's job continues with the saved retry, so nothing is sent.
         """
         if self._original_payload is not None:
-            is_withdrawn = outlast_outage(
+            is_withdrawn = retry_through_outage(
                 self.context, partial(self._withdraw, self._original_payload)
             )
             if not is_withdrawn:

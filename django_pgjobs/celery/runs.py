@@ -31,7 +31,7 @@ from ..definitions.attempts.persistence import is_in_transaction, retry_write
 from ..outcomes import Cancel, Expired, Postponed
 from ..sentry.marks import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
-from .broker.sending import Outgoing
+from .broker.sending import OutgoingMessage
 from .connections import kept_connection
 from .messages import read_stamp_hashes
 from .outcomes import IS_IN_THROWS
@@ -179,12 +179,12 @@ def raise_reported(context: JobContext, error: BaseException) -> NoReturn:
     raise error
 
 
-def revocation(*, has_expired: bool) -> Cancel:
+def revocation_outcome(*, has_expired: bool) -> Cancel:
     """Return the outcome of a task that Celery has reported as revoked."""
     return Expired("The task expired.") if has_expired else Cancel("The task was revoked.")
 
 
-def hold_retry(outgoing: Outgoing) -> bool:
+def hold_retry(outgoing: OutgoingMessage) -> bool:
     """Hold back a message if it is the running task's own retry, and return whether it is.
 
     It is kept until the task has ended. If it were enqueued now, inside ``atomic()``, the

@@ -36,7 +36,7 @@ from . import internals
 from .broker import control, revoking
 from .broker.bus_channel import BusChannel
 from .broker.options import EXCHANGES, ROUTING_EXCHANGES
-from .broker.sending import Outgoing
+from .broker.sending import OutgoingMessage
 from .broker.waiting import guard_results
 from .connections import ONE_RETRY, call_blocking, call_retrying
 from .loading import add_scheme
@@ -108,7 +108,7 @@ class Channel(BusChannel):
         elif "task" in message["headers"]:
             queues = self._route(exchange, routing_key) if exchange else [routing_key]
             for queue in queues:
-                outgoing = Outgoing(_job_queue(queue), message, self._options)
+                outgoing = OutgoingMessage(_job_queue(queue), message, self._options)
                 call_blocking(partial(self._send, outgoing))
         else:
             raise EnqueueError(
@@ -116,7 +116,7 @@ class Channel(BusChannel):
                 "and no other messages, such as the results of the rpc:// backend."
             )
 
-    def _send(self, outgoing: Outgoing) -> None:
+    def _send(self, outgoing: OutgoingMessage) -> None:
         """Enqueue a task. The running task's own retry is held back until that task ends."""
         if not hold_retry(outgoing):
             with _as_broker():

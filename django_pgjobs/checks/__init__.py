@@ -24,7 +24,7 @@ from ..conf import find_function, get_settings, get_shards
 from ..conf.strays import find_stray_settings
 from ..definitions.arguments.encryption import key_problem
 from ..definitions.arguments.objects import classes_in
-from ..definitions.arguments.signatures import annotation_of
+from ..definitions.arguments.signatures import parameter_annotation
 from ..definitions.attempts.middleware import find_factory
 from ..definitions.discovery import has_cron_in_tasks_modules
 from ..definitions.registry import registry
@@ -144,7 +144,7 @@ def check_schemas(**kwargs: Any) -> list[CheckMessage]:
         for name in job.signature.parameters
         if any(
             not issubclass(annotated, Enum)
-            for annotated in classes_in(annotation_of(job.function, name))
+            for annotated in classes_in(parameter_annotation(job.function, name))
         )
     ]
 
@@ -165,7 +165,7 @@ def check_import_paths(**kwargs: Any) -> list[CheckMessage]:
             "to former_names.",
             id="pgjobs.W013",
         )
-        for copy, usual in sorted(registry.peek_copies().items())
+        for copy, usual in sorted(registry.peek_duplicate_modules().items())
     ]
 
 

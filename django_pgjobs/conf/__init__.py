@@ -38,7 +38,7 @@ __all__ = [
     "get_connection",
     "get_settings",
     "get_shards",
-    "has_concurrency",
+    "has_concurrency_key",
     "is_set",
 ]
 
@@ -83,7 +83,7 @@ def get_connection() -> BaseDatabaseWrapper:
     return connections[get_settings().database]
 
 
-def has_concurrency() -> bool:
+def has_concurrency_key() -> bool:
     """Return whether PGJOBS has the key CONCURRENCY. Unlike in ``is_set``, even None counts."""
     return "CONCURRENCY" in getattr(settings, "PGJOBS", {})
 

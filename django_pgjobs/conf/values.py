@@ -353,7 +353,7 @@ class PgJobsSettings:
         return ""
 
     @property
-    def whole_middleware(self) -> tuple[str, ...]:
+    def all_middleware(self) -> tuple[str, ...]:
         """Dotted paths of the built-in middleware, followed by the project's."""
         built_in = []
         if self.tracing:

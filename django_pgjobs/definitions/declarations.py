@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from ..conf import get_settings
-from ..schema.job_meta import PROVISIONAL_ATTEMPTS, read_entry
+from ..schema.job_meta import PROVISIONAL_ATTEMPTS, read_meta_entry
 from ..store.claim import ClaimedJob
 from ..store.enqueue import Declaration
 from ..store.schedules import Firing
@@ -88,14 +88,14 @@ def apply_declaration(
     )
 
 
-def settle_attempts(job: ClaimedJob, definition: JobDefinition | None) -> None:
+def apply_declared_single_attempt(job: ClaimedJob, definition: JobDefinition | None) -> None:
     """Limit a claimed job to one attempt if it is declared so, and nobody asked for more.
 
     A job that was enqueued without its code may have the default ``max_attempts``, although it
     must start at most once. Its meta then marks that number as *provisional*. Only ``job`` changes
     here. Its row changes when the start is recorded, before the handler is called.
     """
-    is_provisional = read_entry(job.meta, PROVISIONAL_ATTEMPTS) is not None
+    is_provisional = read_meta_entry(job.meta, PROVISIONAL_ATTEMPTS) is not None
     if is_provisional and definition is not None and _max_attempts(definition) == 1:
         job.attempt = 1
         job.max_attempts = 1

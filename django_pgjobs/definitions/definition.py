@@ -24,7 +24,7 @@ from ..store.enqueue import KeyPolicy
 from .arguments.builders import by_name_option
 from .arguments.codec import Typed
 from .arguments.inputs import from_person, from_upcast
-from .arguments.objects import rebuild, to_storable, without_values
+from .arguments.objects import message_without_input, rebuild, to_storable
 from .arguments.protection import encrypt_option, encrypt_problems, redact_problems
 from .arguments.signatures import (
     check_function,
@@ -47,6 +47,7 @@ from .tenancy.arguments import tenant_by_problems
 from .validation import (
     MAX_NAME_BYTES,
     PRIORITIES,
+    chunked_job_signature,
     expiry_problems,
     hook_argument_problems,
     is_text,
@@ -54,7 +55,6 @@ from .validation import (
     override_problems,
     priority_problems,
     queue_problems,
-    signature_of_jobs,
 )
 
 __all__ = [
@@ -450,7 +450,7 @@ def _plain_names(value: Any) -> Any:
 def _enqueue_signature(definition: JobDefinition) -> tuple[inspect.Signature, str | None]:
     """Return the signature used to enqueue, and the name of the context parameter, if any."""
     if definition.chunk is not None:
-        return signature_of_jobs(definition.name, definition.function, definition.schema), None
+        return chunked_job_signature(definition.name, definition.function, definition.schema), None
     signature = read_signature(definition.function)
     context_parameter = find_context_parameter(signature)
     if context_parameter is not None:
@@ -470,7 +470,8 @@ def _apply_schema(name: str, schema: type[Any], arguments: dict[str, Any]) -> di
         dumped: dict[str, Any] = schema.model_validate(arguments, **options).model_dump()
     except (TypeError, ValueError) as error:
         raise InvalidPayload(
-            f"The arguments of {name} do not satisfy {schema.__name__}: {without_values(error)}"
+            f"The arguments of {name} do not satisfy {schema.__name__}: "
+            f"{message_without_input(error)}"
         ) from None
     return dumped
 

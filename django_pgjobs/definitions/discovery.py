@@ -79,7 +79,7 @@ def _import_early_if_circular(app: AppConfig, job_modules: Iterable[str]) -> Non
     names = [f"{app.name}.jobs"] if module_has_submodule(app.module, "jobs") else []
     names += [module for module in job_modules if module.startswith(f"{app.name}.")]
     for name in names:
-        if name not in sys.modules and must_precede_ready(app, name):
+        if name not in sys.modules and must_import_before_ready(app, name):
             import_module(name)
 
 
@@ -191,7 +191,7 @@ def _source_matches(name: str, pattern: re.Pattern[bytes]) -> bool:
 # receivers twice. The prediction follows only unconditional imports within the app.
 
 
-def must_precede_ready(app: AppConfig, module: str) -> bool:
+def must_import_before_ready(app: AppConfig, module: str) -> bool:
     """Return whether ``ready()`` would import ``module`` before a name that it needs exists."""
     ready = type(app).ready
     try:

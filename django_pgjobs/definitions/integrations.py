@@ -10,7 +10,7 @@ from .definition import JobDefinition
 Handler = TypeVar("Handler", bound=Callable[..., Any])
 
 
-def brings_stages(path: str) -> Callable[[Handler], Handler]:
+def with_worker_stages(path: str) -> Callable[[Handler], Handler]:
     """Mark a handler with the dotted path of an ``IntegrationStages`` class.
 
     It is a path so that a process that only enqueues doesn't import the worker.

@@ -4,7 +4,8 @@
 ``peek`` methods never do.
 
 Python imports a file twice if it is named by two paths, such as ``apps.blog.jobs`` and
-``blog.jobs``. The extra module, which ``peek_copies`` reports, declares everything a second time.
+``blog.jobs``. The extra module, which ``peek_duplicate_modules`` reports, declares everything a
+second time.
 """
 
 from __future__ import annotations
@@ -176,7 +177,7 @@ class Registry:
 
     def peek_schedules(self) -> list[Schedule]:
         """Like ``schedules``, but never import anything."""
-        duplicate_modules = self.peek_copies().keys()
+        duplicate_modules = self.peek_duplicate_modules().keys()
         schedules = []
         for key, schedule in self._schedules.copy().items():
             modules = self._schedule_modules.get(key)
@@ -185,7 +186,7 @@ class Registry:
                 schedules.append(schedule)
         return schedules
 
-    def peek_copies(self) -> dict[str, str]:
+    def peek_duplicate_modules(self) -> dict[str, str]:
         """Map the modules that were imported by a second path to their usual names."""
         modules = {module for module, _ in self._origins.copy().values()}
         return _find_duplicate_modules(modules.union(*self._schedule_modules.copy().values()))

@@ -148,7 +148,7 @@ def backoff_bounds(policy: BackoffPolicy | None) -> tuple[timedelta, timedelta]:
     return get_settings().backoff_base, get_settings().backoff_cap
 
 
-def may_succeed(
+def is_retryable(
     error: BaseException, *, retry_on: Exceptions = (), discard_on: Exceptions = ()
 ) -> bool:
     """Return whether to retry a job that raised ``error``.
@@ -164,7 +164,7 @@ def may_succeed(
         return verdict
     if isinstance(error, BaseExceptionGroup):
         return any(
-            may_succeed(leaf, retry_on=retry_on, discard_on=discard_on)
+            is_retryable(leaf, retry_on=retry_on, discard_on=discard_on)
             for leaf in error.exceptions
         )
     if _sqlstate(error) in _RETRIED_SQLSTATES or is_unavailable(error):

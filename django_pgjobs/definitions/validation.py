@@ -15,7 +15,7 @@ from .arguments.signatures import (
     find_context_parameter,
     read_signature,
 )
-from .gates.breakers import guard_problems
+from .gates.breakers import breaker_and_budget_problems
 from .gates.limits import limit_problems
 from .gates.uniqueness import unique_problems
 from .pools import ASYNC, POOLS, PROCESSES
@@ -48,7 +48,7 @@ def option_problems(definition: JobDefinition) -> list[str]:
     problems += priority_problems(definition.priority)
     problems += _timeout_problems(definition)
     problems += retry_problems(definition.retry_on, definition.discard_on, definition.backoff)
-    problems += guard_problems(definition.breaker, definition.retry_budget)
+    problems += breaker_and_budget_problems(definition.breaker, definition.retry_budget)
     problems += limit_problems(definition.limits)
     if not isinstance(definition.group_by, tuple):
         problems.append(
@@ -233,7 +233,7 @@ def _is_schema(schema: object) -> bool:
     )
 
 
-def signature_of_jobs(
+def chunked_job_signature(
     name: str, function: Callable[..., Any], schema: type[Any] | None
 ) -> inspect.Signature:
     """Return the signature used to enqueue one job of a chunk.

@@ -16,7 +16,12 @@ from django.core.signals import request_started
 from ..conf import get_settings
 from ..exceptions import OperationError
 from ..producer.guards.mistakes import worker_check
-from ..worker.options import COMMAND_CONCURRENCY, WorkerOptions, parse_queue_names, share_memory
+from ..worker.options import (
+    COMMAND_CONCURRENCY,
+    WorkerOptions,
+    find_memory_per_worker,
+    parse_queue_names,
+)
 from ..worker.startup import note_embedding
 from .lifecycle import EmbeddedWorker
 
@@ -80,7 +85,9 @@ def run_worker_here(
         is_embedded_default=is_default,
         process_concurrency=1,
         command_concurrency=min(concurrency, commands),
-        memory_bytes=share_memory(settings, _count_web_processes()) if is_default else None,
+        memory_bytes=find_memory_per_worker(settings, _count_web_processes())
+        if is_default
+        else None,
     )
     worker = EmbeddedWorker(options, maintains=maintains)
     _workers.append(worker)

@@ -49,7 +49,7 @@ from ..worker.run.connections.cleanup import QueryMonitor
 from ..worker.run.log_capture import LogCapture
 from ..worker.runserver import choose_shutdown_timeout
 from ..worker.startup import flush_each_line
-from ..worker.watchdog import empty_context
+from ..worker.watchdog import empty_context_arguments
 from ..worker.worker import ExitReason, Worker
 from .servers import RequestLimit, may_become_uvicorn, take_over_request_limit, wait_for_uvicorn
 
@@ -304,19 +304,19 @@ class EmbeddedWorker:
         limit.end_process()
 
     def _request_stop(
-        self, timeout: float | None = None, *, spares_once_only: bool = False
+        self, timeout: float | None = None, *, waits_for_once_only: bool = False
     ) -> None:
         self._stopping.set()
         if self._worker is not None:
-            self._worker.stop(timeout=timeout, spares_once_only=spares_once_only)
+            self._worker.stop(timeout=timeout, waits_for_once_only=waits_for_once_only)
         for service in self._maintenance_and_alerts:
             service.stop()
 
-    def _drain(self, timeout: float | None = None, *, spares_once_only: bool = False) -> None:
+    def _drain(self, timeout: float | None = None, *, waits_for_once_only: bool = False) -> None:
         """Stop the worker and maintenance, and wait for their threads.
 
-        Running jobs get ``timeout`` seconds. With ``spares_once_only``, those that can't run again
-        get the whole shutdown timeout.
+        Running jobs get ``timeout`` seconds. With ``waits_for_once_only``, those that can't run
+        again get the whole shutdown timeout.
         """
         # A forked child inherits the exit hooks, but not the worker.
         if self._pid != os.getpid():
@@ -325,8 +325,12 @@ class EmbeddedWorker:
         if timeout is None:
             timeout = shutdown_timeout
         with _sigterm_ignored():
-            self._request_stop(timeout, spares_once_only=spares_once_only)
-            if spares_once_only and self._worker is not None and self._worker.has_once_only_jobs:
+            self._request_stop(timeout, waits_for_once_only=waits_for_once_only)
+            if (
+                waits_for_once_only
+                and self._worker is not None
+                and self._worker.has_once_only_jobs
+            ):
                 timeout = shutdown_timeout
             # One deadline for all threads: the server kills a process that takes much longer.
             deadline = monotonic() + timeout + _LAST_WRITE_SECONDS
@@ -346,7 +350,7 @@ class EmbeddedWorker:
         timeout = choose_shutdown_timeout()
         if timeout:
             with _on_ctrl_c(self._stop_without_waiting):
-                self._drain(timeout, spares_once_only=True)
+                self._drain(timeout, waits_for_once_only=True)
         else:
             self._drain(timeout)
         if self._has_blocked_sigterm:
@@ -376,7 +380,9 @@ def _new_thread(name: str, run: Callable[[], object]) -> threading.Thread:
         apply_script_prefix()
         run()
 
-    return threading.Thread(target=run_with_prefix, name=name, daemon=True, **empty_context())
+    return threading.Thread(
+        target=run_with_prefix, name=name, daemon=True, **empty_context_arguments()
+    )
 
 
 def _before_exit(function: Callable[[], None]) -> None:

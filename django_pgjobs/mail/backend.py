@@ -30,7 +30,7 @@ from django.views.decorators.debug import sensitive_variables
 from .. import JobRequest, PreparedJob, enqueue_many
 from ..conf import get_settings
 from ..exceptions import EnqueueError, PayloadTooLarge
-from ..producer.enqueueing import enqueue_with_caller
+from ..producer.enqueueing import enqueue_on_callers_shards
 from ..producer.transactions import list_transactions
 from .attributes import SENDGRID_ATTRIBUTES
 from .backlog import has_bulk_mail
@@ -118,7 +118,7 @@ class EmailBackend(BaseEmailBackend):
         if self.fail_silently and get_settings().shards:
             # enqueue_many() may refuse mail for another shard than that of the open transaction,
             # and with fail_silently the caller wouldn't notice.
-            enqueue_with_caller([job.row for job in jobs])
+            enqueue_on_callers_shards([job.row for job in jobs])
         else:
             enqueue_many(jobs)
 

@@ -29,9 +29,9 @@ from django.views.decorators.debug import sensitive_variables
 
 from .. import Backoff, Breaker, Cancel, JobContext, Retry, job
 from ..conf import get_settings
-from ..definitions.attempts.errors import group_under
+from ..definitions.attempts.errors import set_fingerprint_stem
 from ..definitions.attempts.faults import blame
-from ..definitions.integrations import brings_stages
+from ..definitions.integrations import with_worker_stages
 from ..models import ActiveJob, JobAttempt
 from ..schema.faults import Fault
 from ..schema.mail_names import BULK_EMAIL_JOB, EMAIL_BREAKER, EMAIL_JOB
@@ -39,7 +39,7 @@ from ..store.execute import JobId
 from ..store.history import read_lifetimes
 from .backlog import has_bulk_mail, shares_concurrency
 from .options import read_limits
-from .outages import is_refusal, ses_code
+from .outages import is_throttled_or_refused, ses_code
 from .rejections import FINGERPRINTS, Scope, scope_of_error, scope_of_statuses
 from .serialization import StoredMessage
 from .smtp import Session
@@ -120,7 +120,7 @@ _email_job: Final = partial(
 
 
 @_email_job(name=EMAIL_JOB, limits=read_limits("limits"))
-@brings_stages("django_pgjobs.mail.stages.MailStages")
+@with_worker_stages("django_pgjobs.mail.stages.MailStages")
 @sensitive_variables()
 def send_email(
     context: JobContext,
@@ -145,7 +145,11 @@ def send_email(
             is_sent = _deliver(context, content, session)
         except Exception as error:
             # Throttling, a full mailbox, a refused sender or a domain that hangs is no outage.
-            if isinstance(error, MessageRejected) or is_refusal(error) or session.is_server_up:
+            if (
+                isinstance(error, MessageRejected)
+                or is_throttled_or_refused(error)
+                or session.is_server_up
+            ):
                 # Blame this one message, so that the circuit breaker doesn't count the error.
                 blame(error, Fault.EVENT)
             raise
@@ -294,7 +298,7 @@ def _reject(text: str, scope: Scope, cause: Exception | None) -> NoReturn:
     With one fingerprint, muting the errors of mistyped addresses would also hide an outage.
     """
     error = MessageRejected(text)
-    group_under(error, FINGERPRINTS[scope])
+    set_fingerprint_stem(error, FINGERPRINTS[scope])
     raise error from cause
 
 

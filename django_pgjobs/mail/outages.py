@@ -23,7 +23,7 @@ _SES_REFUSED_SENDER: Final = frozenset(
 _WRONG_KEY: Final = re.compile(r"invalid.api.key|api key is invalid", re.IGNORECASE)
 
 
-def is_refusal(error: Exception) -> bool:
+def is_throttled_or_refused(error: Exception) -> bool:
     """Return whether the provider works, but throttles, or refuses this message or its sender."""
     if isinstance(error, smtplib.SMTPRecipientsRefused | smtplib.SMTPDataError):
         return True

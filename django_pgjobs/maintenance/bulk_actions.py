@@ -20,7 +20,7 @@ logger = logging.getLogger("django_pgjobs.maintenance")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BulkActor:
+class BulkActionRunner:
     """Processes the next batch of every unfinished bulk action.
 
     The actions are implemented in ``administration`` and use Django's connection, which is only

@@ -68,7 +68,7 @@ from ..store.maintenance.upkeep import resign_leadership, take_leadership
 from ..store.outages import is_transient, is_unavailable
 from .bloat.epochs import EpochKeeper
 from .bloat.reindexer import STATEMENT_TIMEOUT, Reindexer
-from .bulk_actions import BulkActor
+from .bulk_actions import BulkActionRunner
 from .celery_results import ResultPruner
 from .children import ChildSweeper
 from .cron.overdue_schedules import ScheduleWatch
@@ -190,11 +190,11 @@ class Maintainer:
             ),
             SlotPruner(retention=settings.history_retention),
             HistoryPruner(
-                of_queues=settings.queue_retention or {},
-                of_jobs=settings.job_retention or {},
-                of_successes=settings.success_retention or {},
+                queue_retention=settings.queue_retention or {},
+                job_retention=settings.job_retention or {},
+                success_retention=settings.success_retention or {},
             ),
-            BulkActor(),
+            BulkActionRunner(),
             Expirer(),
             ChildSweeper(),
             GatePruner(),
@@ -233,7 +233,7 @@ class Maintainer:
         while not self._stopping.is_set():
             self.progress += 1
             try:
-                pause = self._turn()
+                pause = self._run_pass()
                 failures = 0
             except psycopg.Error as error:
                 logger.warning(
@@ -283,7 +283,7 @@ class Maintainer:
                 failed[service.name] = error
         return waiting
 
-    def _turn(self) -> float:
+    def _run_pass(self) -> float:
         """Hold the election and, as the leader, make a pass. Return the seconds to sleep."""
         retry_at = monotonic() + _RETRY * (1 + self._random.random())
         leads = self._hold_election()

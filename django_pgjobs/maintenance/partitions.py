@@ -188,14 +188,14 @@ class HistoryPruner:
     """Deletes, row by row, finished jobs with a shorter retention period than their partition.
 
     Args:
-        of_queues: retention periods by queue name.
-        of_jobs: retention periods by job name.
-        of_successes: the same, for completed jobs only, or one period for every name.
+        queue_retention: retention periods by queue name.
+        job_retention: retention periods by job name.
+        success_retention: the same, for completed jobs only, or one period for every name.
     """
 
-    of_queues: Mapping[str, timedelta]
-    of_jobs: Mapping[str, timedelta]
-    of_successes: Mapping[str, timedelta] | timedelta = field(default_factory=dict)
+    queue_retention: Mapping[str, timedelta]
+    job_retention: Mapping[str, timedelta]
+    success_retention: Mapping[str, timedelta] | timedelta = field(default_factory=dict)
     interval: timedelta = timedelta(minutes=1)
     name: str = "history pruner"
 
@@ -203,8 +203,8 @@ class HistoryPruner:
         """Delete one batch of jobs, with their attempts, for each retention period."""
         deleted: list[int] = []
         for lock, retentions in (
-            (lock_old_history_of_queue, self.of_queues),
-            (lock_old_history_of_job, self.of_jobs),
+            (lock_old_history_of_queue, self.queue_retention),
+            (lock_old_history_of_job, self.job_retention),
             (lock_old_successes, self._success_retentions(connection, batch_size)),
         ):
             for name, retention in retentions.items():
@@ -221,8 +221,8 @@ class HistoryPruner:
         self, connection: psycopg.Connection[Any], batch_size: int
     ) -> Mapping[str, timedelta]:
         """Return the retention of completed jobs by job name, even if one applies to all names."""
-        if not isinstance(self.of_successes, timedelta):
-            return self.of_successes
+        if not isinstance(self.success_retention, timedelta):
+            return self.success_retention
         # Read the names from the history, not from the registry, which lacks those of removed jobs
         # and of other codebases.
         names: list[str] = []
@@ -230,7 +230,7 @@ class HistoryPruner:
         while page := list_finished_names(connection, after=after, limit=batch_size):
             names += page
             after = page[-1]
-        return dict.fromkeys(names, self.of_successes)
+        return dict.fromkeys(names, self.success_retention)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,7 +12,7 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ..observability.tenant_names import AmbiguousName, tenant_in
+from ..observability.tenant_names import AmbiguousName, find_tenant_id
 from ..observability.typed_tenants import TEXT_PREFIX, read_tenant
 from ..parsing import (
     ParseError,
@@ -40,7 +40,7 @@ class Tenants(Many):
         parts = super()._split(text)
         if parts == [text]:
             return parts
-        if all(tenant_in(part) is not None for part in parts):
+        if all(find_tenant_id(part) is not None for part in parts):
             # Every part is an id or a UUID.
             return parts
         if text.startswith(TEXT_PREFIX):

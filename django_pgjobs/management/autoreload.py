@@ -25,7 +25,7 @@ from typing import Final
 from django.apps import AppConfig, apps
 from django.utils.autoreload import StatReloader, autoreload_started, file_changed
 
-from ..worker.process_changes import undo_with
+from ..worker.process_changes import register_undo
 from .stop_signals import reset_stop_signals
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -40,12 +40,12 @@ _TRIAL_TIMEOUT: Final = timedelta(minutes=1)
 _LOGGED_LINES: Final = 4
 
 
-def is_trial() -> bool:
+def is_trial_run() -> bool:
     """Return whether this process is a trial run, which exits instead of running jobs."""
     return _TRIAL in os.environ
 
 
-class Watch(StatReloader):
+class FileWatcher(StatReloader):
     """Django's reloader, modified to collect the changed files instead of exiting."""
 
     def __init__(self) -> None:
@@ -102,7 +102,7 @@ class Reloader:
 
     def __init__(self, stop: Callable[[], None]) -> None:
         self._stop = stop
-        self._changes = Watch().changes()
+        self._changes = FileWatcher().changes()
         # Whether the worker was stopped for a reload, and so should restart.
         self._should_restart = False
         # The command may have relative paths, and a handler may change the working directory.
@@ -111,7 +111,7 @@ class Reloader:
     def start(self) -> None:
         """Watch in a thread, until a file has changed and the project still loads."""
         stopping = Event()
-        undo_with(stopping.set)
+        register_undo(stopping.set)
         Thread(target=self._watch, args=[stopping], name="pgjobs-reloader", daemon=True).start()
 
     def restart(self, *, is_stopped: Callable[[], bool]) -> None:

@@ -22,8 +22,8 @@ from django.core.management.base import CommandError
 
 from ..administration.operations.erasure import Person, find_matches, find_selected
 from ..administration.privacy.addressees import find_addressees
-from ..administration.privacy.task_search import RESULT
-from ..administration.privacy.texts import ADDRESS, Subject
+from ..administration.privacy.task_search import CELERY_RESULT
+from ..administration.privacy.texts import EMAIL_ADDRESS, Subject
 from ..conf import first_shard, get_settings
 from ..shards import on_shard
 from .erasure_list import ErasureList, refuse_columns
@@ -68,7 +68,7 @@ class ListReview:
         addresses = {}
         for number in self.unmatched:
             text = self._listed.persons[number].text or ""
-            if (address := ADDRESS.search(text)) and address[0] != text:
+            if (address := EMAIL_ADDRESS.search(text)) and address[0] != text:
                 addresses[number] = Person(text=address[0])
         for number, matches in self._find_matches_by_line(addresses).items():
             if matches:
@@ -140,7 +140,7 @@ class ListReview:
                 for kind, key in subjects:
                     # File a Celery result under the first shard, so that it counts once. The
                     # search of every shard finds the same results.
-                    shard = first_shard() if kind == RESULT else alias
+                    shard = first_shard() if kind == CELERY_RESULT else alias
                     matches[number].add((shard, (kind, key)))
         return matches
 
@@ -176,7 +176,7 @@ def _find_unlike(listed: ErasureList, is_usual: Callable[[str], bool]) -> list[i
 
 
 def _is_address(text: str) -> bool:
-    return bool(ADDRESS.search(normalize("NFC", text)))
+    return bool(EMAIL_ADDRESS.search(normalize("NFC", text)))
 
 
 def _is_id(text: str) -> bool:

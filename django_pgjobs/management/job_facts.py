@@ -12,7 +12,7 @@ from ..states import JobStatus
 from .options import Many
 
 #: Columns that can be large. They are read only to show a single job.
-LARGE: Final = ("payload", "meta", "result", "progress", "log", "inspection")
+LARGE_COLUMNS: Final = ("payload", "meta", "result", "progress", "log", "inspection")
 
 #: Text output uses these names for two stored statuses. JSON keeps the stored values.
 _SHOWN_STATUSES: Final = {JobStatus.FAILED.value: "retrying", JobStatus.RETRYABLE.value: "snoozed"}

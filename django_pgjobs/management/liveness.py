@@ -31,7 +31,7 @@ from ..maintenance.maintainer import Maintainer
 from ..observability.log_relay import relayed_logging
 from ..store.connections.sessions import RESPONSE_FACTOR
 from ..worker.frames import stack_of_thread
-from ..worker.process_changes import undo_with
+from ..worker.process_changes import register_undo
 from ..worker.watchdog import CHECK_EVERY, StallDetector, vital_loops
 
 logger = logging.getLogger("django_pgjobs.maintenance")
@@ -68,7 +68,7 @@ def start_liveness(file: Path | None = None) -> None:
     reporter = LivenessReporter(file=file, address=_watchdog_address())
     if reporter.file is not None or reporter.address is not None:
         stopping = Event()
-        undo_with(stopping.set)
+        register_undo(stopping.set)
         Thread(target=reporter.run, args=[stopping], name="pgjobs-liveness", daemon=True).start()
 
 
@@ -77,7 +77,7 @@ def run_maintenance(maintainer: Maintainer, settings: PgJobsSettings) -> None:
     limit = _SLOW_STATEMENTS * settings.statement_timeout * RESPONSE_FACTOR
     detector = StallDetector(current_thread(), lambda: maintainer.progress, limit)
     vital_loops.append(detector)
-    undo_with(vital_loops.remove, detector)
+    register_undo(vital_loops.remove, detector)
     with relayed_logging():
         maintainer.run()
 
@@ -98,10 +98,10 @@ class LivenessReporter:
     def run(self, stopping: Event) -> None:
         """Report liveness until ``stopping`` is set."""
         while not stopping.is_set():
-            self.give()
+            self.report_once()
             stopping.wait(CHECK_EVERY)
 
-    def give(self) -> None:
+    def report_once(self) -> None:
         """Report liveness once, unless a loop has stalled."""
         stalled = [loop.thread for loop in vital_loops.copy() if loop.has_stalled()]
         if stalled and self._is_alive:

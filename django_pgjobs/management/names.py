@@ -22,7 +22,7 @@ from ..models.job_names import JobPause
 from ..observability.database.schema import require_schema
 from ..parsing import parse_list, short_repr
 from ..parsing.suggestions import nearest, suggest
-from ..shards import on_shard, shards_in_reach
+from ..shards import on_shard, selected_shards
 from ..store.monitoring.queues import read_queues
 
 T = TypeVar("T")
@@ -91,7 +91,7 @@ class _Names:
     def _ask_shards(self, ask: Callable[[], T]) -> list[T]:
         """Call ``ask`` on each shard whose tables are usable, and return the results."""
         answers = []
-        for alias in shards_in_reach():
+        for alias in selected_shards():
             try:
                 require_schema(alias)
             except CommandError:

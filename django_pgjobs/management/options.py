@@ -175,7 +175,7 @@ def own_actions(parser: ArgumentParser) -> list[Action]:
     return [action for action in parser._actions if action.dest not in common]
 
 
-def watch_repeats(parser: ArgumentParser, single: type[Single]) -> None:
+def detect_repeated_options(parser: ArgumentParser, single: type[Single]) -> None:
     """Change a command's plain arguments to the action ``single``, which notices repeats."""
     # The class of argparse's default action, which has no public name.
     plain = type(ArgumentParser().add_argument("plain"))

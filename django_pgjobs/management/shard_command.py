@@ -29,9 +29,9 @@ from ..conf import chosen_shard, get_settings, get_shards
 from ..exceptions import OperationError, ShardUnavailable
 from ..observability.database.schema import command_error_for, first_line
 from ..parsing.suggestions import suggest
-from ..shards import noting_outage, on_shard, shards_in_reach, split_by_shard
+from ..shards import noting_outage, on_shard, selected_shards, split_by_shard
 from .interaction import ask_to_confirm
-from .options import Many, Single, read_keywords, watch_repeats
+from .options import Many, Single, detect_repeated_options, read_keywords
 from .output import as_json, one_line
 
 #: The exit codes that shells report for SIGINT and SIGPIPE.
@@ -56,7 +56,7 @@ def chosen_shards(options: dict[str, Any]) -> list[str]:
     Raises:
         CommandError: an alias isn't a shard.
     """
-    aliases: list[str] = options.get("shard") or shards_in_reach()
+    aliases: list[str] = options.get("shard") or selected_shards()
     for alias in aliases:
         if alias not in get_shards():
             raise CommandError(f"Unknown shard {alias!r}. {suggest(alias, list(get_shards()))}")
@@ -78,7 +78,7 @@ class ParsingCommand(BaseCommand):
 
     def create_parser(self, prog_name: str, subcommand: str, **kwargs: Any) -> CommandParser:
         self._parser = super().create_parser(prog_name, subcommand, **kwargs)
-        watch_repeats(self._parser, self.single_action)
+        detect_repeated_options(self._parser, self.single_action)
         return self._parser
 
     def execute(self, *args: Any, **options: Any) -> Any:
@@ -194,7 +194,7 @@ class ShardCommand(PrintingCommand):
             parts.setdefault(alias if alias in chosen else chosen[0], []).extend(ids)
         return {alias: options | {"id": ids} for alias, ids in parts.items()}
 
-    def divide_names(
+    def divide_names_by_shard(
         self, options: dict[str, Any], argument: str, find: Callable[[str], object]
     ) -> dict[str, dict[str, Any]]:
         """Give each shard those names in ``options[argument]`` that exist on it.

@@ -21,7 +21,7 @@ from typing import Final, NoReturn, TypeVar
 from django.core.management.base import CommandError
 
 from ..worker.forks import isolate_forks, terminate_children
-from ..worker.process_changes import undo_with
+from ..worker.process_changes import register_undo
 
 Result = TypeVar("Result")
 
@@ -92,7 +92,7 @@ def handle_stop_signals(
     # functions in reverse order, so this one runs after those that are registered later.
     ignore_signals = partial(_set_handlers, signal.SIG_IGN)
     atexit.register(ignore_signals)
-    undo_with(atexit.unregister, ignore_signals)
+    register_undo(atexit.unregister, ignore_signals)
 
 
 @contextmanager

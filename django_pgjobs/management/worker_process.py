@@ -35,7 +35,7 @@ from ..worker.launch import ChildProcess, start_process
 from ..worker.monkey_patches import explain_broken_threads
 from ..worker.options import WorkerOptions
 from ..worker.preload.messages import Descriptor
-from ..worker.process_changes import changing_logger, undo_with
+from ..worker.process_changes import register_undo, tracking_logger_changes
 from ..worker.run.connections.cleanup import QueryMonitor
 from ..worker.run.log_capture import LogCapture
 from ..worker.startup import flush_each_line
@@ -51,14 +51,14 @@ from .stop_signals import Exit, handle_stop_signals, run_in_thread
 logger = logging.getLogger("django_pgjobs.maintenance")
 
 #: Extra time after the shutdown timeout for a worker to record its last outcomes.
-SLACK: Final = timedelta(seconds=15)
+SHUTDOWN_MARGIN: Final = timedelta(seconds=15)
 
 #: The longest that a drain takes while the database is unresponsive, with all waits added up.
 LONGEST_DRAIN: Final = timedelta(seconds=30)
 
 #: How long maintenance in a worker process gets to finish its current step. If that isn't enough,
 #: its leadership simply expires.
-LAST_STEP: Final = timedelta(seconds=2)
+MAINTENANCE_STOP_TIMEOUT: Final = timedelta(seconds=2)
 
 
 class Stopper:
@@ -112,7 +112,7 @@ def run_worker(
     if not QueryMonitor.is_started:
         monitor = QueryMonitor(comments=options.settings.comment_queries)
         monitor.start()
-        undo_with(monitor.stop)
+        register_undo(monitor.stop)
     # Import the job modules before checking that threads work, because one of them may apply
     # monkey patches that break them.
     registry.discover()
@@ -123,7 +123,7 @@ def run_worker(
     stopper.handle_signals()
     if lifeline is not None:
         stopper.watch_lifeline(lifeline)
-    with changing_logger("django_pgjobs"), changing_logger():
+    with tracking_logger_changes("django_pgjobs"), tracking_logger_changes():
         log_to_stderr(label)
         LogCapture.start(options.settings, registry)
     reloader = Reloader(worker.stop) if reloads else None
@@ -208,7 +208,7 @@ def maintenance_threads(shards: list[PgJobsSettings]) -> Iterator[None]:
         for maintainer in maintainers:
             maintainer.stop()
         for thread in threads:
-            thread.join(LAST_STEP.total_seconds())
+            thread.join(MAINTENANCE_STOP_TIMEOUT.total_seconds())
 
 
 def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
@@ -236,7 +236,7 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
     supervisor = Supervisor(
         count,
         start=start,
-        stop_timeout=options.settings.shutdown_timeout + SLACK,
+        stop_timeout=options.settings.shutdown_timeout + SHUTDOWN_MARGIN,
         # If no worker can start, only this process is left to send an alert.
         on_failures=lambda: start_alerts(),  # noqa: PLW0108 - it is defined below
     )
@@ -249,7 +249,7 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
         supervisor.stop(number)
 
     handle_stop_signals(stop, force=stop)
-    with changing_logger("django_pgjobs"):
+    with tracking_logger_changes("django_pgjobs"):
         log_to_stderr()
     with alerts_on_demand(options.served, maintains=maintains) as start_alerts:
         wait_for_schemas(
@@ -267,7 +267,7 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
             supervisor.run,
             is_stopping=lambda: bool(received_signals),
             # The supervisor kills the workers before this timeout.
-            stop_timeout=options.settings.shutdown_timeout + 2 * SLACK,
+            stop_timeout=options.settings.shutdown_timeout + 2 * SHUTDOWN_MARGIN,
         )
         return Exit(exit_code)
 

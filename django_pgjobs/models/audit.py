@@ -7,7 +7,7 @@ from django.db.models.functions import Now
 
 from ..fields import IdListField
 from ..translation import gettext_lazy as _
-from .manager import AliasManager
+from .manager import JobDatabaseManager
 
 
 class AuditEntry(models.Model):
@@ -25,7 +25,7 @@ class AuditEntry(models.Model):
     details = models.JSONField(_("details"), default=dict, blank=True)
     part_of = models.BigIntegerField(_("part of"), null=True)
 
-    objects = AliasManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         db_table = "admin_audit_log"
@@ -60,7 +60,7 @@ class BulkAct(models.Model):
     ended_at = models.DateTimeField(_("finished at"), null=True)
     stopped = models.JSONField(_("stop reason"), default=dict)
 
-    objects = AliasManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         db_table = "bulk_acts"

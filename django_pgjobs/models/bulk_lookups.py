@@ -10,10 +10,10 @@ from django.db.models import QuerySet
 from .jobs import ActiveJob, BaseJob, CompletedJob
 
 
-def find_many(
+def find_jobs_in(
     tables: Mapping[Any, QuerySet[Any]], ids: Iterable[int]
 ) -> list[ActiveJob | CompletedJob]:
-    """Like ``find_among``, for many ids. Avoids locking partitions that have none of the jobs."""
+    """Like ``find_job_in``, for many ids. Avoids locking partitions that have none of the jobs."""
     jobs: list[ActiveJob | CompletedJob] = []
     missing = set(ids)
 

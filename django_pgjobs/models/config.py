@@ -7,7 +7,7 @@ from django.db import models
 from ..fields import IntervalField, tenant_id_field
 from ..translation import gettext_lazy as _
 from .maintained import MaintainedModel
-from .manager import AliasManager
+from .manager import JobDatabaseManager
 
 
 class QueueConfig(models.Model):
@@ -35,7 +35,7 @@ class QueueConfig(models.Model):
         help_text=_("Report a problem when a job is pending for longer. Defaults to 5 minutes."),
     )
 
-    objects = AliasManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         db_table = "queue_config"
@@ -69,7 +69,7 @@ class TenantConfig(models.Model):
         help_text=_("From -10 to 10. Each step up doubles the share; each step down halves it."),
     )
 
-    objects = AliasManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         db_table = "tenant_config"
@@ -123,7 +123,7 @@ class Quota(MaintainedModel):
     pending_jobs = models.IntegerField(_("pending jobs"), null=True, editable=False)
     counted_at = models.DateTimeField(_("counted at"), null=True, editable=False)
 
-    objects = AliasManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         db_table = "enqueue_quotas"

@@ -10,7 +10,7 @@ from django.db.models.functions import Now
 from ..fields import IdListField, IntervalField, TextListField
 from ..schema.gate_names import gate_label
 from ..translation import gettext_lazy as _
-from .manager import AliasManager
+from .manager import JobDatabaseManager
 
 
 class Limit(models.Model):
@@ -23,7 +23,7 @@ class Limit(models.Model):
     at_a_time_override = models.IntegerField(_("concurrency"), null=True, blank=True)
     per_period_override = models.IntegerField(_("jobs per period"), null=True, blank=True)
 
-    objects = AliasManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         db_table = "limits"
@@ -78,7 +78,7 @@ class Breaker(models.Model):
     failing_since = models.DateTimeField(null=True, editable=False)
     failed_probes = models.IntegerField(null=True, editable=False)
 
-    objects = AliasManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         db_table = "breakers"
@@ -108,7 +108,7 @@ class JobBatch(models.Model):
     cancelled_at = models.DateTimeField(null=True, editable=False)
     cancelled_tenants = IdListField(null=True, editable=False)
 
-    objects = AliasManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         db_table = "job_batches"

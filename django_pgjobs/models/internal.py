@@ -9,13 +9,13 @@ from __future__ import annotations
 from django.db import models
 
 from ..fields import JobStatusField, TextListField, VerbatimField, tenant_id_field
-from .manager import AliasManager
+from .manager import JobDatabaseManager
 
 
 class InternalModel(models.Model):
     """A table without admin pages and without permissions."""
 
-    objects = AliasManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         abstract = True

@@ -21,7 +21,7 @@ from ..fields import ComputedField, InstantField, JobStatusField, tenant_id_fiel
 from ..parsing.tenants import Tenant
 from ..states import WAITING, EndReason, JobStatus, Outcome
 from ..translation import gettext_lazy as _
-from .manager import AliasManager
+from .manager import JobDatabaseManager
 
 #: The expression behind ``claim_order``, exactly as in the migration.
 CLAIM_ORDER = (
@@ -93,7 +93,7 @@ class JobQuerySet(models.QuerySet[Any]):
         return JobHistory(job, attempts)
 
 
-JobManager = AliasManager.from_queryset(JobQuerySet)
+JobManager = JobDatabaseManager.from_queryset(JobQuerySet)
 
 
 class BaseJob(models.Model):
@@ -212,7 +212,7 @@ class CompletedJob(BaseJob):
         verbose_name_plural = _("finished jobs")
 
 
-def completed_by(job: models.Model) -> int | None:
+def id_of_completing_job(job: models.Model) -> int | None:
     """Return the id of the job that did this job's work, if this one completed without running."""
     if isinstance(job, CompletedJob) and job.status == JobStatus.COMPLETED:
         return job.cause_id if job.end_reason == EndReason.UNNEEDED else None
@@ -244,7 +244,7 @@ class JobAttempt(models.Model):
     release = models.TextField(_("release"), default="", blank=True)
     log = models.TextField(_("log"), null=True)
 
-    objects = AliasManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         db_table = "job_attempts"
@@ -283,10 +283,10 @@ _ATTEMPTS_WITHOUT_ROW = frozenset({JobStatus.RUNNING, JobStatus.COMPLETED})
 def find_job(job_id: int, *, without: Iterable[str] = ()) -> ActiveJob | CompletedJob | None:
     """Return an unfinished or finished job, or None. The fields in ``without`` are deferred."""
     tables = {model: model.objects.defer(*without) for model in (ActiveJob, CompletedJob)}
-    return find_among(tables, job_id)
+    return find_job_in(tables, job_id)
 
 
-def find_among(
+def find_job_in(
     tables: Mapping[Any, models.QuerySet[Any]], job_id: int
 ) -> ActiveJob | CompletedJob | None:
     """Look up a job by id in querysets of the two tables, keyed by model; None if absent."""

@@ -14,7 +14,7 @@ from django.db import models
 from ..conf import get_settings
 
 
-class AliasManager(models.Manager[Any]):
+class JobDatabaseManager(models.Manager[Any]):
     """Reads from the database named by ``PGJOBS["DATABASE"]``, never from a replica or a cache."""
 
     _hints: dict[str, Any]

@@ -19,7 +19,7 @@ from ..fields import (
 from ..policies import NEVER, CatchUp, Overlap
 from ..translation import gettext_lazy as _
 from .maintained import MaintainedModel
-from .manager import AliasManager
+from .manager import JobDatabaseManager
 
 
 class _ScheduleQuerySet(models.QuerySet[Any]):
@@ -55,7 +55,7 @@ class _ScheduleQuerySet(models.QuerySet[Any]):
         return {column.name for column in columns}
 
 
-class _ScheduleManager(AliasManager):
+class _ScheduleManager(JobDatabaseManager):
     _queryset_class = _ScheduleQuerySet
 
 

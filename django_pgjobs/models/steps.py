@@ -13,7 +13,7 @@ from ..states import JobStatus
 from ..translation import gettext_lazy as _
 from .internal import InternalModel
 from .jobs import ActiveJob
-from .manager import AliasManager
+from .manager import JobDatabaseManager
 
 
 class JobStep(InternalModel):
@@ -83,7 +83,7 @@ class JobCursor(models.Model):
     after_step = models.IntegerField(null=True)
     saved_at = models.DateTimeField(null=True)
 
-    objects = AliasManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         db_table = "job_cursors"

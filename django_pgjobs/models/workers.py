@@ -8,7 +8,7 @@ from django.db.models.functions import Now
 from ..conf import get_settings
 from ..fields import TextListField
 from ..translation import gettext_lazy as _
-from .manager import AliasManager
+from .manager import JobDatabaseManager
 
 
 class JobWorker(models.Model):
@@ -34,7 +34,7 @@ class JobWorker(models.Model):
     unsynced_since = models.DateTimeField(null=True)
     is_stopping = models.BooleanField(default=False)
 
-    objects = AliasManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         db_table = "job_workers"
@@ -65,7 +65,7 @@ class DatabaseState(models.Model):
     read_at = models.DateTimeField(_("read at"))
     facts = models.JSONField(_("facts"))
 
-    objects = AliasManager()
+    objects = JobDatabaseManager()
 
     class Meta:
         db_table = "database_state"

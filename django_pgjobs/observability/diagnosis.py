@@ -27,20 +27,20 @@ from ..store.redrives import find_expiring_jobs
 from ..translation import gettext as _
 from ..translation import gettext_lazy
 from .durations import local_time
-from .jobs.holds import Hold, behind_others, explain_job_pause, find_hold, rounded_duration
+from .jobs.holds import Hold, add_line_position, explain_job_pause, find_hold, rounded_duration
 from .jobs.lock_waits import explain_lock_wait
 from .jobs.obstacles import (
     Snapshot,
     describe_workers,
+    explain_breakers,
+    explain_expiry,
     explain_free_slots,
-    find_ahead,
-    find_breakers,
-    find_cap,
-    find_expiry,
-    find_lack_of_workers,
-    find_lock,
-    find_pause,
-    find_unknown,
+    explain_jobs_ahead,
+    explain_lack_of_workers,
+    explain_queue_pause,
+    explain_refused_job,
+    explain_row_lock,
+    explain_tenant_cap,
     has_free_worker,
     take_snapshot,
 )
@@ -49,9 +49,9 @@ from .jobs.repairs import describe_unreached
 from .jobs.restarts import describe_predecessor, warn_of_restart
 from .jobs.steps import explain_wait, find_failed_step, find_wait
 from .status.disruptions import find_write_problem
-from .status.problems import COUNT_AT_MOST, counted
-from .tenant_keys import names_of_jobs
-from .tenant_names import with_labels
+from .status.problems import COUNT_AT_MOST, format_job_count
+from .tenant_keys import tenant_labels_for_jobs
+from .tenant_names import replace_hashed_ids
 
 #: A job can wait for a job that waits for another. Follow such a chain for this many jobs.
 _JOBS_AT_MOST: Final = 10
@@ -154,7 +154,7 @@ def diagnose_row(
     # A reason that applies to several jobs in the chain is reported once.
     diagnosis = Diagnosis(job.pk, str(job.status), list(dict.fromkeys(reasons)), conditions)
     if isinstance(job, ActiveJob) and may_be_hash(job.tenant_id):
-        return _with_names(diagnosis, names_of_jobs([job], shows_payloads=shows_errors))
+        return _with_names(diagnosis, tenant_labels_for_jobs([job], shows_payloads=shows_errors))
     return diagnosis
 
 
@@ -162,7 +162,7 @@ def _with_names(diagnosis: Diagnosis, names: dict[int, str]) -> Diagnosis:
     """Replace a tenant's hashed id, which is also part of the names of its limits and breakers."""
 
     def rewrite(reasons: list[str]) -> list[str]:
-        return [with_labels(reason, names) for reason in reasons]
+        return [replace_hashed_ids(reason, names) for reason in reasons]
 
     conditions = [
         replace(condition, reasons=rewrite(condition.reasons))
@@ -212,7 +212,7 @@ def _check_conditions(
     """Return a job's conditions, and the id of another job that has to finish first."""
     if isinstance(job, CompletedJob) or job.status == JobStatus.RUNNING:
         return [], find_failed_parent(job)
-    time_reasons = [*find_expiry(snapshot, job)]
+    time_reasons = [*explain_expiry(snapshot, job)]
     hold_reasons, next_id = _find_blocker(snapshot, job)
     # A suspended workflow waits in a step, such as a sleep or a wait for a message.
     if job.scheduled_at > snapshot.now and (wait := find_wait(job)):
@@ -223,7 +223,7 @@ def _check_conditions(
         time_reasons += _explain_waiting(snapshot, job)
     is_pending = job.status == JobStatus.PENDING
     # None means that the condition does not apply yet.
-    breaker_reasons = list(find_breakers(snapshot, job)) if is_pending else None
+    breaker_reasons = list(explain_breakers(snapshot, job)) if is_pending else None
     # Breakers and pauses have their own conditions, so don't report them as other gates too.
     if (job.held_by or "").startswith(BREAKER):
         breaker_reasons = hold_reasons
@@ -235,22 +235,24 @@ def _check_conditions(
     conditions = [
         _condition(_("Job is due"), time_reasons, since),
         _condition(_("Not blocked by a limit, group or dependency"), hold_reasons),
-        _condition(_("Queue is active"), find_pause(snapshot, job), f"{job.queue_name}."),
+        _condition(_("Queue is active"), explain_queue_pause(snapshot, job), f"{job.queue_name}."),
         _condition(
             _("Queue has a worker"),
-            [*find_lack_of_workers(snapshot, job), *find_unknown(snapshot, job)],
+            [*explain_lack_of_workers(snapshot, job), *explain_refused_job(snapshot, job)],
             describe_workers(snapshot, job),
         ),
     ]
     if pause:
         # A user who is limited to some tenants doesn't see the details, which all tenants share.
-        reasons = [pause.in_words(is_short=snapshot.is_limited)]
+        reasons = [pause.as_text(is_short=snapshot.is_limited)]
         conditions.insert(1, _condition(_("Job is not paused"), reasons))
-    if locked := list(find_lock(snapshot, job)):
+    if locked := list(explain_row_lock(snapshot, job)):
         conditions.insert(0, _condition(_("Row is unlocked"), locked))
     conditions += [
         _condition(_("Breaker is closed"), breaker_reasons),
-        _condition(_("Tenant is below its cap"), find_cap(snapshot, job) if is_pending else None),
+        _condition(
+            _("Tenant is below its cap"), explain_tenant_cap(snapshot, job) if is_pending else None
+        ),
     ]
     meets_all_others = is_pending and all(condition.is_met for condition in conditions)
     return [*conditions, _check_turn(snapshot, job, applies=meets_all_others)], next_id
@@ -278,7 +280,7 @@ def _check_turn(snapshot: Snapshot, job: ActiveJob, *, applies: bool) -> Conditi
     need = _("Job is next in line")
     if not applies:
         return Condition(need, is_met=None, reasons=[])
-    ahead = list(find_ahead(snapshot, job))
+    ahead = list(explain_jobs_ahead(snapshot, job))
     is_free = has_free_worker(snapshot, job.queue_name)
     reasons = [*ahead, explain_free_slots(snapshot, job, is_free)]
     return Condition(need, is_met=is_free and not ahead, reasons=reasons)
@@ -291,8 +293,8 @@ def _find_blocker(snapshot: Snapshot, job: ActiveJob) -> tuple[list[str], int | 
     hold = find_hold(snapshot.connection, job, snapshot.now)
     # Other jobs are ahead of it in the line at its gate.
     if snapshot.ahead:
-        hold = behind_others(hold, job)
-    reasons = [hold.in_words(is_short=snapshot.is_limited), *find_ahead(snapshot, job)]
+        hold = add_line_position(hold, job)
+    reasons = [hold.as_text(is_short=snapshot.is_limited), *explain_jobs_ahead(snapshot, job)]
     return [*reasons, *_find_lack_of_maintenance(snapshot, hold)], hold.job_id
 
 
@@ -321,7 +323,7 @@ def _explain_finished(job: CompletedJob, message: str | None) -> str:
 
 def _explain_running(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     late_by = snapshot.now - (job.lease_expires or snapshot.now)
-    values = {"job": job.pk, "worker": snapshot.name_of(job.locked_by)}
+    values = {"job": job.pk, "worker": snapshot.shown_worker_id(job.locked_by)}
     if late_by > timedelta(0):
         text = _(
             "Job #%(job)d was running on worker %(worker)s, which has died or cannot reach the "
@@ -378,7 +380,7 @@ def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:
         "attempt": job.attempt,
         "most": job.max_attempts,
         "error": last.error_class or last.outcome,
-        "worker": snapshot.name_of(last.worker_id),
+        "worker": snapshot.shown_worker_id(last.worker_id),
         "reason": (message or "").rstrip("."),
     }
     # A step has no result yet, and has failed in the job's latest claim.
@@ -393,7 +395,7 @@ def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:
         attempts = JobAttempt.objects.filter(job_id=job.pk, generation=job.generation)
         snoozes = attempts.filter(outcome=Outcome.SNOOZED)[:COUNT_AT_MOST].count()
         age = snapshot.now - (job.started_at or last.started_at)
-        values |= {"snoozes": counted(snoozes), "age": rounded_duration(age)}
+        values |= {"snoozes": format_job_count(snoozes), "age": rounded_duration(age)}
         text = _("Job #%(job)d was snoozed by its handler.")
         if values["reason"] and not last.error_class:
             text += " %(reason)s."

@@ -21,7 +21,7 @@ def local_time(instant: datetime | None = None) -> datetime:
     return (instant or timezone.now()).astimezone(timezone.get_current_timezone())
 
 
-def age_of(instant: datetime | None) -> timedelta:
+def time_since(instant: datetime | None) -> timedelta:
     """Return the time elapsed since an aware or naive datetime; zero for None."""
     return timedelta(0) if instant is None else datetime.now(UTC) - instant.astimezone(UTC)
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from ..conf import get_connection
-from ..definitions.attempts.errors import fingerprint_families
+from ..definitions.attempts.errors import fingerprint_and_older_forms
 from ..store.execute import Executor
 from ..store.monitoring.errors import BARS, ErrorGroup, count_failed_jobs, read_error_groups
 
@@ -61,7 +61,7 @@ def is_muted(fingerprint: str | None, dead: int, muted: Mapping[str, int]) -> bo
     that was muted in this release to its count at that time.
     """
     # A mute may be stored under a broader fingerprint, which an older release gave this error.
-    for family in fingerprint_families(fingerprint or ""):
+    for family in fingerprint_and_older_forms(fingerprint or ""):
         if family in muted:
             return dead < escalation_threshold(muted[family])
     return False

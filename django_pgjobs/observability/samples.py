@@ -38,7 +38,7 @@ from ..store.monitoring.statistics import (
     read_statistics,
 )
 from .database.server_checks import STALE_AFTER
-from .durations import age_of
+from .durations import time_since
 from .scaling import read_slots_by_pool, wanted_slots
 from .status.health import Health, read_health
 from .status.problems import COUNT_AT_MOST, Problem
@@ -240,8 +240,13 @@ def _health_samples(health: Health) -> Iterator[Sample]:
     yield "pgjobs_expired_leases", (), vitals.expired_leases
     yield "pgjobs_overdue_jobs", (), vitals.overdue
     yield "pgjobs_late_schedules", (), len(health.late)
-    # ``strays`` counts the rows in each table's DEFAULT partition, and is None if that is missing.
-    yield "pgjobs_default_partition_rows", (), sum(rows or 0 for rows in health.strays.values())
+    # ``default_rows`` counts the rows in each table's DEFAULT partition, and is None if that is
+    # missing.
+    yield (
+        "pgjobs_default_partition_rows",
+        (),
+        sum(rows or 0 for rows in health.default_rows.values()),
+    )
     yield "pgjobs_vacuum_held_back_transactions", (), epochs.next_xid - epochs.oldest_xid
     yield from samples_of_database(health.database)
     for queue in health.queues:
@@ -343,7 +348,7 @@ def samples_of_database(state: DatabaseState | None) -> Iterator[Sample]:
     yield "pgjobs_table_rows", ("live",), state.jobs.live
     yield "pgjobs_table_rows", ("dead",), state.jobs.dead
     if state.jobs.vacuumed_at is not None:
-        yield "pgjobs_vacuum_age_seconds", (), age_of(state.jobs.vacuumed_at).total_seconds()
+        yield "pgjobs_vacuum_age_seconds", (), time_since(state.jobs.vacuumed_at).total_seconds()
     yield "pgjobs_transaction_id_age", (), state.oldest_id
     for stage, seconds in (("flush", state.flush_lag), ("replay", state.replay_lag)):
         if seconds is not None:

@@ -22,7 +22,7 @@ from ..models.jobs import BaseJob
 from ..parsing.tenants import HashedTenant, may_be_hash, with_stored_key
 from ..schema.job_meta import TENANT_KEY
 from ..store.execute import Executor
-from ..store.monitoring.server import read_in_time
+from ..store.monitoring.server import read_with_timeout
 from ..store.monitoring.tenant_keys import StoredKey, read_keys_of_jobs, search_tenant_keys
 from .tenant_names import read_tenant_names
 
@@ -32,11 +32,11 @@ _READ_AT_MOST: Final = 10_000
 #: The attribute in which a job remembers what was read for it. Its page asks several times.
 _CACHE_ATTRIBUTE: Final = "_pgjobs_tenant_keys"
 
-#: The annotation that ``with_keys`` adds.
+#: The annotation that ``annotate_tenant_keys`` adds.
 _KEY_ANNOTATION: Final = "_pgjobs_stored_key"
 
 
-def names_or_keys(tenant_ids: Iterable[int], *, shows_payloads: bool) -> dict[int, str]:
+def read_tenant_labels(tenant_ids: Iterable[int], *, shows_payloads: bool) -> dict[int, str]:
     """Return each tenant's name, or else a key from its newest jobs or its schedules."""
     tenants = set(tenant_ids)
     names = read_tenant_names(tenants)
@@ -44,32 +44,32 @@ def names_or_keys(tenant_ids: Iterable[int], *, shows_payloads: bool) -> dict[in
     if not unnamed:
         return names
     keys = _read(lambda: search_tenant_keys(get_connection(), unnamed, most=_READ_AT_MOST))
-    return shown_keys(keys, shows_payloads=shows_payloads) | names
+    return visible_tenant_keys(keys, shows_payloads=shows_payloads) | names
 
 
-def public_names(connection: Executor, tenant_ids: Iterable[int]) -> dict[int, str]:
-    """Like ``names_or_keys``, on a worker's own connection, and never with a string key."""
+def tenant_labels_for_alerts(connection: Executor, tenant_ids: Iterable[int]) -> dict[int, str]:
+    """Like ``read_tenant_labels``, on a worker's own connection, and never with a string key."""
     tenants = set(tenant_ids)
     names = read_tenant_names(tenants, timeout="1s")
     unnamed = sorted(tenants - names.keys())
     keys = search_tenant_keys(connection, unnamed, most=_READ_AT_MOST) if unnamed else []
-    return shown_keys(keys, shows_payloads=False) | names
+    return visible_tenant_keys(keys, shows_payloads=False) | names
 
 
-def with_keys(jobs: QuerySet[Any]) -> QuerySet[Any]:
-    """Read each job together with its tenant's key, which saves ``keys_of_jobs`` its query."""
+def annotate_tenant_keys(jobs: QuerySet[Any]) -> QuerySet[Any]:
+    """Read each job with its tenant's key, which saves ``tenant_keys_for_jobs`` its query."""
     annotated: QuerySet[Any] = jobs.annotate(**{_KEY_ANNOTATION: KT(f"meta__{TENANT_KEY}")})
     return annotated
 
 
-def names_of_jobs(jobs: Sequence[BaseJob], *, shows_payloads: bool) -> dict[int, str]:
+def tenant_labels_for_jobs(jobs: Sequence[BaseJob], *, shows_payloads: bool) -> dict[int, str]:
     """Return the name of each job's tenant, or else the key that it was enqueued with."""
     names = read_tenant_names(job.tenant_id for job in jobs)
     unnamed = [job for job in jobs if job.tenant_id not in names]
-    return keys_of_jobs(unnamed, shows_payloads=shows_payloads) | names
+    return tenant_keys_for_jobs(unnamed, shows_payloads=shows_payloads) | names
 
 
-def keys_of_jobs(jobs: Sequence[BaseJob], *, shows_payloads: bool) -> dict[int, str]:
+def tenant_keys_for_jobs(jobs: Sequence[BaseJob], *, shows_payloads: bool) -> dict[int, str]:
     """Return the key of each job's tenant, if its id is a hash."""
     hashed = [job for job in jobs if may_be_hash(job.tenant_id)]
     for job in hashed:
@@ -84,10 +84,10 @@ def keys_of_jobs(jobs: Sequence[BaseJob], *, shows_payloads: bool) -> dict[int, 
             own_keys = [key for key in stored_keys if key.tenant_id == job.tenant_id]
             setattr(job, _CACHE_ATTRIBUTE, own_keys)
     keys = [key for job in hashed for key in getattr(job, _CACHE_ATTRIBUTE)]
-    return shown_keys(keys, shows_payloads=shows_payloads)
+    return visible_tenant_keys(keys, shows_payloads=shows_payloads)
 
 
-def shown_keys(keys: Iterable[StoredKey], *, shows_payloads: bool) -> dict[int, str]:
+def visible_tenant_keys(keys: Iterable[StoredKey], *, shows_payloads: bool) -> dict[int, str]:
     """Return the stored keys that may be shown, without their types."""
     visible: dict[int, str] = {}
     for row in keys:
@@ -100,4 +100,4 @@ def shown_keys(keys: Iterable[StoredKey], *, shows_payloads: bool) -> dict[int, 
 
 def _read(read: Callable[[], list[StoredKey]]) -> list[StoredKey]:
     """Return the result of a query for keys, or no keys if it takes over a second."""
-    return read_in_time(get_connection(), read, timeout="1s") or []
+    return read_with_timeout(get_connection(), read, timeout="1s") or []

@@ -35,7 +35,7 @@ SEARCHED_AT_MOST: Final = 10_000
 _READ_AT_MOST: Final = 100_000
 
 #: Tenants per statement on the history, where each costs an index lookup in every partition.
-_AT_ONCE: Final = 125
+_TENANTS_PER_STATEMENT: Final = 125
 
 _BIGINT: Final = range(-(2**63), 2**63)
 #: Matches an id or a UUID as a person may type it, such as ``42``, ``#42`` or ``tenant:42``.
@@ -57,7 +57,7 @@ class AmbiguousName(ParseError):
     """Several tenants have the name."""
 
 
-def tenant_in(text: str) -> int | None:
+def find_tenant_id(text: str) -> int | None:
     """Return the id in a text such as ``42``, ``tenant:42``, ``customer 42`` or a UUID."""
     match = _ID.fullmatch(text)
     if match is None:
@@ -98,15 +98,15 @@ def _list_tenant_ids() -> set[int]:
     after = _BIGINT.start
     # One more than can be searched, so that the caller can tell that there are too many.
     limit = SEARCHED_AT_MOST + 1
-    if (ids := ids_of_model(after, limit)) is not None:
+    if (ids := read_model_tenant_ids(after, limit)) is not None:
         return ids
     ids_by_shard = _ask_project(
-        lambda _: ask_each(lambda: read_known_ids(after, limit), get_shards())
+        lambda _: ask_each(lambda: read_known_tenant_ids(after, limit), get_shards())
     )
     return set[int]().union(*(ids_by_shard or {}).values())
 
 
-def find_named(tenant_ids: Iterable[int], text: str) -> list[int]:
+def search_tenants_by_name(tenant_ids: Iterable[int], text: str) -> list[int]:
     """Return the tenants whose names contain every word of ``text``, ignoring case and accents."""
     words = _normalized_words(text)
     names = (
@@ -130,7 +130,7 @@ def format_tenant(tenant: int, names: dict[int, str] | None = None) -> str:
     return name if may_be_hash(abs(tenant)) else f"{name} ({tenant})"
 
 
-def with_labels(text: str, names: dict[int, str]) -> str:
+def replace_hashed_ids(text: str, names: dict[int, str]) -> str:
     """Replace hashed ids in a text, such as a gate's name, but not in a command to be copied."""
 
     def label(number: re.Match[str]) -> str:
@@ -139,7 +139,7 @@ def with_labels(text: str, names: dict[int, str]) -> str:
     return _HASH.sub(label, text)
 
 
-def hashes_in(texts: Iterable[str]) -> set[int]:
+def find_hashed_ids(texts: Iterable[str]) -> set[int]:
     """Return the hashed ids that follow the word "tenant". Any other number may be a job's id."""
     numbers = {int(number) for text in texts for number in _ID_AFTER_TENANT.findall(text)}
     return {number for number in numbers if may_be_hash(number) and number in _BIGINT}
@@ -157,9 +157,11 @@ def read_tenant_names(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[i
 
     def read_timed(source: Any) -> dict[int, str] | None:
         # The admin imports this module at startup, which must stay fast.
-        from ..store.monitoring.server import read_in_time  # noqa: PLC0415
+        from ..store.monitoring.server import read_with_timeout  # noqa: PLC0415
 
-        return read_in_time(get_connection(), lambda: read(source), timeout=timeout, may_scan=True)
+        return read_with_timeout(
+            get_connection(), lambda: read(source), timeout=timeout, may_scan=True
+        )
 
     return _ask_project(read_timed if timeout else read) or {}
 
@@ -170,7 +172,7 @@ def _read_tenant_rows(model: Any, ids: list[int]) -> dict[int, Any]:
     return {tenant: rows.get(key) for tenant, key in keys.items()}
 
 
-def ids_of_model(after: int, limit: int) -> set[int] | None:
+def read_model_tenant_ids(after: int, limit: int) -> set[int] | None:
     """Return the next ids of the project's tenant model, or None if it names no model."""
 
     def read(source: Any) -> set[int] | None:
@@ -184,24 +186,24 @@ def ids_of_model(after: int, limit: int) -> set[int] | None:
     return _ask_project(read)
 
 
-def read_known_ids(after: int, limit: int) -> set[int]:
+def read_known_tenant_ids(after: int, limit: int) -> set[int]:
     """Return at least the next ``limit`` tenants with jobs, schedules or settings on a shard."""
     from ..store.monitoring.lists import list_past_tenants  # noqa: PLC0415
 
-    ids = read_active_ids()
+    ids = read_active_tenant_ids()
     for model in (TenantConfig, CronSchedule, Quota):
         rows = model.objects.filter(tenant_id__gt=after).exclude(tenant_id=0).order_by("tenant_id")
         ids.update(rows.values_list("tenant_id", flat=True).distinct()[:limit])
-    for _start in range(0, limit, _AT_ONCE):
-        past = list_past_tenants(get_connection(), after=after, limit=_AT_ONCE)
+    for _start in range(0, limit, _TENANTS_PER_STATEMENT):
+        past = list_past_tenants(get_connection(), after=after, limit=_TENANTS_PER_STATEMENT)
         ids.update(past)
-        if len(past) < _AT_ONCE:
+        if len(past) < _TENANTS_PER_STATEMENT:
             break
         after = past[-1]
     return ids
 
 
-def read_active_ids() -> set[int]:
+def read_active_tenant_ids() -> set[int]:
     """Return the tenants of the newest unfinished jobs. No index starts with the tenant."""
     newest = ActiveJob.objects.order_by("-pk").values_list("tenant_id", flat=True)
     return set(newest[:_READ_AT_MOST])

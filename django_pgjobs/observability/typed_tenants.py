@@ -22,7 +22,12 @@ from ..models import CompletedJob, CronSchedule, Quota, TenantConfig
 from ..parsing.errors import ParseError, gettext_noop
 from ..parsing.tenants import tenant_of_text
 from ..shards import ask_each
-from .tenant_names import AmbiguousName, ids_of_model, parse_id_or_name, read_active_ids
+from .tenant_names import (
+    AmbiguousName,
+    parse_id_or_name,
+    read_active_tenant_ids,
+    read_model_tenant_ids,
+)
 
 TEXT_PREFIX: Final = "text:"
 
@@ -82,7 +87,7 @@ def _is_known(tenant: int, among: Collection[int] | None) -> bool:
     tenant_id = int(tenant)
     if among is not None:
         return tenant_id in among
-    if ids_of_model(after=tenant_id - 1, limit=1) == {tenant_id}:
+    if read_model_tenant_ids(after=tenant_id - 1, limit=1) == {tenant_id}:
         return True
     try:
         return any(ask_each(lambda: _has_rows(tenant_id), get_shards()).values())
@@ -97,4 +102,4 @@ def _has_rows(tenant_id: int) -> bool:
     for model in (TenantConfig, CronSchedule, Quota, CompletedJob):
         if model.objects.filter(tenant_id=tenant_id).exists():
             return True
-    return tenant_id in read_active_ids()
+    return tenant_id in read_active_tenant_ids()

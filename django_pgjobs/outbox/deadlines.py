@@ -62,7 +62,7 @@ def has_time_for(seconds: float) -> bool:
     return chunk is None or monotonic() + seconds <= chunk.ends_at
 
 
-def postponed() -> Snooze:
+def out_of_time_outcome() -> Snooze:
     """Return the outcome of an event that there was no time to send. Its attempt doesn't count."""
     return Postponed(0, TimeoutError("The chunk had no time left to send this event."))
 
@@ -74,7 +74,7 @@ def note_accepted(event: Event) -> None:
         chunk.jobs[event.id].complete()
 
 
-def seconds_of(timeout: Duration | None) -> float:
+def parse_timeout(timeout: Duration | None) -> float:
     """Return the seconds to wait for a ``TIMEOUT`` option. Raises ValueError if it is invalid."""
     if timeout is None:
         return _LONGEST_SECONDS

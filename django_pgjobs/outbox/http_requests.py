@@ -211,4 +211,6 @@ def _probe_hooks() -> bool:
     return hasattr(HTTPConnectionPool, "_put_conn")
 
 
-HOOKS: Final = Assumption("urllib3", "webhooks could reach private addresses", _probe_hooks)
+URLLIB3_HOOKS: Final = Assumption(
+    "urllib3", "webhooks could reach private addresses", _probe_hooks
+)

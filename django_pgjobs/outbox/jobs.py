@@ -20,12 +20,12 @@ from django.core.exceptions import ImproperlyConfigured
 from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.faults import blame, blaming
 from ..definitions.gates.breakers import Breaker
-from ..definitions.integrations import brings_stages
-from ..definitions.tenancy.keys import key_in
+from ..definitions.integrations import with_worker_stages
+from ..definitions.tenancy.keys import read_stored_tenant_key
 from ..producer.decorator import job
 from ..schema.faults import Fault
 from ..states import FOR_CUSTOMER
-from .deadlines import DEFAULT_SECONDS, JOB_TIMEOUT, delivering, has_time_for, postponed
+from .deadlines import DEFAULT_SECONDS, JOB_TIMEOUT, delivering, has_time_for, out_of_time_outcome
 from .events import Event
 from .targets import AsyncTarget, Target, get_target
 
@@ -42,18 +42,18 @@ HAS_UID: Final = "has_uid"
 class _HostBreaker(Breaker):
     """A circuit breaker with a separate state for each target and host."""
 
-    def _is_customer(self, name: str) -> bool:
+    def _belongs_to_customer(self, name: str) -> bool:
         """Return whether a breaker's name stands for a customer's host, not the site's own."""
         # The name may be another breaker's, or the breaker's target may have been removed.
         with suppress(ValueError, ImproperlyConfigured):
             # The name is "outbox/" followed by the target and the host, as JSON values.
             target, host = json.loads(name.replace("outbox/", "[", 1) + "]")
-            return get_target(target)._is_customer(host)  # noqa: SLF001
+            return get_target(target)._belongs_to_customer(host)  # noqa: SLF001
         return False
 
 
 #: Keeps an outage from using up the events' attempts, and one dead host from delaying others.
-OUTBOX: Final = _HostBreaker("outbox", by=("target", "host"), minimum=5, period="10 min")
+OUTBOX_BREAKER: Final = _HostBreaker("outbox", by=("target", "host"), minimum=5, period="10 min")
 
 
 @dataclass(frozen=True)
@@ -73,10 +73,10 @@ class EventArguments:
     name="django_pgjobs.outbox.send",
     chunk=_CHUNK_SIZE,
     schema=EventArguments,
-    breaker=OUTBOX,
+    breaker=OUTBOX_BREAKER,
     timeout=JOB_TIMEOUT,
 )
-@brings_stages(_STAGES)
+@with_worker_stages(_STAGES)
 def send_events(jobs: list[ChunkedJob]) -> None:
     """Deliver events to sync targets."""
     with delivering(jobs):
@@ -84,17 +84,17 @@ def send_events(jobs: list[ChunkedJob]) -> None:
             if has_time_for(DEFAULT_SECONDS):
                 _send(name, members)
             else:
-                _record(members, [postponed()] * len(members))
+                _record(members, [out_of_time_outcome()] * len(members))
 
 
 @job(
     name="django_pgjobs.outbox.asend",
     chunk=_CHUNK_SIZE,
     schema=EventArguments,
-    breaker=OUTBOX,
+    breaker=OUTBOX_BREAKER,
     timeout=JOB_TIMEOUT,
 )
-@brings_stages(_STAGES)
+@with_worker_stages(_STAGES)
 async def asend_events(jobs: list[ChunkedJob]) -> None:
     """Deliver events to async targets."""
     with delivering(jobs):
@@ -149,7 +149,7 @@ def _build_event(target: Target | AsyncTarget, queued: ChunkedJob) -> Event:
         tenant_id=queued.tenant_id,
         **{name: queued.arguments[name] for name in ("type", "time", "data", "key", "address")},
     )
-    object.__setattr__(event, "_tenant_key", key_in(queued._meta))
+    object.__setattr__(event, "_tenant_key", read_stored_tenant_key(queued._meta))
     return event
 
 

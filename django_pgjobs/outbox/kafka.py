@@ -27,7 +27,7 @@ from ..adapters import Assumption
 from ..definitions.attempts.faults import blame, find_fault
 from ..parsing import Duration
 from ..schema.faults import Fault
-from .deadlines import DEFAULT_SECONDS, deadline, seconds_of, send_concurrently
+from .deadlines import DEFAULT_SECONDS, deadline, parse_timeout, send_concurrently
 from .events import CONTENT_TYPE, Event
 from .targets import AsyncTarget, PerLoop
 
@@ -67,8 +67,8 @@ class Kafka(AsyncTarget):
         **options: Any,
     ) -> None:
         super().__init__(name)
-        STOPPING.require()
-        self._seconds = seconds_of(timeout)
+        PRODUCER_STOP.require()
+        self._seconds = parse_timeout(timeout)
         self._options = {
             "bootstrap_servers": servers,
             "acks": "all",
@@ -160,4 +160,6 @@ async def _probe_stop() -> bool:
     return callable(producer._message_accumulator.fail_all)
 
 
-STOPPING: Final = Assumption("aiokafka", "a failed producer could not be stopped", _probe_stop)
+PRODUCER_STOP: Final = Assumption(
+    "aiokafka", "a failed producer could not be stopped", _probe_stop
+)

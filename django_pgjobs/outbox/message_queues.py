@@ -18,12 +18,12 @@ from .deadlines import (
     DEFAULT_SECONDS,
     has_time_for,
     note_accepted,
-    postponed,
-    seconds_of,
+    out_of_time_outcome,
+    parse_timeout,
     send_in_turn,
 )
 from .events import CONTENT_TYPE, Event
-from .targets import Target, refusal
+from .targets import Target, refusal_error
 
 
 class MessageQueue(Target):
@@ -61,7 +61,7 @@ class MessageQueue(Target):
             raise ValueError("EXCHANGE requires RabbitMQ, with a URL that starts with amqp://.")
         self._url = url
         self._exchange = Exchange(exchange, exchange_type) if exchange else None
-        self._seconds = seconds_of(timeout)
+        self._seconds = parse_timeout(timeout)
         # Leaves time to try another of several URLs.
         self._connect_seconds = self._seconds / 3
         # Longer than the deadline, because it only has to end a thread that was abandoned at the
@@ -94,7 +94,7 @@ class MessageQueue(Target):
         self, client: _Client, events: Sequence[Event]
     ) -> Generator[BaseException | None, None, None]:
         for event in events:
-            error = client.send(event) if has_time_for(self._seconds) else postponed()
+            error = client.send(event) if has_time_for(self._seconds) else out_of_time_outcome()
             if error is None:
                 note_accepted(event)
             yield error
@@ -153,7 +153,7 @@ class _Client:
             **(_fifo_properties(event) if event.address.endswith(".fifo") else {}),
         )
         if self._returned:
-            return refusal(f"No queue is bound to the routing key {event.address!r}.")
+            return refusal_error(f"No queue is bound to the routing key {event.address!r}.")
         return None
 
     def _declare(self, entity: Exchange | Queue) -> None:

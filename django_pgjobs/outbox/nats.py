@@ -19,9 +19,9 @@ from nats.js.errors import APIError, NoStreamResponseError, NotFoundError
 from ..definitions.attempts.faults import blame
 from ..parsing import Duration
 from ..schema.faults import Fault
-from .deadlines import DEFAULT_SECONDS, deadline, seconds_of, send_concurrently
+from .deadlines import DEFAULT_SECONDS, deadline, parse_timeout, send_concurrently
 from .events import CONTENT_TYPE, Event
-from .targets import AsyncTarget, PerLoop, refusal
+from .targets import AsyncTarget, PerLoop, refusal_error
 
 #: Automatic reconnects would hide an outage, and send() reconnects when it needs to. The limits
 #: are for the first connection, which nats-py would otherwise try for two minutes.
@@ -62,7 +62,7 @@ class JetStream(AsyncTarget):
         **options: Any,
     ) -> None:
         super().__init__(name)
-        self._seconds = seconds_of(timeout)
+        self._seconds = parse_timeout(timeout)
         defaults = {} if options.get("allow_reconnect") else _NO_RECONNECTS
         self._options: dict[str, Any] = {"servers": servers, **defaults, **options}
         self._clients = PerLoop(self._lifespan)
@@ -125,7 +125,7 @@ class JetStream(AsyncTarget):
         headers = {"Nats-Msg-Id": f"{event.source}/{event.uid}", "Content-Type": CONTENT_TYPE}
         # nats-py checks the size without headers. The server counts them, and disconnects.
         if (size := len(body) + _header_bytes(headers)) > client.max_payload:
-            raise refusal(
+            raise refusal_error(
                 f"The event has {size} bytes, but NATS's max_payload is {client.max_payload}."
             )
         await client.jetstream().publish(

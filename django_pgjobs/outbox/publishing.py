@@ -84,7 +84,7 @@ def new_event(
     meta: dict[str, Any] = {HAS_UID: True}
     if age:
         meta[MAX_AGE] = age.total_seconds()
-    if is_for_customer := target._is_customer(host):  # noqa: SLF001
+    if is_for_customer := target._belongs_to_customer(host):  # noqa: SLF001
         meta[FOR_CUSTOMER] = is_for_customer
     request = job.using(
         queue=target.queue,
@@ -92,7 +92,7 @@ def new_event(
         tenant=tenant,
         expires=age,
         meta=meta,
-        group=None if key is None else _group_key(to, key, target._other_host(host)),  # noqa: SLF001
+        group=None if key is None else _group_key(to, key, target._host_unless_default(host)),  # noqa: SLF001
     )
     event = request.prepare(
         target=to,

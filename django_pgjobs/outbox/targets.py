@@ -73,11 +73,11 @@ class _Target(ABC):
         """Return the part of the target that can fail independently for this address, or None."""
         return None
 
-    def _other_host(self, host: str | None) -> str | None:
+    def _host_unless_default(self, host: str | None) -> str | None:
         """Return ``host``, or None if it is the host of the target's default address."""
         return None if self.address and host == self.host_of(self.address) else host
 
-    def _is_customer(self, host: str | None) -> bool:
+    def _belongs_to_customer(self, host: str | None) -> bool:
         """Return whether a host belongs to a customer, so that its failures send no alerts."""
         return False
 
@@ -215,7 +215,7 @@ def _clear_cache(*, setting: str, **kwargs: Any) -> None:
 setting_changed.connect(_clear_cache, dispatch_uid="django_pgjobs.outbox")
 
 
-def refusal(message: str, *, is_outage: bool = False) -> EventRefused:
+def refusal_error(message: str, *, is_outage: bool = False) -> EventRefused:
     """Return the error for a refused event. Only an outage counts against the target's breaker."""
     error = EventRefused(message)
     error.is_outage = is_outage

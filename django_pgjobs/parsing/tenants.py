@@ -70,17 +70,17 @@ def tenant_number(key: str | UUID) -> int:
 
 def plain_tenant(value: Any) -> Any:
     """Return the id of a UUID, a string or a model instance. Others are left to validation."""
-    return plain(keyed_tenant(value))
+    return plain(tenant_id_with_key(value))
 
 
-def keyed_tenant(value: Any) -> Any:
+def tenant_id_with_key(value: Any) -> Any:
     """Like ``plain_tenant``, but an id that is a hash keeps its key."""
     if type(value) is HashedTenant:
         return value
     if isinstance(value, Model) and value.pk is not None:
         # Until the instance is loaded again, its ``pk`` is whatever was assigned, such as "7".
         key = value._meta.pk.to_python(value.pk)
-        return HashedTenant.of(plain(key)) if isinstance(key, str) else keyed_tenant(key)
+        return HashedTenant.of(plain(key)) if isinstance(key, str) else tenant_id_with_key(key)
     if isinstance(value, UUID):
         return HashedTenant.of(value)
     value = plain(value)
@@ -135,12 +135,12 @@ def with_stored_key(tenant_id: int, stored: object) -> int:
         return tenant_id
     kind, _, text = str(stored).partition(":")
     if not text or tenant_number(text) != tenant_id:
-        return without_key(tenant_id)
+        return mark_key_unknown(tenant_id)
     is_uuid = kind == "uuid" and re.fullmatch(UUID_TEXT, text)
     return HashedTenant.of(UUID(text) if is_uuid else text)
 
 
-def without_key(tenant_id: int) -> int:
+def mark_key_unknown(tenant_id: int) -> int:
     """Mark an id that was looked up, not passed, so that a hash is never stored as its own key."""
     return HashedTenant(tenant_id) if may_be_hash(tenant_id) else tenant_id
 
@@ -154,7 +154,7 @@ def with_entered_key(tenant_id: int, text: str) -> int:
 
 
 def tenant_problems(tenant: object) -> list[str]:
-    """Return why the result of ``plain_tenant`` or ``keyed_tenant`` is not an id."""
+    """Return why the result of ``plain_tenant`` or ``tenant_id_with_key`` is not an id."""
     # The smallest bigint is excluded, like the smallest smallint for priorities.
     if type(tenant) is HashedTenant or (type(tenant) is int and abs(tenant) < 2**63):
         return []

@@ -32,7 +32,7 @@ from ..definitions.gates.breakers import Breaker, RetryBudget
 from ..definitions.gates.limits import Limit
 from ..definitions.registry import registry
 from ..definitions.retries import BackoffPolicy
-from ..definitions.schedules.declaration import Schedule, ScheduleOptions, declared
+from ..definitions.schedules.declaration import Schedule, ScheduleOptions, build_schedule
 from ..definitions.schedules.tasks import definition_to_declare, schedule_options_of
 from ..exceptions import InvalidHandler, InvalidSchedule
 from ..parsing import Duration
@@ -350,13 +350,13 @@ def declare_schedule(
             f"A schedule of {definition.name} needs cron, such as cron='0 6 * * *', or every, "
             f"such as every=timedelta(minutes=90).{hint}"
         )
-    schedule = declared(
+    schedule = build_schedule(
         definition,
         ScheduleOptions(**options),
         name=name,
         arguments={} if arguments is None else arguments,
         max_payload_bytes=_ANY_SIZE,
-        names_tenant="tenant" in options,
+        has_explicit_tenant="tenant" in options,
     )
     registry.add_schedule(schedule)
     start = options.get("start_at")

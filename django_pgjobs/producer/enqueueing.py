@@ -21,7 +21,7 @@ from ..definitions.arguments.dict_order import describe_key_order
 from ..definitions.arguments.files import offload
 from ..definitions.arguments.inputs import encode_call
 from ..definitions.attempts.persistence import is_in_transaction
-from ..definitions.attempts.reruns import meta_with_time
+from ..definitions.attempts.reruns import meta_with_requested_start
 from ..definitions.definition import JobDefinition
 from ..definitions.tenancy.keys import key_to_store, meta_with_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
@@ -41,7 +41,7 @@ from .handles.enqueued import EnqueuedJob
 from .keys.next_runs import classify_self_enqueue
 from .keys.unique import make_unique
 from .meta import encode_meta, meta_with_order, repeats_running_job
-from .options import EnqueueOptions, aware
+from .options import EnqueueOptions, to_aware_utc
 from .pipeline import report_results, run_pipeline
 from .routing import on_common_shard, split_by_callers_shards, split_by_shard
 from .tenants import choose_tenant
@@ -87,10 +87,12 @@ def new_job(
         conf.default_max_attempts,
     )
     _override_defaults(job, definition, options)
-    job.scheduled_at = aware(options.at) if options.at else None
+    job.scheduled_at = to_aware_utc(options.at) if options.at else None
     job.delay = options.delay
     job.expires_in = options.expires if isinstance(options.expires, timedelta) else None
-    job.expires_at = aware(options.expires) if isinstance(options.expires, datetime) else None
+    job.expires_at = (
+        to_aware_utc(options.expires) if isinstance(options.expires, datetime) else None
+    )
     job.idempotency_key = options.idempotency_key
     job.group_key = options.group or definition.group_of(payload)
     job.meta = encode_meta(
@@ -111,7 +113,7 @@ def new_job(
         job.given = given_options(options)
         # A running job may enqueue its own key. To tell a wanted next run from an endless loop,
         # record the time that the job is enqueued for, and which code is enqueueing it.
-        job.meta = meta_with_time(job.meta, job.scheduled_at)
+        job.meta = meta_with_requested_start(job.meta, job.scheduled_at)
         classify_self_enqueue(job, definition, options)
     # Encrypt the arguments and check them for secrets. Do that only now, because the unique key
     # and the group are derived from the plaintext.
@@ -193,7 +195,7 @@ def enqueue_all(jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
     return [request.handle for request in requests]
 
 
-def enqueue_with_caller(jobs: Sequence[NewJob]) -> None:
+def enqueue_on_callers_shards(jobs: Sequence[NewJob]) -> None:
     """Insert jobs that any shard can run, on the shards where the caller has a transaction."""
     _write_to_shards(split_by_callers_shards([EnqueueRequest(job) for job in jobs]))
 

@@ -32,7 +32,7 @@ from .guards.quotas import check_quotas
 from .handles.enqueued import EnqueuedJob
 from .inserting import copy_rows, should_use_copy
 from .keys.former_names import copies_under_former_names
-from .waking import note_woken, should_wake_for, wake_for
+from .waking import note_woken, should_wake_for, wake_workers_for
 from .web_requests import note_enqueue
 
 #: Returns a context manager, such as a savepoint, that the caller wants around a step.
@@ -117,7 +117,7 @@ def _insert_without_functions(connection: BaseDatabaseWrapper, job: NewJob) -> I
     with transaction.atomic(using=connection.alias):
         if inserted := enqueue_job(connection, job):
             assign_positions(connection, [inserted.id])
-            wake_for(connection, [job])
+            wake_workers_for(connection, [job])
         return inserted
 
 
@@ -135,6 +135,6 @@ def copy_and_wake(jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
     connection = connections[get_settings().database]
     with transaction.atomic(using=connection.alias):
         handles = copy_rows(connection, jobs)
-        wake_for(connection, jobs)
+        wake_workers_for(connection, jobs)
         note_enqueue(handle.id for handle in handles)
         return handles

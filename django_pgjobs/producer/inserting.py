@@ -32,12 +32,12 @@ from .keys.key_order import ContendedKeyError
 from .keys.next_runs import is_key_held_by_running_job
 from .keys.restarts import free_unneeded_successor_key, prepare_successor
 from .keys.succession import free_keys_of_cancelled_children
-from .waking import wake_for
+from .waking import wake_workers_for
 
 logger = logging.getLogger("django_pgjobs")
 
 #: From this many jobs on, without keys, COPY is faster than an INSERT.
-COPY_FROM: Final = 100
+MIN_JOBS_FOR_COPY: Final = 100
 
 
 def with_shared_key(job: NewJob) -> NewJob:
@@ -113,7 +113,9 @@ def _finish_writes(connection: BaseDatabaseWrapper, written: Sequence[EnqueueReq
         connection, [request for request in written if request.job.idempotency_key]
     )
     _link(connection, written)
-    wake_for(connection, [request.job for request in written if not request.job.dependencies])
+    wake_workers_for(
+        connection, [request.job for request in written if not request.job.dependencies]
+    )
 
 
 def protect_returned_jobs(
@@ -188,7 +190,7 @@ def _insert_rows(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequ
 
 def should_use_copy(jobs: Sequence[NewJob]) -> bool:
     """Return whether COPY is worth it, and possible: it has no ON CONFLICT for keys."""
-    return len(jobs) >= COPY_FROM and not any(job.idempotency_key for job in jobs)
+    return len(jobs) >= MIN_JOBS_FOR_COPY and not any(job.idempotency_key for job in jobs)
 
 
 def copy_rows(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:

@@ -88,8 +88,10 @@ class JobRequest(Generic[P]):
         """
         arguments = self._bind(args, kwargs)
         row = new_job(self.definition, self.options, arguments)
-        names_tenant = self.options.tenant is not None or self.definition.tenant_by is not None
-        return PreparedJob(row, names_tenant)
+        has_explicit_tenant = (
+            self.options.tenant is not None or self.definition.tenant_by is not None
+        )
+        return PreparedJob(row, has_explicit_tenant)
 
     @sync_only("aenqueue")
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ..conf import PgJobsSettings, find_function
-from ..definitions.arguments.dict_order import with_order
+from ..definitions.arguments.dict_order import meta_with_key_order
 from ..definitions.arguments.payloads import encode, encode_payload
 from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.context import JobContext, claimed_meta, running_job
@@ -95,7 +95,7 @@ def repeats_running_job(definition: JobDefinition, arguments: Mapping[str, Any])
 
 def meta_with_order(meta: str | None, order: str | None) -> str | None:
     """Return a job's JSON meta with ``order``, the order of dict items that jsonb would lose."""
-    changed = with_order(parse_meta(meta), order)
+    changed = meta_with_key_order(parse_meta(meta), order)
     return None if changed is None else encode(changed)
 
 

@@ -30,7 +30,7 @@ from ..parsing import (
     short_repr,
 )
 from ..parsing.suggestions import SYNONYMS
-from ..parsing.tenants import Tenant, keyed_tenant, tenant_problems
+from ..parsing.tenants import Tenant, tenant_id_with_key, tenant_problems
 from ..store.gates.dependencies import Dependency
 from .guards.spellings import suggest_option
 from .handles.enqueued import Batch, EnqueuedJob
@@ -154,7 +154,7 @@ class EnqueueOptions:
             if value is not None and not isinstance(value, timedelta | datetime):
                 object.__setattr__(self, name, _read_time(name, value))
         if self.tenant is not None and type(self.tenant) is not int:
-            object.__setattr__(self, "tenant", keyed_tenant(self.tenant))
+            object.__setattr__(self, "tenant", tenant_id_with_key(self.tenant))
         if isinstance(self.delay, timedelta):
             # A negative delay was computed from a time that has passed.
             object.__setattr__(self, "delay", max(self.delay, timedelta(0)))
@@ -209,20 +209,20 @@ def current_tenant(path: str | None) -> int:
     if path is None:
         return 0
     returned = find_function("CURRENT_TENANT", path)()
-    tenant: int | None = returned if type(returned) is int else keyed_tenant(returned)
+    tenant: int | None = returned if type(returned) is int else tenant_id_with_key(returned)
     if problems := tenant_problems(0 if tenant is None else tenant):
         raise InvalidOption(f"PGJOBS['CURRENT_TENANT'] returned an invalid value: {problems[0]}")
     return tenant or 0
 
 
-def as_stored(instant: datetime) -> datetime:
+def to_model_datetime(instant: datetime) -> datetime:
     """Return a time as models represent it: naive if USE_TZ is off."""
     if settings.USE_TZ or timezone.is_naive(instant):
         return instant
     return timezone.make_naive(instant, timezone.get_default_timezone())
 
 
-def aware(value: datetime) -> datetime:
+def to_aware_utc(value: datetime) -> datetime:
     """Return ``value`` in UTC; a naive one is in the default time zone.
 
     Within one zone, Python adds and compares wall clock times, which is wrong across a DST change.

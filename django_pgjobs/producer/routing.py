@@ -19,8 +19,8 @@ from .enqueue_requests import EnqueueRequest
 from .tenants import default_tenant
 from .transactions import (
     check_transactions,
-    expects_commit,
     has_transaction,
+    is_likely_to_commit,
     list_transactions,
     uses_autocommit,
 )
@@ -92,7 +92,7 @@ def _shard_to_join(job_shard: str) -> str | None:
     # that the caller is going to commit. Without autocommit, nothing would commit the job on its
     # own shard either, so any transaction will do.
     if uses_autocommit(job_shard):
-        in_transaction = [alias for alias in in_transaction if expects_commit(alias)]
+        in_transaction = [alias for alias in in_transaction if is_likely_to_commit(alias)]
     return _choose_callers_shard(in_transaction) if in_transaction else None
 
 

@@ -23,7 +23,7 @@ from ..definitions.arguments.payloads import encode
 from ..definitions.attempts.context import running_job
 from ..definitions.definition import JobDefinition
 from ..definitions.tenancy.arguments import tenant_of_arguments
-from ..definitions.tenancy.keys import key_in, meta_with_key
+from ..definitions.tenancy.keys import meta_with_key, read_stored_tenant_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..parsing.tenants import SMALLEST_HASH, HashedTenant, with_stored_key
 from ..store.enqueue import NewJob
@@ -49,7 +49,7 @@ def choose_tenant(
     if (parent := running_job()) and parent.tenant_id == tenant:
         # The id is a hash without its key, because it was inherited or passed as
         # using(tenant=context.tenant_id). The running job has the key.
-        return with_stored_key(tenant, key_in(parent._meta))
+        return with_stored_key(tenant, read_stored_tenant_key(parent._meta))
     return tenant
 
 
@@ -79,7 +79,7 @@ def with_members_tenant(members: Sequence[NewJob], callback: NewJob) -> NewJob:
     tenant = tenants.pop()
     if tenant in {0, callback.tenant_id}:
         return callback
-    keys = (key_in(member.meta) for member in members)
+    keys = (read_stored_tenant_key(member.meta) for member in members)
     tenant_key = next((key for key in keys if key), None)
     meta = meta_with_key(callback.meta, tenant_key)
     try:

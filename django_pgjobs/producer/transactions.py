@@ -49,7 +49,7 @@ def uses_autocommit(alias: str) -> bool:
     return bool(connections.settings[alias]["AUTOCOMMIT"])
 
 
-def expects_commit(alias: str) -> bool:
+def is_likely_to_commit(alias: str) -> bool:
     """Return whether the caller has a reason to commit its open transaction on a database.
 
     With ``AUTOCOMMIT = False``, any read opens a transaction, which the caller may never commit.

@@ -66,7 +66,7 @@ def should_wake_for(connection: BaseDatabaseWrapper, job: NewJob) -> bool:
     settings = get_settings()
     return (
         settings.listen
-        and is_soon(job, settings.poll_interval)
+        and is_due_before_poll(job, settings.poll_interval)
         and not awake.are_awake(connection.alias, job.queue)
         and job.queue not in _notified_queues(connection)
     )
@@ -85,12 +85,14 @@ def note_woken(
         awake.note(connection.alias, queue, since=asked_at)
 
 
-def wake_for(connection: BaseDatabaseWrapper, jobs: Iterable[NewJob]) -> None:
+def wake_workers_for(connection: BaseDatabaseWrapper, jobs: Iterable[NewJob]) -> None:
     """Notify idle workers of many jobs that were just written in the same transaction."""
     settings = get_settings()
     if settings.listen:
         interval = settings.poll_interval
-        wake_queues(connection, Counter(job.queue for job in jobs if is_soon(job, interval)))
+        wake_queues(
+            connection, Counter(job.queue for job in jobs if is_due_before_poll(job, interval))
+        )
 
 
 def wake_queues(connection: BaseDatabaseWrapper, job_counts: Mapping[str, int]) -> None:
@@ -107,7 +109,7 @@ def wake_queues(connection: BaseDatabaseWrapper, job_counts: Mapping[str, int]) 
         note_woken(connection, queue, notified=notified, asked_at=asked_at)
 
 
-def is_soon(job: NewJob, poll_interval: timedelta) -> bool:
+def is_due_before_poll(job: NewJob, poll_interval: timedelta) -> bool:
     """Return whether the job is due before an idle worker would poll.
 
     A job with a short delay wakes a worker too, so that it doesn't sleep past the due time.

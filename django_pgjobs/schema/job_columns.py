@@ -15,7 +15,7 @@ from functools import cache
 from typing import Final, NamedTuple
 
 
-class Path(Flag):
+class CopyPath(Flag):
     """A step in a job's life that copies some of its columns unchanged."""
 
     #: From ``using()``, or else from ``@job``, to the ``NewJob``.
@@ -44,7 +44,7 @@ class Path(Flag):
 
 
 DECLARED, ENQUEUED, LINKED, FIRED, CLAIMED, CONTEXT, KEPT, REDRIVEN, MOVED, CLONED, INHERITED = (
-    Path
+    CopyPath
 )
 
 #: The job has the same value wherever its row is.
@@ -66,7 +66,7 @@ class Column(NamedTuple):
 
     name: str
     type: str
-    paths: Path = Path(0)
+    paths: CopyPath = CopyPath(0)
     option: str = ""
     is_name: bool = False
 
@@ -142,12 +142,12 @@ COLUMNS: Final = (
 
 
 @cache
-def carried_columns(path: Path) -> tuple[Column, ...]:
+def carried_columns(path: CopyPath) -> tuple[Column, ...]:
     """Return the columns that a path carries."""
     return tuple(column for column in COLUMNS if path in column.paths)
 
 
 @cache
-def carried_fields(path: Path) -> tuple[str, ...]:
+def carried_fields(path: CopyPath) -> tuple[str, ...]:
     """Return the ``field`` of each column that a path carries."""
     return tuple(column.field for column in carried_columns(path))

@@ -1,7 +1,7 @@
 """The places that hold a job's data, for erasure, encryption and retention.
 
-Each ``Place`` is a table, with its columns that may hold personal data. An *erasure* removes one
-person's data from all of them, and a key rotation encrypts the encrypted ones again.
+Each ``DataLocation`` is a table, with its columns that may hold personal data. An *erasure*
+removes one person's data from all of them, and a key rotation encrypts the encrypted ones again.
 
 A test fails for a column of text, JSON or bytes that is neither listed here nor known to hold only
 names. Outside the database, there are only the files that a payload refers to.
@@ -17,7 +17,7 @@ from django.apps import apps
 #: A key that looks like the name of a field. An erasure matches it only as a whole.
 FIELD_NAME: Final = r"\$?[a-z_][A-Za-z_]*"
 
-#: What an erasure stores in place of a result: see ``unkept_reason``.
+#: What an erasure stores in place of a result: see ``not_stored_reason``.
 ERASED_RESULT: Final = {"$unkept": "It was erased."}
 
 
@@ -45,7 +45,7 @@ class TableRelation(Enum):
 OWNER, ATTEMPT, PART, GATE, TRACE, OVERRIDE, CELERY, TRANSIENT = TableRelation
 
 
-class Place(NamedTuple):
+class DataLocation(NamedTuple):
     """A table's columns that may hold personal data.
 
     Attributes:
@@ -74,55 +74,57 @@ _LABELS: Final = ("meta", "idempotency_key", "group_key")
 
 #: Values are copied only from earlier tables in this list to later ones. So a key rotation that
 #: follows this order misses no value that moves while it runs.
-PLACES: Final = (
-    Place("cron_schedules", OWNER, ("name",), encrypted=("payload",)),
-    Place(
+DATA_LOCATIONS: Final = (
+    DataLocation("cron_schedules", OWNER, ("name",), encrypted=("payload",)),
+    DataLocation(
         "jobs_active",
         OWNER,
         (*_LABELS, "held_by", "cancel_reason", "progress", "inspection"),
         encrypted=("payload",),
     ),
-    Place("job_cursors", PART, encrypted=("cursor",)),
-    Place(
+    DataLocation("job_cursors", PART, encrypted=("cursor",)),
+    DataLocation(
         "jobs_completed",
         OWNER,
         (*_LABELS, "cause_gate", "error_message"),
         encrypted=("payload", "result", "log"),
     ),
-    Place("job_attempts", ATTEMPT, ("error_message", "traceback"), encrypted=("log",)),
-    Place("pgjobs_steps", PART, ("name", "topics", "message"), encrypted=("result", "error")),
-    Place("pgjobs_messages", PART, ("name", "topic", "key"), encrypted=("payload",)),
-    Place("pgjobs_output", PART, encrypted=("text",)),
-    Place("job_places", GATE, ("gate",)),
-    Place("job_seats", GATE, ("gate",)),
-    Place("pgjobs_tickets", GATE, ("gate",)),
-    Place("pgjobs_reservations", GATE, ("waits_for", "costs")),
-    Place("job_dependencies", TRACE, encrypted=("result",)),
-    Place("pgjobs_batch_outcomes", TRACE, encrypted=("result",)),
-    Place("job_batches", TRACE, ("name",)),
-    Place("job_keys", TRACE, ("idempotency_key",)),
-    Place("limit_uses", TRACE, ("gate",)),
-    Place("breakers", TRACE, ("name", "reason")),
-    Place("outcome_counts", TRACE, ("subject",)),
-    Place("pgjobs_gate_changes", TRACE, ("gate",)),
-    Place("admin_audit_log", TRACE, ("subject", "reason", "details")),
-    Place("bulk_acts", TRACE, ("reason",)),
-    Place("queue_config", TRACE, ("pause_reason",)),
-    Place("pgjobs_job_pauses", TRACE, ("pause_reason",)),
-    Place("pgjobs_alerts", TRACE, ("state",)),
-    Place("database_state", TRACE, ("facts",)),
-    Place("pgjobs_limit_overrides", OVERRIDE, ("gate",)),
-    Place("pgjobs_celery_results", CELERY, encrypted=("result",)),
-    Place("pgjobs_celery_chord_parts", CELERY, encrypted=("result",)),
-    Place("pgjobs_celery_bus", TRANSIENT, ("payload",)),
+    DataLocation("job_attempts", ATTEMPT, ("error_message", "traceback"), encrypted=("log",)),
+    DataLocation(
+        "pgjobs_steps", PART, ("name", "topics", "message"), encrypted=("result", "error")
+    ),
+    DataLocation("pgjobs_messages", PART, ("name", "topic", "key"), encrypted=("payload",)),
+    DataLocation("pgjobs_output", PART, encrypted=("text",)),
+    DataLocation("job_places", GATE, ("gate",)),
+    DataLocation("job_seats", GATE, ("gate",)),
+    DataLocation("pgjobs_tickets", GATE, ("gate",)),
+    DataLocation("pgjobs_reservations", GATE, ("waits_for", "costs")),
+    DataLocation("job_dependencies", TRACE, encrypted=("result",)),
+    DataLocation("pgjobs_batch_outcomes", TRACE, encrypted=("result",)),
+    DataLocation("job_batches", TRACE, ("name",)),
+    DataLocation("job_keys", TRACE, ("idempotency_key",)),
+    DataLocation("limit_uses", TRACE, ("gate",)),
+    DataLocation("breakers", TRACE, ("name", "reason")),
+    DataLocation("outcome_counts", TRACE, ("subject",)),
+    DataLocation("pgjobs_gate_changes", TRACE, ("gate",)),
+    DataLocation("admin_audit_log", TRACE, ("subject", "reason", "details")),
+    DataLocation("bulk_acts", TRACE, ("reason",)),
+    DataLocation("queue_config", TRACE, ("pause_reason",)),
+    DataLocation("pgjobs_job_pauses", TRACE, ("pause_reason",)),
+    DataLocation("pgjobs_alerts", TRACE, ("state",)),
+    DataLocation("database_state", TRACE, ("facts",)),
+    DataLocation("pgjobs_limit_overrides", OVERRIDE, ("gate",)),
+    DataLocation("pgjobs_celery_results", CELERY, encrypted=("result",)),
+    DataLocation("pgjobs_celery_chord_parts", CELERY, encrypted=("result",)),
+    DataLocation("pgjobs_celery_bus", TRANSIENT, ("payload",)),
 )
 
 
-def places_by_kind(*kinds: TableRelation) -> list[Place]:
+def locations_by_kind(*kinds: TableRelation) -> list[DataLocation]:
     """Return the places whose tables relate to jobs in one of these ways."""
-    return [place for place in PLACES if place.kind in kinds]
+    return [place for place in DATA_LOCATIONS if place.kind in kinds]
 
 
-def place_for_table(table: str) -> Place:
+def location_for_table(table: str) -> DataLocation:
     """Return a table's place."""
-    return next(place for place in PLACES if place.table == table)
+    return next(place for place in DATA_LOCATIONS if place.table == table)

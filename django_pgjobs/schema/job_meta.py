@@ -124,7 +124,7 @@ def read_meta(meta: str | None) -> Mapping[str, Any]:
     return meta.entries
 
 
-def read_entry(meta: str | None, key: str, default: Any = None) -> Any:
+def read_meta_entry(meta: str | None, key: str, default: Any = None) -> Any:
     """Return one entry, like ``read_meta(meta).get()``."""
     # Searching is cheaper than parsing, and most jobs don't have the key.
     if meta is None or f'"{key}"' not in meta:

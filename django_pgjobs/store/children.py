@@ -17,7 +17,7 @@ from datetime import timedelta
 
 from .connections.placeholders import bigints
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
-from .keys import redrivable_for
+from .keys import redrive_period
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +36,7 @@ def request_cancellation(
         "ids": bigints(ids),
         "token": token,
         "tenants": None if tenants is None else list(tenants),
-        "period": redrivable_for(),
+        "period": redrive_period(),
     }
     execute(connection, "children/request_cancellation", params)
 
@@ -46,7 +46,7 @@ def add_forwards(
 ) -> None:
     """Record that a cancellation request has to be forwarded to the other shards."""
     params = {"ids": bigints(ids), "token": token, "successor_id": successor_id}
-    execute(connection, "children/add_forwards", params | {"period": redrivable_for()})
+    execute(connection, "children/add_forwards", params | {"period": redrive_period()})
 
 
 def list_forwards(
@@ -79,7 +79,7 @@ def record_needs(connection: Executor, duplicates: Sequence[tuple[JobId, str | N
     params = {
         "ids": bigints(job_id for job_id, _ in duplicates),
         "metas": [meta for _, meta in duplicates],
-        "period": redrivable_for(),
+        "period": redrive_period(),
     }
     execute(connection, "children/record_needs", params)
 

@@ -148,7 +148,7 @@ def claim_jobs(
     }
     jobs, summary = _split_claim_rows(run(connection, "claim/claim_jobs", params, binary=True))
     claim = Claim(jobs, *summary)
-    note_caps(jobs, set(claim.capped))
+    mark_capped_jobs(jobs, set(claim.capped))
     return claim
 
 
@@ -179,7 +179,7 @@ def claim_jobs_of_tenant(
     jobs, summary = _split_claim_rows(rows)
     served_tenant, is_alone, is_capped, is_drained, next_due = summary
     return Claim(
-        jobs=note_caps(jobs, [served_tenant] if is_capped else []),
+        jobs=mark_capped_jobs(jobs, [served_tenant] if is_capped else []),
         last_tenant=served_tenant,
         carry=0,
         reach=0.0,
@@ -320,7 +320,7 @@ def _split_claim_rows(rows: Iterable[tuple[Any, ...]]) -> tuple[list[ClaimedJob]
 _most_urgent_first: Final = attrgetter("claim_order", "id")
 
 
-def note_caps(jobs: list[ClaimedJob], capped: Collection[int]) -> list[ClaimedJob]:
+def mark_capped_jobs(jobs: list[ClaimedJob], capped: Collection[int]) -> list[ClaimedJob]:
     """Set ``is_capped`` on the jobs of the ``capped`` tenants, and return all the jobs."""
     if capped:
         for job in jobs:

@@ -72,7 +72,7 @@ class WrittenJob:
 
 
 @dataclass(frozen=True, slots=True)
-class IndexedJob:
+class IndexedKeyHolder:
     """The job that has the key at ``position`` (from 1) of a call.
 
     ``may_be_outgoing`` means that it is being cancelled, or is to run in place of a job that is.
@@ -113,11 +113,11 @@ class ReservedIds:
         """Return how many milliseconds of waiting one priority step is worth in a queue."""
         if self.aging_queues and self.priority_worth and queue in self.aging_queues:
             return self.priority_worth[self.aging_queues.index(queue)]
-        return STRICT
+        return WORTH_WITHOUT_AGING
 
 
 #: The worth of one priority step in a queue without aging: two thousand years.
-STRICT: Final = 2**46
+WORTH_WITHOUT_AGING: Final = 2**46
 
 
 def key_gate(job: NewJob) -> str:
@@ -173,7 +173,7 @@ def enqueue_jobs(
 
 def find_unfinished(
     connection: Executor, jobs: Sequence[NewJob], *, unless_gate: str | None = None
-) -> list[IndexedJob]:
+) -> list[IndexedKeyHolder]:
     """Return the unfinished jobs that hold the keys of ``jobs`` in the unique index."""
     params = {
         "tenant_ids": [job.tenant_id for job in jobs],
@@ -183,7 +183,7 @@ def find_unfinished(
         # child of a workflow.
         "unless_gate": unless_gate,
     }
-    return fetch_rows(connection, "enqueue/find_unfinished", params, IndexedJob)
+    return fetch_rows(connection, "enqueue/find_unfinished", params, IndexedKeyHolder)
 
 
 def reserve_ids(connection: Executor, *, count: int) -> ReservedIds:

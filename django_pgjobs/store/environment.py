@@ -9,7 +9,7 @@ from __future__ import annotations
 from .execute import Executor, JobId, fetch_value, fetch_values
 
 
-def explain_foreign(connection: Executor, alias: str, environment: str) -> str | None:
+def explain_environment_mismatch(connection: Executor, alias: str, environment: str) -> str | None:
     """Return why a process of ``environment`` must not run these jobs, or None if it may."""
     # A site that doesn't use the setting needs no new privilege.
     if not environment and not may_read_environment(connection):

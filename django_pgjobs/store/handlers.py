@@ -1,9 +1,9 @@
 """Statements that run in a handler's own transaction, or that deal with its database session.
 
 An atomic job records its success in the handler's transaction, so that both commit together.
-``Recorder`` does that. At REPEATABLE READ or above, the transaction can't write the job's row if a
-heartbeat has changed it since the snapshot. It then saves a *receipt* instead: a record of the
-success in another table, from which the job is completed after the commit.
+``SuccessRecorder`` does that. At REPEATABLE READ or above, the transaction can't write the job's
+row if a heartbeat has changed it since the snapshot. It then saves a *receipt* instead: a record
+of the success in another table, from which the job is completed after the commit.
 
 A session is *orphaned* if the handler's connection to it was lost, but the server still runs its
 query or holds its locks.
@@ -26,7 +26,7 @@ from psycopg.pq import TransactionStatus
 from .connections.hidden_values import using_cursor_class
 from .connections.pipelines import PrefacedCursor, can_pipeline
 from .connections.poolers import is_behind_pooler
-from .connections.sessions import IDLE_IN_TRANSACTION, connect_beside
+from .connections.sessions import IDLE_IN_TRANSACTION, connect_separately
 from .connections.stateless import UNUSABLE_FUNCTION, warn_of_unusable_function
 from .execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_values, open_cursor, run
 from .finish import EndedJob, Success, complete_jobs
@@ -82,7 +82,7 @@ class _BeginRecordCursor(PrefacedCursor):
 
 
 @dataclass(slots=True)
-class Recorder:
+class SuccessRecorder:
     """Records an atomic job's success in its handler's transaction.
 
     It is passed to ``complete_jobs`` in place of the connection, and so has the methods that
@@ -151,7 +151,7 @@ class Recorder:
 
 
 @contextmanager
-def unless_changed(connection: BaseDatabaseWrapper) -> Iterator[None]:
+def skip_on_serialization_failure(connection: BaseDatabaseWrapper) -> Iterator[None]:
     """Run a block in a savepoint. On a serialization failure, roll it back and continue after it.
 
     That failure means that its rows have changed since the transaction's snapshot.
@@ -172,14 +172,14 @@ def hold_job(connection: Executor, job_id: int, fence_token: int) -> list[bool]:
 
 def recheck_job(connection: BaseDatabaseWrapper, job_id: int, fence_token: int) -> list[bool]:
     """Like ``hold_job``, but keep no lock, and answer even if the snapshot is out of date."""
-    with unless_changed(connection):
+    with skip_on_serialization_failure(connection):
         rows = hold_job(connection, job_id, fence_token)
         # Rolling back the savepoint releases the row lock.
         transaction.set_rollback(True, using=connection.alias)
         return rows
     # This is reached only if the block was undone: the row has changed since the snapshot. Read it
     # on a separate connection.
-    with connection.wrap_database_errors, connect_beside(connection.alias) as other:
+    with connection.wrap_database_errors, connect_separately(connection.alias) as other:
         return hold_job(other, job_id, fence_token)
 
 

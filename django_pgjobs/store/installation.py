@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from django.db import connections
 
-from .connections.sessions import connect_beside
+from .connections.sessions import connect_separately
 from .execute import Executor, fetch_values
 
 ROUTE_DIGITS: Final = 12
@@ -59,7 +59,7 @@ def _read(alias: str, hosts: str, ports: str, *cache_key: object) -> Installatio
     ``cache_key`` only serves the cache: the ids are read again when the database name or the date
     changes.
     """
-    with connect_beside(alias) as connection:
+    with connect_separately(alias) as connection:
         tables, _, started = identify_tables(connection).rpartition("/")
         host = connection.info.host
         port = str(connection.info.port)

@@ -78,7 +78,7 @@ class Duplicate:
 
 
 @dataclass(frozen=True, slots=True)
-class Outdated:
+class OutdatedDebouncedJob:
     """The id of a waiting debounced job, and the values of the latest job with its key."""
 
     id: JobId
@@ -105,7 +105,7 @@ class StoredOptions:
 
 
 @dataclass(frozen=True, slots=True)
-class OwnJob:
+class SelfEnqueuingJob:
     """A job whose handler enqueues another job with the same key.
 
     Attributes:
@@ -212,9 +212,9 @@ def match_keys(connection: Executor, jobs: Sequence[NewJob], ids: list[int]) -> 
     return dict(run(connection, "keys/match_keys", params))
 
 
-def read_own_jobs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, OwnJob]:
+def read_own_jobs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, SelfEnqueuingJob]:
     """Return the jobs that ``match_keys`` has found, by id."""
-    rows = fetch_rows(connection, "keys/read_own_jobs", {"ids": bigints(ids)}, OwnJob)
+    rows = fetch_rows(connection, "keys/read_own_jobs", {"ids": bigints(ids)}, SelfEnqueuingJob)
     return {row.id: row for row in rows}
 
 
@@ -223,9 +223,11 @@ def lock_debounced(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, Jo
     return dict(run(connection, "keys/lock_debounced", _key_and_gate_params(jobs)))
 
 
-def lock_outdated(connection: Executor, ids: Iterable[JobId]) -> list[Outdated]:
+def lock_outdated(connection: Executor, ids: Iterable[JobId]) -> list[OutdatedDebouncedJob]:
     """Lock the waiting debounced jobs whose key has a job that was committed later."""
-    return fetch_rows(connection, "keys/lock_outdated", {"ids": bigints(ids)}, Outdated)
+    return fetch_rows(
+        connection, "keys/lock_outdated", {"ids": bigints(ids)}, OutdatedDebouncedJob
+    )
 
 
 def find_next_runs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
@@ -280,7 +282,7 @@ def keep_latest(
       releases read only "HASH", and would cancel the peers.
     """
     # Keep the record for as long as a superseded job could be redriven.
-    policy = KeyPolicy(period=redrivable_for())
+    policy = KeyPolicy(period=redrive_period())
     # The rows of ``job_keys`` to write: each has a name, a new job, and the id that it records.
     records: dict[str, tuple[NewJob, JobId]] = {}
     for job, job_id in zip(jobs, ids, strict=True):
@@ -298,7 +300,7 @@ def keep_latest(
 
 def keep_debounced(connection: Executor, ids: Iterable[JobId]) -> None:
     """Like ``keep_latest``, for debounced jobs that are starting."""
-    execute(connection, "keys/keep_debounced", {"ids": bigints(ids), "period": redrivable_for()})
+    execute(connection, "keys/keep_debounced", {"ids": bigints(ids), "period": redrive_period()})
 
 
 def find_successes(connection: Executor, ids: Sequence[JobId], *, since: datetime) -> list[JobId]:
@@ -319,7 +321,7 @@ def prune_keys(connection: Executor, *, limit: int) -> int:
     return len(fetch_values(connection, "keys/prune_keys", {"limit": limit}))
 
 
-def redrivable_for() -> timedelta:
+def redrive_period() -> timedelta:
     """Return how long a job can be redriven after it has finished."""
     # The history is deleted in whole days.
     return (get_settings().history_retention or LONGEST_DURATION) + timedelta(days=2)

@@ -274,7 +274,7 @@ JOIN own ON own.tenant_id = wanted.tenant_id
 --
 -- ids  bigint[]
 --
--- Returns `id`, `is_cancelled` and `enqueued_for`: see store.keys.OwnJob.
+-- Returns `id`, `is_cancelled` and `enqueued_for`: see store.keys.SelfEnqueuingJob.
 -- Index   jobs_active_pkey
 SELECT given.id,
     job.is_cancelled,

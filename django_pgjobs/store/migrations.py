@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 _importing: Final = Lock()
 
 
-def awaited_migration(chain: Iterable[BaseException]) -> str | None:
+def find_missing_migration(chain: Iterable[BaseException]) -> str | None:
     """Return an unapplied migration, as ``app.name``, if that may explain one of the errors."""
     for error in chain:
         # If the query lacked part of the schema, such as a table, ask the database that it ran on.

@@ -13,7 +13,7 @@ from .execute import Executor, fetch_rows, fetch_values
 
 
 @dataclass(frozen=True, slots=True)
-class UsedQuota:
+class ExceededQuota:
     """A quota that new jobs would exceed.
 
     Attributes:
@@ -32,7 +32,7 @@ class UsedQuota:
     retry_after: timedelta | None
 
 
-def admit_jobs(connection: Executor, jobs: Iterable[NewJob]) -> list[UsedQuota]:
+def admit_jobs(connection: Executor, jobs: Iterable[NewJob]) -> list[ExceededQuota]:
     """Count new jobs, or return the quotas that reject them."""
     kinds = Counter((job.tenant_id, job.queue, job.priority) for job in jobs)
     params = {
@@ -41,7 +41,7 @@ def admit_jobs(connection: Executor, jobs: Iterable[NewJob]) -> list[UsedQuota]:
         "priorities": [priority for _, _, priority in kinds],
         "jobs": list(kinds.values()),
     }
-    return fetch_rows(connection, "quotas/admit_jobs", params, UsedQuota)
+    return fetch_rows(connection, "quotas/admit_jobs", params, ExceededQuota)
 
 
 def count_pending_jobs(connection: Executor, *, limit: int) -> list[int]:

@@ -71,7 +71,7 @@ class FiredSlot:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Advance:
+class ScheduleUpdate:
     """The new state of a schedule that was handled; see advance_schedules."""
 
     id: int
@@ -213,7 +213,7 @@ def interrupt_backoffs(
 
 
 def advance_schedules(
-    connection: Executor, advances: Sequence[Advance], *, now: datetime | None = None
+    connection: Executor, advances: Sequence[ScheduleUpdate], *, now: datetime | None = None
 ) -> None:
     """Advance schedules to their next scheduled times."""
     params = {

@@ -60,13 +60,13 @@ class Step:
         return self.kind == "step" and (self.result is None or self.stopped_early)
 
     @property
-    def given_id(self) -> int | None:
+    def requested_id(self) -> int | None:
         """The id that the handler asked to wait for, even if the wait has moved to a successor."""
         return int(self.message) if self.kind == "job" and self.message else self.awaited_id
 
     def follow(self, successor_id: int) -> None:
         """Wait for the job that has superseded the awaited one. ``message`` keeps the given id."""
-        self.message = str(self.given_id)
+        self.message = str(self.requested_id)
         self.awaited_id = successor_id
 
     @property
@@ -100,7 +100,7 @@ class Wait:
 
 
 @dataclass(frozen=True, slots=True)
-class Awaited:
+class AwaitedState:
     """The state of a job or batch that a job waits for.
 
     Attributes:
@@ -130,7 +130,7 @@ class Recipient:
 
 
 @dataclass(frozen=True, slots=True)
-class Review:
+class ReviewedWait:
     """A message or a wait. ``is_awaited`` is true if its job should be resumed."""
 
     job_id: int
@@ -241,19 +241,19 @@ def close_message(
     return fetch_values(connection, "steps/close_message", params)
 
 
-def check_awaited(connection: Executor, job_id: int, step: Step) -> Awaited | None:
+def check_awaited(connection: Executor, job_id: int, step: Step) -> AwaitedState | None:
     """Return the state of the job or batch that a step waits for, or None if it has finished."""
     params = {"job_id": job_id, "awaited_id": step.awaited_id, "kind": step.kind}
     # A wait is circular if it is for the waiting job itself or a job of its group, or for a batch
     # that has one of them.
     (is_circular,) = fetch_values(connection, "steps/check_awaited", params)
-    return None if is_circular is None else Awaited(is_circular=is_circular)
+    return None if is_circular is None else AwaitedState(is_circular=is_circular)
 
 
-def read_awaited(connection: Executor, step: Step, *, max_bytes: int) -> Awaited:
+def read_awaited(connection: Executor, step: Step, *, max_bytes: int) -> AwaitedState:
     """Return the outcomes of the job, or of the batch's members, that a step waits for."""
     params = {"awaited_id": step.awaited_id, "kind": step.kind, "max_bytes": max_bytes}
-    return fetch_rows(connection, "steps/read_awaited", params, Awaited)[0]
+    return fetch_rows(connection, "steps/read_awaited", params, AwaitedState)[0]
 
 
 def find_recipient(connection: Executor, job_id: int) -> Recipient | None:
@@ -293,14 +293,16 @@ def resume_jobs(connection: Executor, waits: Sequence[tuple[int, str]]) -> list[
     return fetch_values(connection, "steps/resume_jobs", params)
 
 
-def review_messages(connection: Executor, *, limit: int) -> list[Review]:
+def review_messages(connection: Executor, *, limit: int) -> list[ReviewedWait]:
     """Examine new messages, to find those whose job is still suspended."""
-    return fetch_rows(connection, "steps/review_messages", {"limit": limit}, Review)
+    return fetch_rows(connection, "steps/review_messages", {"limit": limit}, ReviewedWait)
 
 
-def review_waits(connection: Executor, *, after: int, limit: int) -> list[Review]:
+def review_waits(connection: Executor, *, after: int, limit: int) -> list[ReviewedWait]:
     """Examine the waits for jobs and batches, to find those that are over."""
-    return fetch_rows(connection, "steps/review_waits", {"after": after, "limit": limit}, Review)
+    return fetch_rows(
+        connection, "steps/review_waits", {"after": after, "limit": limit}, ReviewedWait
+    )
 
 
 def rewind_steps(connection: Executor, job_id: int, name: str) -> list[str]:

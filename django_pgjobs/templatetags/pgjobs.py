@@ -16,7 +16,7 @@ from django.core.exceptions import SynchronousOnlyOperation
 from ..adapters.task_objects import TaskResult
 from ..exceptions import JobNotFound, ShardUnavailable
 from ..parsing import parse_id
-from ..producer.handles.enqueued import Batch, EnqueuedJob, get_job, id_in
+from ..producer.handles.enqueued import Batch, EnqueuedJob, get_job, unwrap_job_id
 from ..producer.web_requests import find_request_record
 from ..views import REFRESH_EVERY, ShownProgress, output_url, progress_shown, progress_url
 
@@ -48,7 +48,7 @@ def job_progress(
     handle: EnqueuedJob | Batch | TaskResult | int | str
     try:
         # A task result has the same id as its job, but different statuses.
-        handle = job if isinstance(job, EnqueuedJob | Batch) else get_job(id_in(job))
+        handle = job if isinstance(job, EnqueuedJob | Batch) else get_job(unwrap_job_id(job))
         progress = progress_shown(handle)
     except JobNotFound:
         return {}
@@ -72,7 +72,7 @@ def job_output(
     if job is None:
         return {}
     try:
-        output = get_job(id_in(job)).read_output()
+        output = get_job(unwrap_job_id(job)).read_output()
     except JobNotFound:
         return {}
     except (SynchronousOnlyOperation, ShardUnavailable):
@@ -114,7 +114,7 @@ def _record_shown_job(request: object, job: object) -> bool:
     Return whether this request has enqueued any of the jobs or batches that the page shows so far.
     """
     record = find_request_record(request)
-    shown_id = parse_id(id_in(job))
+    shown_id = parse_id(unwrap_job_id(job))
     if record.has_enqueued(shown_id, is_batch=isinstance(job, Batch)):
         record.shows_own_job = True
     # A handle's ``created`` is true if it comes from the enqueue that inserted the job.

@@ -14,7 +14,7 @@ from django.db import connections
 from django.db.models import F, QuerySet
 from django.db.models.expressions import RawSQL
 
-from ..adapters.task_objects import Task, definition_of, is_task, options_from_using
+from ..adapters.task_objects import Task, get_task_definition, is_task, options_from_using
 from ..conf import get_settings
 from ..definitions.arguments.encryption import stored_arguments
 from ..definitions.arguments.payloads import encode_value
@@ -24,10 +24,10 @@ from ..definitions.registry import registry
 from ..exceptions import InvalidPayload
 from ..models import ActiveJob, JobQuerySet
 from ..producer.jobs import JobRequest
-from ..producer.options import EnqueueOptions, aware
+from ..producer.options import EnqueueOptions, to_aware_utc
 from ..schema.job_columns import COLUMNS, DECLARED, carried_fields
 from ..schema.job_meta import DATA, TAGS
-from ..shards import shards_in_reach
+from ..shards import selected_shards
 
 #: The most jobs that a failure message lists.
 _LISTED_AT_MOST: Final = 20
@@ -40,7 +40,7 @@ class _TaskRequest(JobRequest[...]):
 
     def __init__(self, task: Task) -> None:
         options = EnqueueOptions().changed(**options_from_using(task))
-        super().__init__(definition_of(task, TypeError), options)
+        super().__init__(get_task_definition(task, TypeError), options)
         self.task = task
 
 
@@ -237,14 +237,14 @@ def _find_unfinished(request: JobRequest[...]) -> list[ActiveJob]:
 
 def _read_all_shards(jobs: QuerySet[ActiveJob]) -> list[ActiveJob]:
     """Return the jobs from all shards, in enqueue order."""
-    by_shard = [jobs.using(alias) for alias in shards_in_reach()]
+    by_shard = [jobs.using(alias) for alias in selected_shards()]
     return list(merge(*by_shard, key=lambda job: job.created_at))
 
 
 def _expected_time(at: object, delay: object, start: F) -> Any:
     """Return the time to filter by: ``at``, the column ``start`` plus ``delay``, or None."""
     if isinstance(at, datetime):
-        return aware(at)
+        return to_aware_utc(at)
     return start + delay if isinstance(delay, timedelta) else None
 
 

@@ -44,7 +44,7 @@ from ..parsing import Duration, parse_duration
 from ..producer.jobs import JobRequest
 from ..schema.gate_names import LIMIT
 from ..schema.job_meta import DEFAULT_BACKOFF, UID
-from ..shards import ask_each, shards_in_reach
+from ..shards import ask_each, selected_shards
 from ..store.execute import JobId
 from ..store.maintenance.upkeep import read_clock
 from ..store.quotas import count_backlogs, count_pending_jobs
@@ -93,7 +93,7 @@ def advance(duration: Duration, *, schedules: Iterable[JobRequest[...] | Task | 
     if passed <= timedelta(0):
         raise ValueError(f"advance() takes a positive duration, not {duration!r}.")
     schedule_ids = [pk for schedule in schedules for pk in find_schedules(schedule)]
-    double_counted = stopwatch.counted_twice(passed)
+    double_counted = stopwatch.find_double_counted(passed)
     measured_since = stopwatch.started_at
     advanced = stopwatch.advanced + passed
     ask_each(lambda: _advance_shard(passed, double_counted, schedule_ids))
@@ -107,7 +107,7 @@ def advance(duration: Duration, *, schedules: Iterable[JobRequest[...] | Task | 
 
 def undo_double_counting() -> None:
     """Undo the latest ``advance`` if the test has since moved its frozen clock by as much."""
-    if double_counted := stopwatch.counted_twice():
+    if double_counted := stopwatch.find_double_counted():
         ask_each(lambda: _make_younger(double_counted))
 
 
@@ -255,7 +255,7 @@ def find_schedules(schedule: JobRequest[...] | Task | str) -> list[int]:
     else:
         matches = Q(job_name=schedule.definition.name)
     rows = CronSchedule.objects.filter(matches, enabled=True, removed_at=None)
-    schedules = [row for alias in shards_in_reach() for row in rows.using(alias)]
+    schedules = [row for alias in selected_shards() for row in rows.using(alias)]
     if not schedules:
         known_names = ", ".join(
             CronSchedule.objects.order_by("name").values_list("name", flat=True)

@@ -81,7 +81,7 @@ class Stopwatch:
         self.started_at = now
         self.advanced = advanced
 
-    def counted_twice(self, more: timedelta = timedelta(0)) -> timedelta:
+    def find_double_counted(self, more: timedelta = timedelta(0)) -> timedelta:
         """Return the time that both the frozen clock and ``advance`` have added, or zero.
 
         ``more`` is what the current call of ``advance`` is about to add.

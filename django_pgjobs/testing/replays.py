@@ -90,7 +90,7 @@ class ReplayingJournal(Journal):
         is_parallel = self._branches is not None and self._branches.is_concurrent
         self.stop = self.stop or Stop(after, before, is_parallel)
         # Tell the base class that a step has suspended the job, and not only a wait.
-        self._has_paused_step = True
+        self._is_suspended_by_step = True
         self.suspend(before or after, timedelta(0))
 
 

@@ -29,7 +29,7 @@ from ..models import ActiveJob, CompletedJob
 from ..models.jobs import find_job
 from ..parsing.errors import shorten
 from ..producer.handles.enqueued import get_job
-from ..shards import ask_for, shards_in_reach
+from ..shards import ask_for, selected_shards
 from ..states import Outcome
 from ..store.finish import AttemptOutcome, UnsuccessfulEnding
 from ..worker.attempts import Attempt
@@ -152,7 +152,7 @@ def run_jobs(
     with helper_calls, ExitStack() as stack:
         workers = [
             stack.enter_context(closing(InlineWorker(get_shards()[alias].settings, registry)))
-            for alias in shards_in_reach()
+            for alias in selected_shards()
         ]
         unfinished = sum(worker.count_unfinished() for worker in workers)
         limit = max_jobs or max(MOST_RUNS, _RUNS_PER_JOB * unfinished)
@@ -206,7 +206,7 @@ def _claim_all(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Atte
         worker.maintain()
     while claimed := _claim_next(workers):
         worker, attempt = claimed
-        worker.relay_for(attempt)
+        worker.install_relay(attempt)
         yield worker, attempt
 
 

@@ -194,7 +194,8 @@ class InlineWorker(Worker):
             self._is_empty = not self._database_worker.order.names
             if not self._is_empty:
                 # Where the claimer would open its own transaction, it joins this one. It submits
-                # its attempts to self._pools, or calls _stop_as_empty() if it finds none.
+                # its attempts to self._pools, or calls _stop_if_all_shards_empty() if it finds
+                # none.
                 with connection.transaction():
                     self._database_worker.claimer.take_step()
             if self._pools.attempts:
@@ -203,7 +204,7 @@ class InlineWorker(Worker):
                 count_for_quotas()
                 return None
 
-    def relay_for(self, attempt: Attempt) -> None:
+    def install_relay(self, attempt: Attempt) -> None:
         """Do the heartbeat's work whenever the handler reports progress or asks whether to stop.
 
         A thread couldn't see the test's transaction, and would make tests depend on time.
@@ -349,7 +350,7 @@ class InlineWorker(Worker):
         else:
             self._execution.run(attempt)
 
-    def _stop_as_empty(self, database_worker: DatabaseWorker) -> None:
+    def _stop_if_all_shards_empty(self, database_worker: DatabaseWorker) -> None:
         self._is_empty = True
 
     def _new_pools(self, registry: Registry) -> PoolGroup:
@@ -369,11 +370,11 @@ class _QueuesWithJobs(QueueOrder):
         return self._queues
 
     @property
-    def has_many(self) -> bool:
+    def has_many_queues(self) -> bool:
         """False, because the queues have just been listed."""
         return False
 
-    def candidates(self, *, expects: bool = False) -> list[str]:
+    def candidates(self, *, knows_ready_queues: bool = False) -> list[str]:
         """Return the queues in the order in which to try them."""
         return self._queues
 

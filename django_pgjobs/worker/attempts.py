@@ -67,7 +67,7 @@ class Attempt:
         scope: The context variables of its Sentry scope, which scrubs encrypted arguments.
         end_leftovers: Stops what the handler has left running. It is set once the handler has
             returned, and called if the lease then turns out to be lost.
-        spared_until: It isn't abandoned before this monotonic time. See ``cleaning_up``.
+        not_abandoned_before: It isn't abandoned before this monotonic time. See ``cleaning_up``.
         is_withdrawn: Whether its pool must requeue it instead of starting it, for example because
             its limit is exhausted.
         is_express: Whether it goes ahead of its pool's prefetched jobs.
@@ -92,7 +92,7 @@ class Attempt:
     report: Callable[[EndedJob], None] | None = None
     scope: Context | None = None
     end_leftovers: Callable[[JobContext], None] | None = None
-    spared_until: float = 0.0
+    not_abandoned_before: float = 0.0
     is_withdrawn: bool = False
     is_express: bool = False
     start_by: float | None = None
@@ -133,12 +133,12 @@ class Attempt:
         cleanup took, so that the signal receivers lose none of their time.
         """
         began_at = monotonic()
-        self.spared_until = began_at + _CLEANUP_WITHIN
+        self.not_abandoned_before = began_at + _CLEANUP_WITHIN
         try:
             yield
         finally:
             elapsed = monotonic() - began_at
-            self.spared_until = min(self.spared_until, monotonic() + elapsed)
+            self.not_abandoned_before = min(self.not_abandoned_before, monotonic() + elapsed)
 
     @property
     def may_start(self) -> bool:
@@ -230,9 +230,9 @@ class Attempt:
         return all(member.context._stop_reason for member in self.chunk)
 
     @property
-    def is_shielded(self) -> bool:
+    def must_defer_cancellation(self) -> bool:
         """Whether a cancellation must wait for work to be recorded, as during a step."""
-        return self.lifecycle.is_shielded(self.context)
+        return self.lifecycle.must_defer_cancellation(self.context)
 
     @property
     def takes_slot(self) -> bool:
@@ -340,8 +340,8 @@ class AttemptsInFlight:
         self._given_up: set[FenceToken] = set()
         self._loads = loads
         #: The tenants with a cap whose jobs have freed a slot, so that they may start another.
-        #: The claimer collects them with ``take_below_caps``.
-        self.below_caps: set[int] = set()
+        #: The claimer collects them with ``take_tenants_below_caps``.
+        self.tenants_below_caps: set[int] = set()
         self._changed = changed or threading.Condition()
         self._is_woken = False
 
@@ -373,7 +373,7 @@ class AttemptsInFlight:
                 self._without_slot.difference_update(
                     attempt.job.fence_token for attempt in removed
                 )
-            self.note_below_caps(
+            self.note_tenants_below_caps(
                 {attempt.job.tenant_id for attempt in removed if attempt.job.is_capped}
             )
             # Wake the claimer after a failure, because the retry may be due before its next poll.
@@ -401,18 +401,18 @@ class AttemptsInFlight:
                 attempt.is_withdrawn = True
                 attempt.chunk_members[0].is_withdrawn = True
 
-    def note_below_caps(self, tenant_ids: set[int]) -> None:
+    def note_tenants_below_caps(self, tenant_ids: set[int]) -> None:
         """Note that these capped tenants have a free slot."""
         if tenant_ids:
             with self._changed:
-                self.below_caps = self.below_caps | tenant_ids
+                self.tenants_below_caps = self.tenants_below_caps | tenant_ids
                 self._is_woken = True
 
-    def take_below_caps(self) -> set[int]:
-        """Return ``below_caps`` and clear it."""
+    def take_tenants_below_caps(self) -> set[int]:
+        """Return ``tenants_below_caps`` and clear it."""
         with self._changed:
-            tenants = self.below_caps
-            self.below_caps = set()
+            tenants = self.tenants_below_caps
+            self.tenants_below_caps = set()
             return tenants
 
     def free_slots(self, attempts: Iterable[Attempt]) -> None:

@@ -95,7 +95,7 @@ class RunTimesByName:
         #: Each name's ``next_turn_at``.
         self._turns: dict[str, float] = {}
 
-    def seconds_of(self, name: str, unknown: float = MAX_PREFETCH_WAIT) -> float:
+    def average_seconds(self, name: str, unknown: float = MAX_PREFETCH_WAIT) -> float:
         """Return a name's average run time. By default, a name that hasn't run counts as slow."""
         run_time = self._run_times.get(name)
         if run_time is None or run_time.seconds is None:
@@ -130,7 +130,7 @@ class PoolLoad:
         in_flight: Its jobs whose outcome is not recorded yet. ``names`` counts them by name.
         work: The expected total run time of those jobs, in seconds. See ``expected_work``.
         taken: How many slots those jobs keep busy. Fast jobs share one: see ``jobs_per_slot``.
-        moved_at: When a job last started without waiting, or finished.
+        last_progress_at: When a job last started without waiting, or finished.
         payload_bytes: The expected size of the arguments of one handler call.
         claimed_at: When an ordinary claim last found a job for it, even one that couldn't start.
         shrunk_for: The worker's memory in bytes, if that has made the pool smaller, or else 0.
@@ -143,7 +143,7 @@ class PoolLoad:
     names: Counter[str] = field(default_factory=Counter)
     work: float = 0.0
     taken: float = 0.0
-    moved_at: float = 0.0
+    last_progress_at: float = 0.0
     prefetches: bool = True
     payload_bytes: int = 1
     claimed_at: float = 0.0
@@ -162,7 +162,7 @@ class PoolLoad:
     def add(self, names: Collection[str]) -> None:
         """Count newly claimed jobs, given the name of each."""
         if self.in_flight < self.size:
-            self.moved_at = monotonic()
+            self.last_progress_at = monotonic()
         self.names.update(names)
         self._recount()
 
@@ -171,18 +171,18 @@ class PoolLoad:
         self._note_peak()
         self.times.note(runs)
         self.names -= Counter([name for name, _ in runs])
-        self.moved_at = monotonic()
+        self.last_progress_at = monotonic()
         self._recount()
 
     def expected_work(self, name: str) -> float:
         """Return a job's run time, capped because even the longest takes only one slot."""
-        return min(self.times.seconds_of(name), MAX_PREFETCH_WAIT)
+        return min(self.times.average_seconds(name), MAX_PREFETCH_WAIT)
 
     def jobs_per_slot(self, name: str) -> float:
         """Return how many jobs of a name keep one slot busy: a slow one, or many fast ones."""
-        return self._target(self.times.seconds_of(name)) / self.size if self.size else 1.0
+        return self._target(self.times.average_seconds(name)) / self.size if self.size else 1.0
 
-    def slots_of(self, name: str) -> float:
+    def count_slots_held(self, name: str) -> float:
         """Return how many slots the jobs of a name keep busy."""
         return self.names[name] / self.jobs_per_slot(name)
 
@@ -201,12 +201,15 @@ class PoolLoad:
     @property
     def is_idle(self) -> bool:
         """True if the pool has a free slot, and no job has come or gone for a while."""
-        return self.free > 0 and monotonic() - max(self.moved_at, self.claimed_at) > IDLE_AFTER
+        return (
+            self.free > 0
+            and monotonic() - max(self.last_progress_at, self.claimed_at) > IDLE_AFTER
+        )
 
     @property
     def is_stalled(self) -> bool:
         """True if the pool is full, and no job has started or ended for ``PREFETCH_SECONDS``."""
-        return not self.free and monotonic() - self.moved_at > PREFETCH_SECONDS
+        return not self.free and monotonic() - self.last_progress_at > PREFETCH_SECONDS
 
     @property
     def may_prefetch(self) -> bool:
@@ -269,11 +272,11 @@ class PoolLoad:
     def _recount(self) -> None:
         self.in_flight = self.names.total()
         self.work = sum(jobs * self.expected_work(name) for name, jobs in self.names.items())
-        self.taken = sum(map(self.slots_of, self.names))
+        self.taken = sum(map(self.count_slots_held, self.names))
 
 
 def find_slow_surplus(
-    jobs: list[ClaimedJob], loads: Mapping[str, PoolLoad], staying: set[str]
+    jobs: list[ClaimedJob], loads: Mapping[str, PoolLoad], names_to_keep: set[str]
 ) -> list[ClaimedJob]:
     """Return the jobs to requeue: the first slow one that would wait too long, and all after it.
 
@@ -282,13 +285,13 @@ def find_slow_surplus(
 
     Args:
         loads: The load of the pool that runs each job name.
-        staying: The names of jobs that the worker must keep, with all jobs ahead of them.
+        names_to_keep: The names of jobs that the worker must keep, with all jobs ahead of them.
     """
     work = {name: load.expected_work(name) for name, load in loads.items()}
     if all(seconds < PREFETCH_SECONDS for seconds in work.values()):
         return []
     last_staying = max(
-        (index for index, job in enumerate(jobs) if job.job_name in staying), default=0
+        (index for index, job in enumerate(jobs) if job.job_name in names_to_keep), default=0
     )
     added_work = defaultdict[int, float](float)
     for index, job in enumerate(jobs):

@@ -43,7 +43,7 @@ from .finish.outcome_counter import OutcomeCounter
 from .listener import Listener
 from .options import WorkerOptions
 from .pools.pool import Routing
-from .run.outcomes.end_attempt import end
+from .run.outcomes.end_attempt import end_from_outside
 from .run.stacks import Snapshot
 from .unblocker import Unblocker
 
@@ -181,7 +181,7 @@ class DatabaseWorker:
             release=settings.current_release,
             on_drain=partial(self._worker.on_drain, self),
             inspect=self._worker.inspect,
-            on_unwanted=self._worker.interrupt,
+            on_lost_or_cancelled=self._worker.interrupt,
             on_isolation=self._worker.on_isolation,
             is_told_to_stop=self._worker.is_told_to_stop,
             random=self._worker.random,
@@ -197,7 +197,7 @@ class DatabaseWorker:
             ),
             channel=self._channel,
             wake=self.claimer.note_notified,
-            is_hosted=self._heartbeat_listens,
+            uses_heartbeat_connection=self._heartbeat_listens,
             random=self._worker.random,
         )
 
@@ -213,7 +213,7 @@ class DatabaseWorker:
             worker_id=self._worker.id,
             unblocker=self.unblocker,
             room_in=self._worker.capacity.room,
-            end_unstarted=lambda jobs: end(self._attempts_of(jobs)),
+            end_unstarted=lambda jobs: end_from_outside(self._build_attempts(jobs)),
             find_slow=self._find_slow_surplus,
             prefetches=settings.prefetch,
             has_one_thread=self._worker.options.concurrency <= 1,
@@ -225,8 +225,8 @@ class DatabaseWorker:
         worker = self._worker
         loads = {name: worker.capacity.loads[worker.routing.pool_of(name)] for name in names}
         # Always keep chunked jobs, because the jobs of a chunk share one slot.
-        staying = {name for name in names if self._chunks.size_of(name)}
-        return find_slow_surplus(jobs, loads, staying)
+        names_to_keep = {name for name in names if self._chunks.size_of(name)}
+        return find_slow_surplus(jobs, loads, names_to_keep)
 
     def _new_claimer(self, registry: Registry) -> Claimer:
         worker = self._worker
@@ -290,7 +290,7 @@ class DatabaseWorker:
         With an ``express_pool``, they run in a spare thread or ahead of the prefetched jobs. See
         claim/by_name.py.
         """
-        attempts = self._attempts_of(jobs)
+        attempts = self._build_attempts(jobs)
         if express_pool:
             for attempt in attempts:
                 if express_pool == SPARE and attempt.pool == THREADS:
@@ -309,7 +309,7 @@ class DatabaseWorker:
         self.claimer.refused_job_stager.note_outcome(attempt, outcome)
         self.finisher.submit(attempt, outcome)
 
-    def _attempts_of(self, jobs: list[ClaimedJob]) -> list[Attempt]:
+    def _build_attempts(self, jobs: list[ClaimedJob]) -> list[Attempt]:
         if self._settings.shards:
             for job in jobs:
                 job.shard = self._settings.database

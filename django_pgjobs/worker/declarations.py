@@ -43,7 +43,7 @@ class Declarations:
         self.limited = {name: job for name, job in named_jobs if job.limits}
         self.debounced = {name for name, job in named_jobs if job.debounce}
         #: The definitions whose circuit breaker has a separate state for each key.
-        self.guarded = {
+        self.with_keyed_breaker = {
             name: job for name, job in named_jobs if job.breaker and job.breaker.has_keys
         }
         self._unstored_limits = self.registry.limits()

@@ -32,7 +32,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
 from ..store.connections.inherited import detach, track, tracked
-from .process_changes import undo_with
+from .process_changes import register_undo
 from .run.stopping.origins import executor_processes
 
 #: The signals that a worker, or the web server around it, handles in order to shut down.
@@ -70,7 +70,7 @@ def isolate_forks() -> None:
     """
     handlers = list(filter(callable, map(signal.getsignal, _SIGNALS)))
     _parent_handlers.append(handlers)
-    undo_with(_parent_handlers.remove, handlers)
+    register_undo(_parent_handlers.remove, handlers)
     _register_hooks()
 
 

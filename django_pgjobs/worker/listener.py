@@ -39,7 +39,8 @@ class Listener(ServiceThread):
 
     Args:
         session: The thread's own connection.
-        is_hosted: Whether the heartbeat will listen on its connection, by calling ``listen_on``.
+        uses_heartbeat_connection: Whether the heartbeat will listen on its connection, by calling
+            ``listen_on``.
     """
 
     def __init__(
@@ -49,7 +50,7 @@ class Listener(ServiceThread):
         channel: str,
         wake: Callable[[str], None],
         random: Random,
-        is_hosted: bool,
+        uses_heartbeat_connection: bool,
     ) -> None:
         super().__init__(
             "pgjobs-listener",
@@ -58,10 +59,10 @@ class Listener(ServiceThread):
             random=random,
         )
         self._wake = wake
-        self._is_hosted = is_hosted
+        self._uses_heartbeat_connection = uses_heartbeat_connection
         self._own_receiver = _Receiver(channel, wake)
         # The receiver for the heartbeat's connection.
-        self._hosted = _Receiver(channel, wake)
+        self._heartbeat_receiver = _Receiver(channel, wake)
 
     def stop(self, *, timeout: float = _STOP_TIMEOUT) -> None:
         """Stop the thread."""
@@ -69,15 +70,15 @@ class Listener(ServiceThread):
 
     def listen_on(self, connection: psycopg.Connection[Any], seconds: float) -> bool:
         """Listen in the calling thread for at most ``seconds``. Return False if it can't."""
-        self._is_hosted = may_listen(connection)
-        if not self._is_hosted or self._stopping.is_set():
+        self._uses_heartbeat_connection = may_listen(connection)
+        if not self._uses_heartbeat_connection or self._stopping.is_set():
             return False
         note_polling(self._session.alias, polls=False)
-        self._hosted.receive(connection, min(seconds, _LONGEST_WAIT))
+        self._heartbeat_receiver.receive(connection, min(seconds, _LONGEST_WAIT))
         return True
 
     def _step(self) -> None:
-        if self._is_hosted:
+        if self._uses_heartbeat_connection:
             # The heartbeat listens on its connection, so this thread needs none.
             self._session.close()
             self._stopping.wait(_LONGEST_WAIT)

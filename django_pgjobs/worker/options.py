@@ -28,7 +28,7 @@ from ..definitions.registry import Registry
 from ..parsing import parse_list, short_repr
 from ..store.connections.backends import read_pool_sizes
 from .extensions import find_extension
-from .pools.pool import pools_wanted
+from .pools.pool import list_needed_pools
 from .resources import available_cpus, available_memory
 
 #: The weight of a queue that was not given one, and the highest that can be given.
@@ -91,7 +91,7 @@ class WorkerOptions:
     chosen_pools: Sequence[str] = ()
 
     @property
-    def stolen_from(self) -> list[str]:
+    def shards_to_steal_from(self) -> list[str]:
         """The aliases of the shards to steal from. They get only the slots that are left over."""
         return [alias for alias in get_shards() if self.steals and alias not in self.shards]
 
@@ -108,7 +108,7 @@ class WorkerOptions:
                 database=alias,
                 listen_database=shards[alias].settings.listen_database,
             )
-            for alias in dict.fromkeys([*own_aliases, *self.stolen_from])
+            for alias in dict.fromkeys([*own_aliases, *self.shards_to_steal_from])
         ]
 
     def count_spare_threads(self, registry: Registry) -> int:
@@ -223,7 +223,7 @@ def connections_needed(options: WorkerOptions, registry: Registry, *, maintains:
         options = extension.adapt(options)
         per_child += extension.connections_per_child
     sizes = options.sizes
-    used_pools = pools_wanted(registry, options.pool, sizes)
+    used_pools = list_needed_pools(registry, options.pool, sizes)
     children = per_child * sum(sizes[pool] for pool in used_pools & CHILD_POOLS)
     worker_connections = _SERVICE_CONNECTIONS + _OCCASIONAL_CONNECTIONS
     if options.settings.listen and options.settings.listen_database:
@@ -233,7 +233,7 @@ def connections_needed(options: WorkerOptions, registry: Registry, *, maintains:
     return worker_connections + options.count_threads(registry) + children
 
 
-def share_memory(settings: PgJobsSettings, workers: int = 1) -> int | None:
+def find_memory_per_worker(settings: PgJobsSettings, workers: int = 1) -> int | None:
     """Return the bytes that each of several workers may use, for sizing its pools.
 
     Return None if ``FOLLOW_MEMORY_LIMIT`` is off, or if the available memory is unknown.

@@ -99,7 +99,7 @@ class PoisonRowDetector:
             raise
 
 
-def pause_after(
+def choose_backoff_seconds(
     failures: int, random: Random, *, first: float = 0.1, longest: float = LONGEST_PAUSE
 ) -> float:
     """Return the seconds to wait before a retry: exponential backoff with jitter.
@@ -114,7 +114,7 @@ def pause_before_restart(failures: int, random: Random) -> float:
     """Return the seconds to wait before restarting a process. Zero after a healthy run."""
     if failures == 0:
         return 0.0
-    return pause_after(failures, random, first=0.5, longest=LONGEST_RESTART_PAUSE)
+    return choose_backoff_seconds(failures, random, first=0.5, longest=LONGEST_RESTART_PAUSE)
 
 
 def describe(error: Exception) -> str:

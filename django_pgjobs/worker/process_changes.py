@@ -2,7 +2,7 @@
 
 That matters when a worker runs inside ``call_command()``, whose caller goes on afterward. The
 command runs in a ``temporary_changes()`` block, and the code that makes a change registers the
-reverse call with ``undo_with()``.
+reverse call with ``register_undo()``.
 
 Outside such a block nothing is registered, and a change lasts as long as the process.
 """
@@ -37,7 +37,7 @@ def temporary_changes() -> Iterator[None]:
                 _undo_stack.close()
 
 
-def undo_with(function: Callable[..., object], *args: Any, **kwargs: Any) -> None:
+def register_undo(function: Callable[..., object], *args: Any, **kwargs: Any) -> None:
     """Register a call that undoes a change, to be made when ``temporary_changes`` ends."""
     if _open_blocks:
         _undo_stack.callback(function, *args, **kwargs)
@@ -50,7 +50,7 @@ def once(change: Callable[..., None]) -> Callable[..., None]:
     @wraps(change)
     def apply(*args: Any) -> None:
         change(*args)
-        undo_with(apply.cache_clear)
+        register_undo(apply.cache_clear)
 
     return apply
 
@@ -64,11 +64,11 @@ def patch(owner: object, name: str, value: object) -> None:
             setattr(owner, name, previous)
 
     setattr(owner, name, value)
-    undo_with(undo)
+    register_undo(undo)
 
 
 @contextmanager
-def changing_logger(name: str | None = None) -> Iterator[None]:
+def tracking_logger_changes(name: str | None = None) -> Iterator[None]:
     """Register calls that undo what a block does to a logger, which defaults to the root."""
     logger = logging.getLogger(name)
     handlers = logger.handlers.copy()
@@ -79,11 +79,11 @@ def changing_logger(name: str | None = None) -> Iterator[None]:
     finally:
         for handler in logger.handlers:
             if handler not in handlers:
-                undo_with(logger.removeHandler, handler)
+                register_undo(logger.removeHandler, handler)
         for handler in reversed(handlers):
             if handler not in logger.handlers:
-                undo_with(logger.addHandler, handler)
+                register_undo(logger.addHandler, handler)
         if logger.level != level:
-            undo_with(logger.setLevel, level)
+            register_undo(logger.setLevel, level)
         if logger.propagate != propagates:
-            undo_with(setattr, logger, "propagate", propagates)
+            register_undo(setattr, logger, "propagate", propagates)

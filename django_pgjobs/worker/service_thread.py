@@ -16,7 +16,7 @@ import psycopg
 
 from ..conf import get_settings
 from ..store.connections.sessions import Session
-from .outages import LONGEST_PAUSE, Outage, describe, pause_after
+from .outages import LONGEST_PAUSE, Outage, choose_backoff_seconds, describe
 from .watchdog import StallDetector, VitalThread
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -102,7 +102,7 @@ class ServiceThread:
                 self._session.note_error(error)
                 failures = self._outage.note(error)
                 self._after_error()
-                pause = pause_after(failures, self._random, longest=self._longest_pause)
+                pause = choose_backoff_seconds(failures, self._random, longest=self._longest_pause)
                 self._stopping.wait(pause)
         try:
             self._before_end()

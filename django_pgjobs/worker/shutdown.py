@@ -24,7 +24,7 @@ from .database_worker import DatabaseWorker
 from .extensions import WorkerExtension
 from .isolation import ExclusiveHandlers
 from .pools.pool import PoolGroup
-from .run.outcomes.end_attempt import end
+from .run.outcomes.end_attempt import end_from_outside
 from .run.outcomes.reporting import log_in_thread
 from .watchdog import CHECK_EVERY
 
@@ -74,9 +74,9 @@ class Shutdown:
     _requeue_by: float = field(default=inf, init=False)
     _waits_for_once_only: bool = field(default=False, init=False)
 
-    def shorten(self, timeout: float, *, spares_once_only: bool) -> None:
+    def shorten(self, timeout: float, *, waits_for_once_only: bool) -> None:
         """Give running jobs at most ``timeout`` seconds from now. See ``Worker.stop``."""
-        self._waits_for_once_only = spares_once_only
+        self._waits_for_once_only = waits_for_once_only
         self._requeue_by = monotonic() + timeout
 
     def run(self, reason: ExitReason) -> None:
@@ -88,7 +88,7 @@ class Shutdown:
         for database_worker in self.database_workers:
             database_worker.claimer.join(seconds_until(deadline))
         # Requeue the jobs that have not started, so that other workers can run them now.
-        end(self.pools.begin_drain())
+        end_from_outside(self.pools.begin_drain())
         if self.extension:
             self.extension.worker_stopping()
         self._wait_for_running(min(deadline, self._requeue_by))
@@ -96,7 +96,7 @@ class Shutdown:
         # Kill the handlers that can be killed before another worker can claim their jobs.
         unfinished = self._in_flight()
         self.pools.stop(unfinished)
-        end(unfinished, is_running=True)
+        end_from_outside(unfinished, is_running=True)
         if reason is ExitReason.ISOLATED:
             self._wait_for_database()
         self._stop_database_workers()

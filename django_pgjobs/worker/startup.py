@@ -30,7 +30,7 @@ from django.core.management import BaseCommand, ManagementUtility
 from .frames import frames_of_thread, read_local
 from .monkey_patches import is_patched
 from .parent_databases import receive_databases, use_databases
-from .process_changes import undo_with
+from .process_changes import register_undo
 
 #: The environment variable that describes the entry point to a child. The child deletes it when it
 #: takes over, so it also tells whether the entry point is still loading.
@@ -62,7 +62,7 @@ def flush_each_line() -> None:
     for stream in (sys.stdout, sys.__stdout__):
         if isinstance(stream, TextIOWrapper) and not stream.line_buffering:
             _set_line_buffering(stream, is_on=True)
-            undo_with(_set_line_buffering, stream, is_on=False)
+            register_undo(_set_line_buffering, stream, is_on=False)
 
 
 def _set_line_buffering(stream: TextIOWrapper, *, is_on: bool) -> None:

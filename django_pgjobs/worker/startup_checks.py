@@ -36,10 +36,10 @@ from .checkups import Checkup
 from .monkey_patches import adapt_to_patches, warn_of_patches
 from .options import WorkerOptions, connections_needed
 from .outages import describe
-from .pools.pool import pools_wanted
+from .pools.pool import list_needed_pools
 from .role_checks import check_roles
 from .run.outcomes.legacy_results import has_legacy_results
-from .watchdog import empty_context, run_in_thread
+from .watchdog import empty_context_arguments, run_in_thread
 
 logger = logging.getLogger("django_pgjobs")
 worker_logger = logging.getLogger("django_pgjobs.worker")
@@ -99,7 +99,11 @@ class StartupChecks:
         for settings in self.options.served:
             run = Checkup(settings, registry, self.worker_id, maintains=self.maintains).run
             Thread(
-                target=run, args=[stopping], name="pgjobs-checkup", daemon=True, **empty_context()
+                target=run,
+                args=[stopping],
+                name="pgjobs-checkup",
+                daemon=True,
+                **empty_context_arguments(),
             ).start()
         try:
             yield
@@ -133,7 +137,7 @@ def _mention_original_defaults() -> None:
 def _warn_of_unused_limits(default_pool: str) -> None:
     for key in ("PROCESS_MAX_JOBS", "PROCESS_MAX_MEMORY_BYTES"):
         is_set = getattr(get_settings(), key.lower())
-        if is_set and PROCESSES not in {default_pool, *pools_wanted(registry, default_pool)}:
+        if is_set and PROCESSES not in {default_pool, *list_needed_pools(registry, default_pool)}:
             logger.warning(
                 "PGJOBS[%r] has no effect, because no job uses the process pool. Declare jobs "
                 "with pool='processes', or start the worker with --pool processes.",

@@ -23,14 +23,14 @@ from ..definitions.arguments.encryption import decrypt_for_keys, read_arguments
 from ..definitions.arguments.payloads import encode_value
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import Registry
-from ..producer.gates.unblocking import GATES_AT_MOST, unblock_waiting
+from ..producer.gates.unblocking import GATES_AT_MOST, unblock_at_gates
 from ..schema.gate_names import LIMIT, SCHEDULE
 from ..store.breakers import check_breakers
 from ..store.claim import ClaimedJob
 from ..store.enqueue import wake_workers
 from ..store.execute import JobId
 from ..store.gates.unblocking import (
-    Head,
+    FirstInLine,
     UnblockedLimit,
     list_blocked_gates,
     read_heads,
@@ -97,7 +97,7 @@ class Unblocker:
         """Unblock jobs without waking any worker. Return their number in each queue."""
         if not gates:
             return {}
-        unblocked = unblock_waiting(connection, gates)
+        unblocked = unblock_at_gates(connection, gates)
         self._note_rate_limits(unblocked.limits, gates)
         return unblocked.queues
 
@@ -137,7 +137,7 @@ def gates_held_by(jobs: Iterable[ClaimedJob]) -> dict[str, int]:
     return {gate: job.tenant_id for job in jobs for gate in job.gates}
 
 
-def gate_arguments(definition: JobDefinition, job: ClaimedJob | Head) -> dict[str, Any]:
+def gate_arguments(definition: JobDefinition, job: ClaimedJob | FirstInLine) -> dict[str, Any]:
     """Return the encoded arguments from which a job's limits and breaker compute their keys.
 
     An older payload is upcast first, because the keys refer to the current parameter names.
@@ -192,7 +192,7 @@ class StrayFinder:
             self._due_at = monotonic() + _SCAN_EVERY
 
     def _held_by_breakers(
-        self, connection: psycopg.Connection[Any], heads: list[Head]
+        self, connection: psycopg.Connection[Any], heads: list[FirstInLine]
     ) -> set[JobId]:
         """Return the IDs of the heads that the circuit breaker for their key would block."""
         keyed_names = {}
@@ -211,7 +211,7 @@ class StrayFinder:
             if job.is_held
         }
 
-    def _is_stray(self, head: Head) -> bool:
+    def _is_stray(self, head: FirstInLine) -> bool:
         """Return whether a job's definition no longer has the limit at which it waits."""
         definition = self._registry.find(head.job_name)
         if definition is None or head.gate.startswith(SCHEDULE):

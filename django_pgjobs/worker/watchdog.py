@@ -43,7 +43,7 @@ vital_loops: Final[list[StallDetector]] = []
 IS_FREE_THREADED: Final = "t" in getattr(sys, "abiflags", "")
 
 
-def empty_context() -> dict[str, Any]:
+def empty_context_arguments() -> dict[str, Any]:
     """Return the arguments for a thread that starts without its parent's context variables.
 
     Free-threaded Python copies them by default. The parent may be running a request or a job,
@@ -58,7 +58,9 @@ class VitalThread(threading.Thread):
     def __init__(
         self, target: Callable[..., object], *, name: str, args: Iterable[Any] = ()
     ) -> None:
-        super().__init__(target=target, name=name, args=args, daemon=True, **empty_context())
+        super().__init__(
+            target=target, name=name, args=args, daemon=True, **empty_context_arguments()
+        )
 
     def run(self) -> None:
         """Call the target with the site's script prefix, and report any error that escapes it.
@@ -104,7 +106,7 @@ def run_in_thread(
 
 
 @contextmanager
-def thread_deaths(on_death: Callable[[], None]) -> Iterator[None]:
+def on_thread_death(on_death: Callable[[], None]) -> Iterator[None]:
     """Call ``on_death`` whenever an error kills a vital thread of this process."""
     _on_death.append(on_death)
     try:

@@ -44,13 +44,13 @@ from .isolation import ExclusiveHandlers
 from .memory import MemoryTrimmer
 from .options import WorkerOptions
 from .pools.factory import PoolDependencies, build_pools
-from .pools.pool import PoolGroup, Routing, pools_wanted
+from .pools.pool import PoolGroup, Routing, list_needed_pools
 from .process_hooks import prepare_process
-from .run.outcomes.end_attempt import end
+from .run.outcomes.end_attempt import end_from_outside
 from .run.outcomes.failures import requeued
 from .run.outcomes.reporting import log_in_thread
 from .shutdown import ExitReason, Shutdown, seconds_until
-from .watchdog import CHECK_EVERY, StallDetector, thread_deaths, vital_loops
+from .watchdog import CHECK_EVERY, StallDetector, on_thread_death, vital_loops
 
 __all__ = ["ExitReason", "Worker"]
 
@@ -91,7 +91,7 @@ class Worker:
         self._options = options
         self._settings = settings = options.settings
         self._random = random or SystemRandom()
-        used_pools = pools_wanted(registry, options.pool, options.sizes)
+        used_pools = list_needed_pools(registry, options.pool, options.sizes)
         # The process pool is always included: it is free until a job needs it, and any job can
         # become a suspect that must run alone. An unused event loop would cost threads.
         sizes = {
@@ -106,12 +106,12 @@ class Worker:
             sizes,
             self._routing.pools_of_queues(settings.default_queue),
             prefetches=settings.prefetch,
-            occasional=self._routing.occasional_pools(),
+            occasional=self._routing.command_only_pools(),
         )
         self._shrunk_pools = sorted(used_pools & options.shrunk_sizes.keys(), reverse=True)
         for name in self._shrunk_pools:
             self._capacity.loads[name].shrunk_for = options.memory_bytes or 0
-        self._round_robin = ShardRoundRobin(last=options.stolen_from)
+        self._round_robin = ShardRoundRobin(last=options.shards_to_steal_from)
         self._drained_by: set[DatabaseWorker] = set()
         # For --until-empty: how often in a row each shard was found empty, and the jobs that its
         # limits were blocking.
@@ -155,7 +155,7 @@ class Worker:
             interrupt=self._interrupt,
             inspect=lambda attempt: self._pools.inspect(attempt),  # noqa: PLW0108 - no pools yet
             on_drain=self._set_draining,
-            on_empty=self._stop_as_empty,
+            on_empty=self._stop_if_all_shards_empty,
             on_isolation=self._stop_as_isolated,
         )
 
@@ -195,7 +195,7 @@ class Worker:
         now = perf_counter()
         for attempt in self._unfinished():
             run_times = self._capacity.loads[attempt.pool].times
-            usual_seconds = run_times.seconds_of(attempt.job.job_name, unknown=inf)
+            usual_seconds = run_times.average_seconds(attempt.job.job_name, unknown=inf)
             elapsed = now - (attempt.started_at or now)
             if max(usual_seconds, elapsed) >= _LONG_JOB:
                 return True
@@ -238,15 +238,15 @@ class Worker:
         # reason, a job may be at fault, even if a signal follows.
         return self._exit_reason is ExitReason.ASKED
 
-    def stop(self, *, timeout: float | None = None, spares_once_only: bool = False) -> None:
+    def stop(self, *, timeout: float | None = None, waits_for_once_only: bool = False) -> None:
         """Request a graceful shutdown. Safe to call from a signal handler.
 
         With ``timeout``, running jobs get at most that many seconds of the shutdown timeout.
-        With ``spares_once_only``, those that can't run again get all of it, unless a later call
+        With ``waits_for_once_only``, those that can't run again get all of it, unless a later call
         gives another ``timeout``.
         """
         if timeout is not None:
-            self._shutdown.shorten(timeout, spares_once_only=spares_once_only)
+            self._shutdown.shorten(timeout, waits_for_once_only=waits_for_once_only)
         self._stops.put(ExitReason.ASKED)
 
     def run(self) -> ExitReason:
@@ -259,9 +259,9 @@ class Worker:
         if not self._prepare_process():
             return ExitReason.ASKED if self.is_stopping else ExitReason.FAILED
         self._log_start()
-        with thread_deaths(lambda: self._stops.put(ExitReason.FAILED)):
+        with on_thread_death(lambda: self._stops.put(ExitReason.FAILED)):
             self._start()
-            reason = self._exit_reason = self._wait_for_reason()
+            reason = self._exit_reason = self._watch_until_exit_reason()
             self._stopping.set()
             self._wake_claimers()
             log_in_thread(
@@ -295,7 +295,7 @@ class Worker:
     def _prepare_process(self) -> bool:
         return prepare_process(lambda: self.is_stopping)
 
-    def _wait_for_reason(self) -> ExitReason:
+    def _watch_until_exit_reason(self) -> ExitReason:
         """Watch the worker's own threads until there is a reason to stop."""
         # A healthy thread waits for at most one server response at a time.
         statement = self._settings.statement_timeout * RESPONSE_FACTOR
@@ -401,7 +401,7 @@ class Worker:
     def _dead_job_count(self) -> int:
         return sum(database_worker.finisher.deaths for database_worker in self._database_workers)
 
-    def _stop_as_empty(self, database_worker: DatabaseWorker) -> None:
+    def _stop_if_all_shards_empty(self, database_worker: DatabaseWorker) -> None:
         """Stop once no shard has a job that could run now. Runs in a claimer's thread."""
         # Count the jobs at limits before looking for pending ones. In the other order, a rate
         # limit could unblock a job between the two checks, and neither would see it.
@@ -489,7 +489,7 @@ class Worker:
             log_in_thread(logging.INFO, message, len(attempts))
         # Suspects wait for the process pool, but claims don't check that pool for room. Without
         # a delay, this worker would reclaim them at once for as long as that pool is busy.
-        end(
+        end_from_outside(
             attempts,
             lambda attempt: requeued(
                 attempt, delay=_SUSPECT_DELAY if attempt.is_suspect else timedelta(0)

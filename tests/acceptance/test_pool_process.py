@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from django_pgjobs.administration import operations
-from django_pgjobs.definitions.arguments.payloads import unkept_reason
-from django_pgjobs.worker.pools.process import Killed
+from django_pgjobs.definitions.arguments.payloads import not_stored_reason
+from django_pgjobs.worker.pools.process import KillReason
 from tests.acceptance.jobs import (
     crash_apart,
     fork_and_crash,
@@ -174,7 +174,7 @@ def test_a_handler_that_does_not_end_is_killed_with_all_it_has_started(processes
     ((outcome, error_class, message),) = attempts_of(processes, job.id)
     assert (outcome, error_class) == ("timeout", "django_pgjobs.exceptions.JobTimeout")
     assert "signal 9 (SIGKILL)" in message
-    assert message.endswith(Killed.TIMEOUT.value)
+    assert message.endswith(KillReason.TIMEOUT.value)
     assert "in never_end" in traceback_of(processes, job.id)
     wait_until(lambda: is_gone(pid), "the process is gone")
     started = int(Path(f"{gate}.pid").read_text())
@@ -194,7 +194,7 @@ def test_a_cancelled_handler_is_notified_and_killed_if_it_keeps_running(processe
     ((outcome, error_class, message),) = attempts_of(processes, job.id)
     assert (outcome, error_class) == ("cancelled", "django_pgjobs.exceptions.ProcessDied")
     assert "signal 9 (SIGKILL)" in message
-    assert message.endswith(Killed.CANCELLED.value)
+    assert message.endswith(KillReason.CANCELLED.value)
     processes.check_invariants([job.id])
 
 
@@ -319,7 +319,7 @@ def test_a_result_that_is_too_large_does_not_undo_the_success(processes):
 
     processes.wait_for_status(job.id, "completed")
 
-    assert "MAX_PAYLOAD_BYTES" in unkept_reason(result_of(processes, job.id))
+    assert "MAX_PAYLOAD_BYTES" in not_stored_reason(result_of(processes, job.id))
     assert "result was not stored" in worker.output()
 
 

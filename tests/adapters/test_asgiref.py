@@ -10,7 +10,7 @@ import pytest
 from asgiref.sync import ThreadSensitiveContext, async_to_sync, sync_to_async
 from django.core.exceptions import ImproperlyConfigured
 
-from django_pgjobs.adapters.asgiref import CALLER, ORM_THREADS, TASKS, LoopCall
+from django_pgjobs.adapters.asgiref import CALLER, ORM_THREADS, TASKS, AsyncToSyncCall
 from django_pgjobs.celery.connections import call_blocking
 from django_pgjobs.worker.pools.orm_threads import OrmThread
 from django_pgjobs.worker.run.event_loops import track_async_to_sync
@@ -37,7 +37,7 @@ def test_there_is_no_orm_thread_if_calls_would_bypass_it(probe_again, monkeypatc
 
 def test_a_worker_warns_if_it_cannot_follow_async_to_sync(probe_again, monkeypatch, caplog):
     probe_again(TASKS)
-    monkeypatch.delattr(LoopCall, "main_wrap")
+    monkeypatch.delattr(AsyncToSyncCall, "main_wrap")
 
     track_async_to_sync()
 

@@ -8,8 +8,8 @@ from urllib3.connection import HTTPConnection
 from urllib3.poolmanager import pool_classes_by_scheme
 
 from django_pgjobs.checks import check_settings
-from django_pgjobs.outbox.http_requests import HOOKS
-from django_pgjobs.outbox.kafka import STOPPING
+from django_pgjobs.outbox.http_requests import URLLIB3_HOOKS
+from django_pgjobs.outbox.kafka import PRODUCER_STOP
 from django_pgjobs.outbox.targets import get_target
 
 pytestmark = pytest.mark.quick
@@ -21,7 +21,7 @@ KAFKA = {"BACKEND": "django_pgjobs.outbox.kafka.Kafka", "SERVERS": "unused"}
 @pytest.fixture
 def assert_refused(settings, probe_again):
     def assert_refused(target, library):
-        probe_again(HOOKS, STOPPING)
+        probe_again(URLLIB3_HOOKS, PRODUCER_STOP)
         settings.PGJOBS = {"OUTBOX": {"events": target}}
 
         assert [problem.id for problem in check_settings()] == ["pgjobs.E009"]
@@ -32,10 +32,10 @@ def assert_refused(settings, probe_again):
 
 
 def test_the_installed_versions_are_probed_without_the_network(probe_again, monkeypatch):
-    probe_again(HOOKS, STOPPING)
+    probe_again(URLLIB3_HOOKS, PRODUCER_STOP)
     monkeypatch.delattr("socket.getaddrinfo")
 
-    assert (HOOKS.problem, STOPPING.problem) == (None, None)
+    assert (URLLIB3_HOOKS.problem, PRODUCER_STOP.problem) == (None, None)
 
 
 @pytest.mark.parametrize(

@@ -62,11 +62,11 @@ def test_reuse_turns_off_with_a_warning(db, probe_again, request, caplog, has_ch
     probe_again(REUSE)
     watch = DeadlineWatch()
     request.addfinalizer(watch.stop)
-    request.addfinalizer(connection_reuse.stop_reusing)
+    request.addfinalizer(connection_reuse.stop_reusing_sessions)
     with pytest.MonkeyPatch.context() as patch:
         if has_changed:
             patch.setattr(psycopg.Connection, "adapters", psycopg.adapters)
-        connection_reuse.start_reusing(watch)
+        connection_reuse.start_reusing_sessions(watch)
 
     with closing(connections["default"].copy()) as wrapper:
         wrapper.settings_dict["CONN_MAX_AGE"] = 0

@@ -43,7 +43,7 @@ def warm_cost_of(client, path):
 @pytest.mark.usefixtures("_filled")
 def test_every_page_keeps_its_budget(admin_client, monkeypatch):
     # On a busy machine a page would time out, and so look cheap.
-    monkeypatch.setattr(timeouts, "LONGEST", "0")
+    monkeypatch.setattr(timeouts, "STATEMENT_TIMEOUT", "0")
     monkeypatch.setattr(previews, "_SECONDS", inf)
     monkeypatch.setattr(previews, "_AT_ONCE", "0")
     # No maintenance runs here, and on a slow machine the rounds outlast its answer.

@@ -82,25 +82,25 @@ MUTANTS = {
     ),
     "cancelling a batch whose jobs may be hidden": Mutant(
         "admin/gates/batch_actions.py",
-        " and not is_narrowed(jobs, request)",
+        " and not hides_some_jobs(jobs, request)",
         "",
         BATCHES + "a_user_from_whom_jobs_are_hidden_cannot_cancel_a_batch",
     ),
     "unreached steps without the permission to view finished jobs": Mutant(
         "admin/overview/unreached.py",
-        'if not may(request.user, "django_pgjobs.view_completedjob"):',
+        'if not has_permission(request.user, "django_pgjobs.view_completedjob"):',
         "if False:",
         NOTICES + "the_notice_needs_the_permission_to_view_finished_jobs",
     ),
     "unreached steps of other tenants": Mutant(
         "admin/overview/unreached.py",
-        "within(unreached_steps(), tenant_scope(request.user))",
+        "filter_by_tenants(unreached_steps(), tenant_scope(request.user))",
         "unreached_steps()",
         NOTICES + "the_notice_leaves_out_other_tenants",
     ),
     "a replay of another tenant's workflow": Mutant(
         "administration/operations/rescheduling.py",
-        "within_reach(actor, [wanted])",
+        "ids_in_tenant_scope(actor, [wanted])",
         "[wanted]",
         REPAIRS + "a_replay_needs_the_permission_and_the_tenant",
     ),
@@ -136,7 +136,7 @@ MUTANTS = {
     ),
     "figures of job names that cover hidden jobs": Mutant(
         "admin/job_names/pages.py",
-        "is_narrowed(jobs, request) for",
+        "hides_some_jobs(jobs, request) for",
         "False for",
         NAMES + "jobs_that_the_project_hides_are_not_counted",
     ),
@@ -166,13 +166,13 @@ MUTANTS = {
     ),
     "enqueueing for another tenant": Mutant(
         "administration/operations/enqueueing.py",
-        "if not is_own(actor, tenant):",
+        "if not may_access_tenant(actor, tenant):",
         "if False:",
         NAMES + "a_limited_user_enqueues_only_for_their_tenants",
     ),
     "an argument that names another tenant": Mutant(
         "administration/access/tenants.py",
-        "tenant == 0 or is_own(actor, tenant)",
+        "tenant == 0 or may_access_tenant(actor, tenant)",
         "True",
         ARGUMENTS + "another_tenant_is_refused",
     ),
@@ -190,7 +190,7 @@ MUTANTS = {
     ),
     "moving jobs of another tenant": Mutant(
         "administration/operations/moves.py",
-        "within_reach(actor, wanted)",
+        "ids_in_tenant_scope(actor, wanted)",
         "wanted",
         "administration/operations/test_moves.py::test_jobs_of_other_tenants_are_skipped",
     ),
@@ -286,7 +286,7 @@ MUTANTS = {
     ),
     "a filter that reaches hidden jobs": Mutant(
         "admin/confirmations/bulk.py",
-        "if is_narrowed(page.get_queryset(request), request):",
+        "if hides_some_jobs(page.get_queryset(request), request):",
         "if False:",
         BULK + "no_action_reaches_jobs_that_the_project_hides",
     ),
@@ -346,7 +346,7 @@ MUTANTS = {
     ),
     "pauses without the permission": Mutant(
         "admin/overview/pauses.py",
-        'if not may(request.user, "django_pgjobs.view_activejob"):',
+        'if not has_permission(request.user, "django_pgjobs.view_activejob"):',
         "if False:",
         PAUSES + "a_paused_name_is_shown_until_it_is_resumed",
     ),
@@ -394,13 +394,13 @@ MUTANTS = {
     ),
     "the page of another tenant": Mutant(
         "admin/tenant_detail.py",
-        "not is_own(request.user, tenant)",
+        "not may_access_tenant(request.user, tenant)",
         "False",
         TENANT + "a_limited_user_finds_no_other_tenant",
     ),
     "another tenant found by id": Mutant(
         "admin/tenant_search.py",
-        " and is_own(request.user, by_id)",
+        " and may_access_tenant(request.user, by_id)",
         "",
         TENANT + "a_limited_user_finds_no_other_tenant",
     ),
@@ -424,8 +424,8 @@ MUTANTS = {
     ),
     "a tenant's error messages without the permission": Mutant(
         "admin/tenant_detail.py",
-        "read_facts, jobs, shows_payloads=shows",
-        "read_facts, jobs, shows_payloads=True",
+        "read_row_details, jobs, shows_payloads=shows",
+        "read_row_details, jobs, shows_payloads=True",
         TENANT + "each_section_needs_its_permission",
     ),
     "the schedule of another tenant on a job's page": Mutant(
@@ -448,7 +448,7 @@ MUTANTS = {
     ),
     "paused queues and job names without the permission": Mutant(
         "admin/overview/holds.py",
-        'if may(request.user, "django_pgjobs.view_activejob"):',
+        'if has_permission(request.user, "django_pgjobs.view_activejob"):',
         "if True:",
         HOLDS + "each_part_of_a_hold_needs_its_permission",
     ),
@@ -460,19 +460,19 @@ MUTANTS = {
     ),
     "a hold's reason without the permission to view the audit log": Mutant(
         "admin/overview/holds.py",
-        'if not may(request.user, "django_pgjobs.view_auditentry"):',
+        'if not has_permission(request.user, "django_pgjobs.view_auditentry"):',
         "if False:",
         HOLDS + "each_part_of_a_hold_needs_its_permission",
     ),
     "the cap of another tenant": Mutant(
         "admin/tenant_caps.py",
-        " or not is_own(request.user, tenant_id)",
+        " or not may_access_tenant(request.user, tenant_id)",
         "",
         HOLDS + "a_user_of_one_tenant_can_change_only_its_cap",
     ),
     "a first cap without the permission to add it": Mutant(
         "admin/tenant_caps.py",
-        "may(request.user, ADD_TENANT) and page.has_add_permission(request)",
+        "has_permission(request.user, ADD_TENANT) and page.has_add_permission(request)",
         "True",
         HOLDS + "a_tenants_first_cap_needs_the_permission_to_add_its_settings",
     ),
@@ -490,13 +490,13 @@ MUTANTS = {
     ),
     "a remedy's button without its permissions": Mutant(
         "admin/overview/fixes.py",
-        "if not all(may(",
-        "if not any(may(",
+        "if not all(has_permission(",
+        "if not any(has_permission(",
         "admin/overview/test_remedies.py::test_a_button_needs_the_permissions_of_its_page",
     ),
     "the button that deletes dead jobs for every user": Mutant(
         "admin/overview/fixes.py",
-        " and may(request.user, PURGE_JOB)",
+        " and has_permission(request.user, PURGE_JOB)",
         "",
         "admin/overview/test_remedies.py::test_deleting_dead_jobs_needs_its_own_permission",
     ),

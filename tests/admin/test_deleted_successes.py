@@ -25,7 +25,7 @@ AT_ONCE = -timedelta(days=1)
 
 
 def delete_early(**retentions):
-    pruner = HistoryPruner(**{"of_queues": {}, "of_jobs": {}, **retentions})
+    pruner = HistoryPruner(**{"queue_retention": {}, "job_retention": {}, **retentions})
     return pruner.run_once(connections["default"].connection, batch_size=100).touched
 
 
@@ -51,7 +51,7 @@ def counts_on(client, batch):
 @pytest.mark.quick
 @pytest.mark.parametrize(
     ("retentions", "deleted"),
-    [({}, 0), ({"of_successes": AT_ONCE}, 3), ({"of_queues": {"default": AT_ONCE}}, 5)],
+    [({}, 0), ({"success_retention": AT_ONCE}, 3), ({"queue_retention": {"default": AT_ONCE}}, 5)],
 )
 def test_a_batch_counts_each_member_once(viewer, import_row, retentions, deleted):
     batch = enqueue_batch([import_row.prepare(number < 3) for number in range(5)])
@@ -67,7 +67,7 @@ def test_an_unfinished_batch_keeps_its_progress(viewer, import_row):
     batch = enqueue_batch([import_row.prepare(), import_row.using(delay="1 day").prepare()])
     run_jobs()
 
-    assert delete_early(of_successes=AT_ONCE)
+    assert delete_early(success_retention=AT_ONCE)
 
     assert counts_on(viewer, batch) == ["1 of 2", "1 of 2"]
 
@@ -77,7 +77,7 @@ def test_a_batch_whose_jobs_are_all_deleted_keeps_its_figures(viewer, import_row
     run_jobs()
     (before,) = viewer.get(url("jobbatch") + "?finished").context["batches"]
 
-    assert delete_early(of_successes=AT_ONCE)
+    assert delete_early(success_retention=AT_ONCE)
 
     assert viewer.get(url("jobbatch") + "?finished").context["batches"] == [before]
     assert counts_on(viewer, batch) == ["2 of 2", "2 of 2"]
@@ -125,7 +125,7 @@ def test_a_schedule_keeps_its_last_run(viewer, schedule):
     link = url("completedjob", "change", schedule.last_job_id)
     assert link in page_of(viewer, schedule)
 
-    assert delete_early(of_successes=AT_ONCE) == [schedule.last_job_id]
+    assert delete_early(success_retention=AT_ONCE) == [schedule.last_job_id]
 
     assert last_runs(viewer) == before
     assert [status for status, _took in before] == ["completed", "completed"]

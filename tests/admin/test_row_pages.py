@@ -21,7 +21,7 @@ pytestmark = pytest.mark.django_db
 
 @pytest.fixture(autouse=True)
 def _without_hurry(monkeypatch):
-    monkeypatch.setattr(timeouts, "LONGEST", "0")
+    monkeypatch.setattr(timeouts, "STATEMENT_TIMEOUT", "0")
 
 
 def blocked_lists(client, response):

@@ -14,7 +14,7 @@ from django_pgjobs.admin.quotas import QuotaAdmin
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import JobWorker, Quota
 from django_pgjobs.observability.status.health import read_health
-from django_pgjobs.observability.tenant_names import with_labels
+from django_pgjobs.observability.tenant_names import replace_hashed_ids
 from tests import factories
 from tests.admin.conftest import VIEW_ALL, url
 from tests.admin.costs import cost_of
@@ -242,4 +242,4 @@ def test_problems_and_holds_share_the_query_for_keys(viewer):
 def test_a_command_to_copy_keeps_the_id():
     text = f"limit api/tenant {HASH}: --tenant {HASH} or --tenant={HASH}"
 
-    assert with_labels(text, names([])) == text.replace(str(HASH), "Tea Shop", 1)
+    assert replace_hashed_ids(text, names([])) == text.replace(str(HASH), "Tea Shop", 1)

@@ -20,9 +20,9 @@ from django_pgjobs.conf import get_settings, get_shards
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob, CronSchedule, Quota, TenantConfig
 from django_pgjobs.observability import tenant_names
-from django_pgjobs.observability.jobs.obstacles import find_ahead
+from django_pgjobs.observability.jobs.obstacles import explain_jobs_ahead
 from django_pgjobs.observability.status.health import read_health, read_problems_of_tenants
-from django_pgjobs.observability.status.problems import Kind, describe, name_tenants
+from django_pgjobs.observability.status.problems import Kind, build_problem, name_tenants
 from django_pgjobs.producer.options import EnqueueOptions
 from django_pgjobs.producer.tenants import default_tenant
 from tests import factories
@@ -273,7 +273,7 @@ def test_a_name_that_ends_with_a_period_gets_no_second_one(jobs):
 
 @pytest.mark.parametrize("has_more", [False, True])
 def test_the_only_tenant_of_a_sample_is_named_with_a_doubt(jobs, has_more):
-    sample = describe("", kind=Kind.DEAD_JOBS, tenants=[TEA_ID], has_more=has_more)
+    sample = build_problem("", kind=Kind.DEAD_JOBS, tenants=[TEA_ID], has_more=has_more)
 
     (problem,) = name_tenants([sample])
 
@@ -285,6 +285,6 @@ def test_a_place_in_line_ends_with_one_period(jobs):
     Organization.objects.filter(pk=VINYL.pk).update(name="Globex, Inc.")
     job = ActiveJob(pk=1, tenant_id=VINYL_ID, held_by="group a")
 
-    (text,) = find_ahead(SimpleNamespace(ahead=2), job)
+    (text,) = explain_jobs_ahead(SimpleNamespace(ahead=2), job)
 
     assert text.endswith("of tenant Globex, Inc.")

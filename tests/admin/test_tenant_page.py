@@ -27,7 +27,7 @@ def group_names(ids):
 @pytest.fixture(autouse=True)
 def _names(settings, monkeypatch):
     """Use groups as the project's tenant model."""
-    monkeypatch.setattr(timeouts, "LONGEST", "0")
+    monkeypatch.setattr(timeouts, "STATEMENT_TIMEOUT", "0")
     settings.PGJOBS = {"TENANT_NAMES": "django.contrib.auth.models.Group"}
     Group.objects.bulk_create([Group(7, "Vinyl <Shop>"), Group(70, "Tea Shop")])
 
@@ -127,7 +127,7 @@ def test_a_search_ignores_accents_and_the_shape_of_quotes(viewer):
 def test_a_search_among_many_tenants_can_be_continued(viewer, settings, monkeypatch):
     settings.PGJOBS = {"TENANT_NAMES": f"{__name__}.group_names"}
     monkeypatch.setattr(tenant_search, "SEARCHED_AT_MOST", 2)
-    monkeypatch.setattr(tenant_names, "_AT_ONCE", 1)
+    monkeypatch.setattr(tenant_names, "_TENANTS_PER_STATEMENT", 1)
     for tenant in (1, 7, 70):
         factories.completed_job(tenant_id=tenant)
 

@@ -71,7 +71,7 @@ def running_batch():
 #: A call to every function that changes something on behalf of an actor.
 ACTS = {
     "cancel": lambda who: operations.cancel(who, [factories.pending_job().pk]),
-    "cancel_because": lambda who: cancellations.cancel_because(
+    "cancel_with_cause": lambda who: cancellations.cancel_with_cause(
         who, [factories.pending_job().pk], Cause(), reason=""
     ),
     "cancel_with_children": lambda who: cancellations.cancel_with_children(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
-from django_pgjobs.definitions.schedules.declaration import ScheduleOptions, declared
+from django_pgjobs.definitions.schedules.declaration import ScheduleOptions, build_schedule
 
 
 def report(kind: str = "long") -> None:
@@ -20,7 +20,7 @@ def code(**schedules):
     for name, options in schedules.items():
         arguments = options.pop("arguments", {})
         declaring.add_schedule(
-            declared(
+            build_schedule(
                 JOB,
                 ScheduleOptions(**{"cron": "0 6 * * *", **options}),
                 name=name,

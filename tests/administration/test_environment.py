@@ -17,7 +17,7 @@ from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.models.internal import EnvironmentMark
 from django_pgjobs.observability.database.schema import explain_unusable
 from django_pgjobs.store.connections.sessions import EnvironmentSession
-from django_pgjobs.store.environment import explain_foreign
+from django_pgjobs.store.environment import explain_environment_mismatch
 from tests import factories
 
 
@@ -91,14 +91,14 @@ def test_a_role_needs_no_new_grant(connection):
     role = f"{connection.info.dbname}_ungranted"
     with connection.transaction(force_rollback=True):
         connection.execute(f"CREATE ROLE {role}; SET LOCAL ROLE {role}")
-        assert explain_foreign(connection, "default", "production") is None
-        assert "'production'" in explain_foreign(connection, "default", "")
+        assert explain_environment_mismatch(connection, "default", "production") is None
+        assert "'production'" in explain_environment_mismatch(connection, "default", "")
 
         connection.execute("RESET ROLE; REVOKE ALL ON pgjobs_environment FROM PUBLIC")
         connection.execute(f"SET LOCAL ROLE {role}")
-        assert explain_foreign(connection, "default", "") is None
+        assert explain_environment_mismatch(connection, "default", "") is None
         with pytest.raises(psycopg.errors.InsufficientPrivilege):
-            explain_foreign(connection, "default", "staging")
+            explain_environment_mismatch(connection, "default", "staging")
 
 
 def test_a_rename_keeps_the_jobs_and_can_be_repeated(db, settings):

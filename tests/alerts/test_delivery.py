@@ -152,7 +152,7 @@ def test_a_delivery_that_hangs_is_abandoned_and_retried():
 
     def is_delivered():
         sender.deliver(deliveries)
-        sender.tick_off(deliveries)
+        sender.mark_delivered(deliveries)
         return deliveries[0].channels == ["webhook"]
 
     wait_until(is_delivered, "the retry succeeds")

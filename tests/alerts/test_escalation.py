@@ -12,7 +12,7 @@ from django_pgjobs.alerts.ledger import Ledger
 from django_pgjobs.definitions.attempts.denials import NoChildProcess, PasswordRejected
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
 from django_pgjobs.models import JobAttempt, JobWorker
-from django_pgjobs.observability.status.causes import capped
+from django_pgjobs.observability.status.causes import summarize_excess
 from django_pgjobs.observability.status.problems import Kind, Problem, Subject
 from django_pgjobs.operations import pause, pause_job
 from django_pgjobs.schema.gate_names import PAUSE
@@ -213,7 +213,7 @@ def test_an_escalation_describes_what_the_problem_has_become(pager, before, afte
 
 def test_the_problems_beyond_the_cap_escalate_together(pager):
     for size in (1, 10):
-        pager.watch(*capped([sized(size)], 0))
+        pager.watch(*summarize_excess([sized(size)], 0))
 
     assert len(pager.sent) == 2
 

@@ -8,7 +8,7 @@ import traceback
 
 import pytest
 
-from django_pgjobs.backend.tasks import find_task, job_name_of
+from django_pgjobs.backend.tasks import find_task, job_name_for_task
 from django_pgjobs.definitions.registry import registry
 from tests import app
 from tests.app import tasks
@@ -51,7 +51,7 @@ def modules(tmp_path, monkeypatch):
     "task", [tasks.echo, tasks.echo.using(backend="reports")], ids=["its own", "another"]
 )
 def test_a_task_is_found_by_the_name_of_its_jobs(task):
-    assert find_task(job_name_of(task)) == task
+    assert find_task(job_name_for_task(task)) == task
 
 
 @pytest.mark.parametrize(

@@ -57,7 +57,7 @@ def test_long_text_fits_and_no_button_is_hidden(visitor, pages, connection, name
 
 @pytest.mark.exhaustive
 def test_the_home_page_shows_the_number_of_problems(visitor, pages, monkeypatch):
-    monkeypatch.setattr("django_pgjobs.admin.common.timeouts.LONGEST", "0")
+    monkeypatch.setattr("django_pgjobs.admin.common.timeouts.STATEMENT_TIMEOUT", "0")
     page = visitor.open("/admin/")
 
     expect(page.locator(f"th a[href='{pages['overview']}']")).to_contain_text("problems")

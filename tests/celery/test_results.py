@@ -17,7 +17,7 @@ from celery.exceptions import ChordError, TaskRevokedError
 from celery.exceptions import TimeoutError as CeleryTimeoutError
 from django.db import DatabaseError, connections, transaction
 
-from django_pgjobs.celery.connections import keep_connections, kept_connection
+from django_pgjobs.celery.connections import kept_connection, start_keeping_connections
 from django_pgjobs.maintenance.celery_results import ResultPruner
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.models.celery import CeleryChord, CeleryChordPart, CeleryResult
@@ -250,7 +250,7 @@ class TestChords:
             seen.append(getattr(connections["default"], "tenant", None))
 
         def run():
-            keep_connections()
+            start_keeping_connections()
             connections["default"].tenant = "acme"
             with closing(kept_connection("default")):
                 finish(app, 0, "a")

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from django_pgjobs.definitions.declarations import list_declarations, settle_attempts
+from django_pgjobs.definitions.declarations import apply_declared_single_attempt, list_declarations
 
 
 @pytest.fixture
@@ -40,6 +40,6 @@ def test_a_declaration_has_the_defaults_of_the_settings_and_of_the_handler(defin
 def test_only_provisional_attempts_are_reduced_to_one(definition, meta, attempts):
     job = SimpleNamespace(meta=meta, attempt=2, max_attempts=3)
 
-    settle_attempts(job, definition)
+    apply_declared_single_attempt(job, definition)
 
     assert (job.attempt, job.max_attempts) == attempts

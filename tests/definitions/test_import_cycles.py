@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.definitions.discovery import must_precede_ready
+from django_pgjobs.definitions.discovery import must_import_before_ready
 
 
 class Kiosk:
@@ -42,4 +42,4 @@ def test_jobs_come_first_only_if_they_need_a_name_that_is_bound_later(tmp_path, 
     for name, source in modules.items():
         (tmp_path / f"{name}.py").write_text(source, encoding="utf-8")
 
-    assert must_precede_ready(Kiosk(tmp_path), "kiosk.jobs") is fails
+    assert must_import_before_ready(Kiosk(tmp_path), "kiosk.jobs") is fails

@@ -15,7 +15,7 @@ import pytest
 from django_pgjobs import Backoff, Retry
 from django_pgjobs.conf import LONGEST_DURATION
 from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.definitions.retries import chosen_delay, may_succeed, retry_duration
+from django_pgjobs.definitions.retries import chosen_delay, is_retryable, retry_duration
 from django_pgjobs.exceptions import (
     InvalidHandler,
     InvalidOption,
@@ -77,11 +77,11 @@ def database_error(kind, cause, message="no"):
     ids=lambda error: f"{type(error).__module__}.{error!r}",
 )
 def test_a_permanent_error_is_not_retried(error):
-    assert not may_succeed(error)
+    assert not is_retryable(error)
 
 
 def test_a_pydantic_error_is_not_retried():
-    assert not may_succeed(pydantic_error())
+    assert not is_retryable(pydantic_error())
 
 
 @pytest.mark.parametrize(
@@ -105,7 +105,7 @@ def test_a_pydantic_error_is_not_retried():
     ids=lambda error: f"{type(error).__module__}.{error!r}",
 )
 def test_transient_and_unknown_errors_are_retried(error):
-    assert may_succeed(error)
+    assert is_retryable(error)
 
 
 @pytest.mark.parametrize(
@@ -123,34 +123,34 @@ def test_transient_and_unknown_errors_are_retried(error):
     ],
 )
 def test_errors_caused_by_a_migration_or_pooler_are_retried(cause):
-    assert may_succeed(cause("no"))
-    assert may_succeed(database_error(django.db.ProgrammingError, cause))
+    assert is_retryable(cause("no"))
+    assert is_retryable(database_error(django.db.ProgrammingError, cause))
 
 
 def test_job_options_override_the_defaults():
     validation = django.core.exceptions.ValidationError("no")
 
-    assert may_succeed(validation, retry_on=(Exception,))
-    assert not may_succeed(TimeoutError("no"), discard_on=(OSError,))
+    assert is_retryable(validation, retry_on=(Exception,))
+    assert not is_retryable(TimeoutError("no"), discard_on=(OSError,))
 
 
 def test_the_nearest_class_decides():
     lists = {"retry_on": (OSError,), "discard_on": (FileNotFoundError, Exception)}
 
-    assert may_succeed(PermissionError("no"), **lists)
-    assert not may_succeed(FileNotFoundError("no"), **lists)
-    assert not may_succeed(ValueError("no"), **lists)
+    assert is_retryable(PermissionError("no"), **lists)
+    assert not is_retryable(FileNotFoundError("no"), **lists)
+    assert not is_retryable(ValueError("no"), **lists)
 
 
 def test_a_handler_that_asks_for_it_is_retried_whatever_the_lists_say():
-    assert may_succeed(Retry("no"), discard_on=(Exception,))
+    assert is_retryable(Retry("no"), discard_on=(Exception,))
 
 
 def test_a_group_is_judged_by_its_own_class_first():
     group = ExceptionGroup("no", [TimeoutError("no")])
 
-    assert not may_succeed(group, discard_on=(ExceptionGroup,))
-    assert not may_succeed(group, discard_on=(TimeoutError,))
+    assert not is_retryable(group, discard_on=(ExceptionGroup,))
+    assert not is_retryable(group, discard_on=(TimeoutError,))
 
 
 # Delays
@@ -250,7 +250,7 @@ def test_an_invalid_backoff_is_rejected(base, cap, problem):
 
 
 def test_retry_on_applies_to_the_members_of_a_group():
-    assert may_succeed(ExceptionGroup("no", [InvalidPayload("no")]), retry_on=(InvalidPayload,))
+    assert is_retryable(ExceptionGroup("no", [InvalidPayload("no")]), retry_on=(InvalidPayload,))
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from django.core.management import get_commands, load_command_class
 
-from django_pgjobs.management.worker_process import SLACK
+from django_pgjobs.management.worker_process import SHUTDOWN_MARGIN
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.programs import require_program
 
@@ -54,7 +54,7 @@ def test_a_worker_has_the_time_that_it_needs_to_stop(file):
 
     (seconds,) = GRACE.findall((DEPLOY / file).read_text(encoding="utf-8"))
 
-    assert timedelta(seconds=int(seconds)) == PGJOBS["SHUTDOWN_TIMEOUT"] + SLACK
+    assert timedelta(seconds=int(seconds)) == PGJOBS["SHUTDOWN_TIMEOUT"] + SHUTDOWN_MARGIN
     assert f"Give a worker {seconds} seconds" in (DOCS / "start/production.md").read_text("utf-8")
 
 

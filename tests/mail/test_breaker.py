@@ -11,7 +11,7 @@ from anymail.backends.test import EmailBackend as FakeApi
 from anymail.exceptions import AnymailAPIError, AnymailRequestsAPIError
 
 from django_pgjobs.conf import PgJobsSettings
-from django_pgjobs.mail.outages import is_refusal
+from django_pgjobs.mail.outages import is_throttled_or_refused
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
 from tests.mail.sending import ANN, BOB, recipients, send
@@ -112,7 +112,7 @@ def ses(code, status):
     ],
 )
 def test_throttling_and_a_refused_sender_are_no_outage(kind, arguments, is_outage):
-    assert is_refusal(kind(*arguments)) != is_outage
+    assert is_throttled_or_refused(kind(*arguments)) != is_outage
 
 
 @pytest.mark.parametrize(("status", "is_outage"), [(429, False), (403, False), (503, True)])

@@ -81,7 +81,7 @@ def test_an_email_takes_only_the_turn_of_its_tenants_bulk_mail(connection, line,
 def test_an_email_gets_the_permit_of_bulk_mail_in_its_claim(connection, claim, admitted):
     factories.LimitFactory(name="smtp", at_a_time=1)
     jobs = [factories.running_job(**fields) for fields in claim]
-    entries = [admission.Entry(job.id, job.fence_token, GATE) for job in jobs]
+    entries = [admission.GateRequest(job.id, job.fence_token, GATE) for job in jobs]
 
     refused = {refusal.id for refusal in admission.admit_by_limits(connection, entries)}
 

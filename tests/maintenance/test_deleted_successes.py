@@ -29,7 +29,7 @@ DAY = timedelta(days=1)
 
 
 def prune(connection, batch_size=1_000):
-    pruner = HistoryPruner(of_queues={}, of_jobs={}, of_successes=HOUR)
+    pruner = HistoryPruner(queue_retention={}, job_retention={}, success_retention=HOUR)
     return pruner.run_once(connection, batch_size=batch_size).touched
 
 
@@ -125,7 +125,9 @@ def test_usual_times_combine_deleted_and_stored_successes(connection):
         took(minutes * MINUTE, finished=finished)
     took(40 * MINUTE, finished=DAY, job_name="other")
     factories.dead_job(completed_at=ago(DAY))
-    HistoryPruner(of_queues={"default": HOUR}, of_jobs={}).run_once(connection, batch_size=10)
+    HistoryPruner(queue_retention={"default": HOUR}, job_retention={}).run_once(
+        connection, batch_size=10
+    )
 
     (usual,) = read_usual_times(connection, ["tests.noop"], most=10, within=8 * DAY).values()
     (latest,) = read_usual_times(connection, ["tests.noop"], most=2, within=None).values()
@@ -150,7 +152,9 @@ def test_a_redrive_counts_its_deleted_successes(connection):
         took(MINUTE, finished=DAY, generation=1).pk,
         factories.dead_job(completed_at=ago(DAY), generation=1).pk,
     ]
-    HistoryPruner(of_queues={"default": HOUR}, of_jobs={}).run_once(connection, batch_size=10)
+    HistoryPruner(queue_retention={"default": HOUR}, job_retention={}).run_once(
+        connection, batch_size=10
+    )
 
     assert not CompletedJob.objects.exists()
     assert count_redrive_outcomes(connection, ids, since=ago(2 * DAY)) == OutcomeCounts(
@@ -168,7 +172,7 @@ def test_a_dead_job_remembers_that_its_deleted_fallback_has_run(connection):
     jobs = [paid, hooked, followed, spared]
     assert find_started_fallbacks(jobs) == {paid.pk: fallback.pk}
 
-    pruner = HistoryPruner(of_queues={"default": HOUR}, of_jobs={})
+    pruner = HistoryPruner(queue_retention={"default": HOUR}, job_retention={})
     assert len(pruner.run_once(connection, batch_size=10).touched) == 4
 
     assert find_started_fallbacks(jobs) == {paid.pk: fallback.pk}

@@ -279,7 +279,7 @@ def test_a_locked_table_asks_for_a_retry(connection, connect):
     "service",
     [
         Partitioner(days_ahead=0, retention=DAY, ddl=False),
-        HistoryPruner(of_queues={"default": DAY}, of_jobs={}),
+        HistoryPruner(queue_retention={"default": DAY}, job_retention={}),
     ],
     ids=lambda service: service.name,
 )
@@ -335,7 +335,8 @@ def test_each_queue_and_job_name_has_its_own_retention(connection):
         for name in (f"{column}-a", f"{column}-b")
     ]
     pruner = HistoryPruner(
-        of_queues={"queue_name-a": 3 * DAY, "queue_name-b": DAY}, of_jobs={"job_name-a": DAY}
+        queue_retention={"queue_name-a": 3 * DAY, "queue_name-b": DAY},
+        job_retention={"job_name-a": DAY},
     )
 
     assert pruner.run_once(connection, batch_size=10).touched == rows.ids(jobs[1:3])

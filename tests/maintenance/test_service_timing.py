@@ -27,7 +27,7 @@ def maintain(session, monkeypatch):
         def runs_at(second):
             monkeypatch.setattr(module, "monotonic", lambda: second)
             before = services[0].runs
-            maintainer._turn()
+            maintainer._run_pass()
             return services[0].runs > before
 
         return runs_at

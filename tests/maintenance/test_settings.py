@@ -32,9 +32,9 @@ def services_of(**settings):
         ("lease_duration", DAY, "presence", "lease"),
         ("lease_duration", DAY, "reaper", "lease"),
         ("reaper_interval", timedelta(seconds=7), "reaper", "interval"),
-        ("queue_retention", {"mail": DAY}, "history pruner", "of_queues"),
-        ("job_retention", {"pay": DAY}, "history pruner", "of_jobs"),
-        ("success_retention", {"pay": DAY}, "history pruner", "of_successes"),
+        ("queue_retention", {"mail": DAY}, "history pruner", "queue_retention"),
+        ("job_retention", {"pay": DAY}, "history pruner", "job_retention"),
+        ("success_retention", {"pay": DAY}, "history pruner", "success_retention"),
     ],
 )
 def test_a_setting_reaches_its_service(setting, value, service, option):

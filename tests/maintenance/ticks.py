@@ -52,7 +52,7 @@ class Ticks:
         # The server would publish its statistics within seconds of real time.
         sql("SELECT pg_stat_force_next_flush()")
         self.sent, end = Counter(), self.now + seconds
-        while (pause := self.maintainer._turn()) <= end - self.now:
+        while (pause := self.maintainer._run_pass()) <= end - self.now:
             self.now += pause
         self.now = end
         return self.sent.copy()

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from django.utils.autoreload import file_changed
 
-from django_pgjobs.management.autoreload import Watch
+from django_pgjobs.management.autoreload import FileWatcher
 
 
 @pytest.fixture
@@ -25,7 +25,7 @@ def reads_anew():
 
 
 def test_a_file_that_a_receiver_handled_is_not_a_change(reads_anew):
-    watch = Watch()
+    watch = FileWatcher()
 
     watch.notify_file_changed(Path("/shop/receipt.html"))
     watch.notify_file_changed(Path("/shop/jobs.py"))
@@ -49,10 +49,10 @@ def test_a_new_or_repaired_job_module_is_a_change(settings, tmp_path, monkeypatc
         (folder / name).touch()
         os.utime(folder / name, (1, 1))
     monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setattr(Watch, "SLEEP_TIME", 0)
+    monkeypatch.setattr(FileWatcher, "SLEEP_TIME", 0)
     sys.modules.pop("kiosk", None)
     settings.INSTALLED_APPS = [*settings.INSTALLED_APPS, "kiosk"]
-    changes = Watch().changes()
+    changes = FileWatcher().changes()
     assert next(changes) == next(changes) == []
 
     (folder / saved).parent.mkdir(exist_ok=True)

@@ -62,7 +62,7 @@ def test_liveness_reports_stop_while_maintenance_hangs(service, tmp_path, caplog
 
     def lives():
         signs.file.unlink(missing_ok=True)
-        signs.give()
+        signs.report_once()
         return signs.file.exists()
 
     # It may just be slow.
@@ -106,7 +106,7 @@ def test_the_file_goes_stale_when_the_timer_hangs(tables, monkeypatch, tmp_path)
         reason = threads.submit(worker.run)
         try:
             wait_until(lambda: loops, "the watchdog runs")
-            reporter.give()
+            reporter.report_once()
             assert reporter.file.exists()
             timer.add(0, Alarm(gate.wait))
             assert reason.result(PATIENCE) is ExitReason.STUCK
@@ -114,8 +114,8 @@ def test_the_file_goes_stale_when_the_timer_hangs(tables, monkeypatch, tmp_path)
             gate.set()
             worker.stop()
     for _ in range(CHECKS):
-        reporter.give()
+        reporter.report_once()
     reporter.file.unlink()
-    reporter.give()
+    reporter.report_once()
 
     assert not reporter.file.exists()

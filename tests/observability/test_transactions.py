@@ -14,7 +14,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.store.maintenance.partitions import create_partition
 from django_pgjobs.store.monitoring.explain import explain
 from django_pgjobs.store.monitoring.queues import count_pending
-from django_pgjobs.store.monitoring.server import read_in_time, read_now, read_only
+from django_pgjobs.store.monitoring.server import read_now, read_only, read_with_timeout
 from tests import factories
 
 SETTINGS = (
@@ -44,7 +44,7 @@ def test_a_timed_read_cannot_write(wrapper):
     factories.pending_job()
 
     with pytest.raises(InternalError, match="read-only"):
-        read_in_time(wrapper, lambda: ActiveJob.objects.update(priority=1), timeout="5s")
+        read_with_timeout(wrapper, lambda: ActiveJob.objects.update(priority=1), timeout="5s")
 
     assert ActiveJob.objects.update(priority=2) == 1
 
@@ -52,7 +52,9 @@ def test_a_timed_read_cannot_write(wrapper):
 def test_a_timeout_returns_none(wrapper):
     before = settings_of(wrapper)
 
-    found = read_in_time(wrapper, lambda: execute(wrapper, "SELECT pg_sleep(30)"), timeout="200ms")
+    found = read_with_timeout(
+        wrapper, lambda: execute(wrapper, "SELECT pg_sleep(30)"), timeout="200ms"
+    )
 
     assert found is None
     assert settings_of(wrapper) == before
@@ -67,7 +69,9 @@ def test_a_transaction_of_the_caller_stays_as_it_was(wrapper, query, timeout, re
         factories.pending_job()
         before = settings_of(wrapper)
 
-        assert read_in_time(wrapper, lambda: execute(wrapper, query), timeout=timeout) == result
+        assert (
+            read_with_timeout(wrapper, lambda: execute(wrapper, query), timeout=timeout) == result
+        )
 
         assert settings_of(wrapper) == before
         factories.pending_job()
@@ -128,6 +132,6 @@ def test_a_timeout_is_recognized_behind_a_profilers_own_error(tables):
             execute(wrapper, f"EXPLAIN {query}")
 
     slow = "SELECT pg_sleep(30)"
-    assert read_in_time(wrapper, lambda: profile_like_silk(slow), timeout="200ms") is None
+    assert read_with_timeout(wrapper, lambda: profile_like_silk(slow), timeout="200ms") is None
     with pytest.raises(InternalError):
-        read_in_time(wrapper, lambda: profile_like_silk("SELECT 1 / 0"), timeout="30s")
+        read_with_timeout(wrapper, lambda: profile_like_silk("SELECT 1 / 0"), timeout="30s")

@@ -24,9 +24,9 @@ class OutagesConfig(AppConfig):
         from django_pgjobs.worker import listener, outages
 
         maintainer._RETRY = preflight._FIRST_PAUSE = 0.02
-        outages.pause_after.__kwdefaults__["first"] = 0.02
+        outages.choose_backoff_seconds.__kwdefaults__["first"] = 0.02
         listener._LONGEST_WAIT = 0.1
-        maintainer.Maintainer._turn = skipping_intervals(maintainer.Maintainer._turn)
+        maintainer.Maintainer._run_pass = skipping_intervals(maintainer.Maintainer._run_pass)
         for name in (
             "celery.running.lifecycle",
             "celery.results",

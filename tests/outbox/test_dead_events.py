@@ -9,7 +9,7 @@ from django_pgjobs.administration.bulk import requests, work_on
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import UnsuccessfulFilter
-from django_pgjobs.states import EVENT_JOBS, EXPIRED, FOR_CUSTOMER
+from django_pgjobs.states import EVENT_JOBS, EXPIRED_FINGERPRINT, FOR_CUSTOMER
 from django_pgjobs.store.monitoring.server import read_statement_timeout
 from tests import factories
 from tests.observability.backlogs import problems_of, site
@@ -21,7 +21,7 @@ CUSTOMERS = {"data": {FOR_CUSTOMER: True}}
 
 def died_of_age(error_class="a.Down", meta=None):
     event = factories.dead_job(
-        job_name=EVENT_JOBS[0], fingerprint=EXPIRED, error_class=error_class, meta=meta
+        job_name=EVENT_JOBS[0], fingerprint=EXPIRED_FINGERPRINT, error_class=error_class, meta=meta
     )
     return event.pk
 
@@ -62,7 +62,7 @@ def test_a_redrive_by_newer_fields_lists_its_jobs_for_older_releases(db, fields)
 @pytest.mark.parametrize(
     ("act", "fields", "jobs"),
     [
-        ("redrive", {"fingerprint": EXPIRED}, 1),
+        ("redrive", {"fingerprint": EXPIRED_FINGERPRINT}, 1),
         ("redrive", {"fault": "site"}, 11),
         # By id, it would also purge a job that has been redriven since.
         ("purge", {"fault": "site"}, 1),

@@ -19,7 +19,7 @@ from standardwebhooks import Webhook
 
 from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.outbox import deadlines, publish
-from django_pgjobs.outbox.http_requests import HOOKS
+from django_pgjobs.outbox.http_requests import URLLIB3_HOOKS
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.outbox.webhooks import Webhooks
 from django_pgjobs.testing import run_jobs
@@ -159,7 +159,7 @@ def test_private_addresses_are_not_reached_if_urllib3_skips_our_hook(send, recei
         self.sock = socket.create_connection(receiver.server_address)
 
     # A change that the probe at startup has missed.
-    assert HOOKS.holds
+    assert URLLIB3_HOOKS.holds
     monkeypatch.setattr("urllib3.connection.HTTPConnection.connect", connect)
 
     job = send(200, ALLOW_PRIVATE=False)

@@ -121,7 +121,7 @@ def test_the_page_has_the_figures_of_the_code():
         "Progress message": f"{progress.MAX_MESSAGE} characters",
         "Jobs in a chunk": f"{CHUNK_SIZES[0]} to {CHUNK_SIZES[-1]}",
         "Period of a breaker or retry budget": f"{breakers.LONGEST_PERIOD.seconds // 60} minutes",
-        "Missed runs to catch up on": f"{declaration.MOST_CAUGHT_UP:,}",
+        "Missed runs to catch up on": f"{declaration.MAX_CATCH_UP_LIMIT:,}",
         "Jitter": f"{declaration.LONGEST_JITTER.total_seconds() / 3600:.0f} hours",
         "Weight of a queue": f"{MAX_WEIGHT:,}",
         "Shards": f"{MAX_SHARDS}",

@@ -19,7 +19,7 @@ from django_pgjobs import (
 from django_pgjobs.definitions.retries import chosen_delay
 from django_pgjobs.exceptions import InvalidHandler, InvalidOption, OperationError
 from django_pgjobs.models import ActiveJob, QueueConfig
-from django_pgjobs.outbox.deadlines import seconds_of
+from django_pgjobs.outbox.deadlines import parse_timeout
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.options import parse_queues
 from tests import factories
@@ -46,7 +46,7 @@ def test_declarations_take_seconds_and_text(declare, minute):
     assert Backoff(base=minute, cap=minute) == Backoff(base=MINUTE, cap=MINUTE)
     assert Breaker("a", period=minute, cooldown=minute) == Breaker("a", cooldown=MINUTE)
     assert RetryBudget(period=minute).period == MINUTE
-    assert seconds_of(minute) == 60
+    assert parse_timeout(minute) == 60
 
 
 @forms

@@ -17,7 +17,7 @@ def running(*, crashes=False):
     try:
         worker.maintain()
         attempt = worker.claim()
-        worker.relay_for(attempt)
+        worker.install_relay(attempt)
         # Otherwise replace would wait, to see whether the job really starts.
         ActiveJob.objects.filter(pk=attempt.job.id).update(locked_at="2020-01-01T00:00Z")
         yield

@@ -15,7 +15,7 @@ from django_pgjobs.administration.schedules import run_schedule
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CronSchedule
-from django_pgjobs.producer.inserting import COPY_FROM
+from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.testing import advance, enqueued, run_jobs
 from tests.app import tasks
 
@@ -89,7 +89,7 @@ def test_a_task_gets_the_order():
     assert repr([result.args, result.kwargs]) == repr([[PERSON], REVERSED])
 
 
-@pytest.mark.parametrize("count", [1, COPY_FROM], ids=["insert", "copy"])
+@pytest.mark.parametrize("count", [1, MIN_JOBS_FOR_COPY], ids=["insert", "copy"])
 def test_each_job_of_a_bulk_insert_has_its_own_order(make, count):
     look, people = make(), [PERSON, AS_IN_JSONB, REVERSED] * count
 

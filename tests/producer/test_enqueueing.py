@@ -18,10 +18,10 @@ from django.urls import path
 from django_pgjobs import EnqueuedJob, enqueue, enqueue_many
 from django_pgjobs.exceptions import EnqueueError, InvalidOption, InvalidPayload, PayloadTooLarge
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.producer.inserting import COPY_FROM
+from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.producer.jobs import PreparedJob
 from django_pgjobs.producer.keys import key_order
-from django_pgjobs.producer.keys.key_order import INSERT_AT_MOST
+from django_pgjobs.producer.keys.key_order import MAX_JOBS_PER_INSERT
 from django_pgjobs.states import JobStatus
 from tests import factories
 from tests.app.jobs import add, collect, echo, noop, send
@@ -92,7 +92,7 @@ def test_without_a_transaction_a_job_is_seen_at_once(observer):
 def test_a_rollback_leaves_no_job(observer):
     with undone():
         noop.enqueue()
-        enqueue_many([noop.prepare()] * COPY_FROM)
+        enqueue_many([noop.prepare()] * MIN_JOBS_FOR_COPY)
 
     assert count(observer) == 0
 
@@ -309,11 +309,11 @@ def test_sixteen_concurrent_enqueues_with_one_key_create_one_job(tables):
     assert {job.id for job in enqueued} == set(ids_in_order())
 
 
-@pytest.mark.parametrize("at_most", [INSERT_AT_MOST, 30], ids=["one statement", "several"])
+@pytest.mark.parametrize("at_most", [MAX_JOBS_PER_INSERT, 30], ids=["one statement", "several"])
 def test_two_bulk_inserts_with_keys_in_different_orders_do_not_deadlock(
     tables, monkeypatch, at_most
 ):
-    monkeypatch.setattr(key_order, "INSERT_AT_MOST", at_most)
+    monkeypatch.setattr(key_order, "MAX_JOBS_PER_INSERT", at_most)
     barrier = Barrier(2)
     keys = [f"key {number}" for number in range(200)]
 
@@ -333,7 +333,7 @@ def test_two_bulk_inserts_with_keys_in_different_orders_do_not_deadlock(
 
 
 def test_jobs_of_several_statements_are_claimed_in_the_order_given(tables, monkeypatch):
-    monkeypatch.setattr(key_order, "INSERT_AT_MOST", 3)
+    monkeypatch.setattr(key_order, "MAX_JOBS_PER_INSERT", 3)
     keys = ["d", "b", None, "ä", "a", None, "d", "B", "e"]
 
     enqueued = enqueue_many(noop.using(idempotency_key=key).prepare() for key in keys)
@@ -355,9 +355,9 @@ def test_a_caller_with_a_snapshot_enqueues(tables):
         use_one_snapshot()
         again = keyed.enqueue()
         other = noop.using(idempotency_key="other").enqueue()
-        bulk = enqueue_many([noop.prepare()] * COPY_FROM)
+        bulk = enqueue_many([noop.prepare()] * MIN_JOBS_FOR_COPY)
 
-    assert (again.created, other.created, len(bulk)) == (False, True, COPY_FROM)
+    assert (again.created, other.created, len(bulk)) == (False, True, MIN_JOBS_FOR_COPY)
 
 
 def test_a_key_taken_behind_a_snapshot_is_a_serialization_failure(observer, background):
@@ -389,7 +389,9 @@ def prepared(numbers, job=echo):
     return [job.prepare(number) for number in numbers]
 
 
-@pytest.mark.parametrize("size", [1, 2, COPY_FROM - 1, COPY_FROM, COPY_FROM + 1])
+@pytest.mark.parametrize(
+    "size", [1, 2, MIN_JOBS_FOR_COPY - 1, MIN_JOBS_FOR_COPY, MIN_JOBS_FOR_COPY + 1]
+)
 def test_results_are_in_the_order_of_the_jobs(db, size):
     enqueued = enqueue_many(prepared(range(size)))
 
@@ -457,7 +459,7 @@ def test_a_bulk_insert_keeps_the_given_order_regardless_of_keys(db):
     assert [job.id for job in enqueued] == ids_in_order()
 
 
-@pytest.mark.parametrize("size", [3, COPY_FROM], ids=["INSERT", "COPY"])
+@pytest.mark.parametrize("size", [3, MIN_JOBS_FOR_COPY], ids=["INSERT", "COPY"])
 def test_a_bulk_insert_writes_what_single_jobs_write(db, size):
     at = datetime(2100, 1, 1, tzinfo=UTC)
     kinds = [
@@ -501,7 +503,7 @@ def test_a_copy_needs_no_time_zone_support(tables, settings, zone):
         noop.using(delay=hour).prepare(),
     ]
 
-    enqueued = enqueue_many(kinds * (COPY_FROM // 4))
+    enqueued = enqueue_many(kinds * (MIN_JOBS_FOR_COPY // 4))
 
     rows = ActiveJob.objects.in_bulk([job.id for job in enqueued[:4]])
     due, later, earlier, delayed = (rows[job.id] for job in enqueued[:4])
@@ -518,12 +520,12 @@ def test_a_copy_needs_no_time_zone_support(tables, settings, zone):
 
 
 @pytest.mark.parametrize(
-    "size", [3, COPY_FROM, COPY_FROM + 1], ids=["INSERT", "COPY", "second INSERT"]
+    "size", [3, MIN_JOBS_FOR_COPY, MIN_JOBS_FOR_COPY + 1], ids=["INSERT", "COPY", "second INSERT"]
 )
 def test_a_failure_halfway_leaves_nothing_and_a_usable_transaction(tables, monkeypatch, size):
-    monkeypatch.setattr(key_order, "INSERT_AT_MOST", COPY_FROM)
+    monkeypatch.setattr(key_order, "MAX_JOBS_PER_INSERT", MIN_JOBS_FOR_COPY)
     jobs = [noop.prepare()] * size
-    if size > COPY_FROM:
+    if size > MIN_JOBS_FOR_COPY:
         jobs[0] = keyed.prepare()
     jobs[-1] = PreparedJob(dataclasses.replace(noop.prepare().row, max_attempts=10_001))
 
@@ -634,6 +636,8 @@ def test_a_grouped_job_in_a_mixed_bulk_insert_takes_its_position(db):
 def test_a_large_bulk_insert_keeps_control_characters_in_a_group(db):
     group = "a\r\n\t\\b"
 
-    first, *_ = enqueue_many([noop.using(group=group).prepare(), *[noop.prepare()] * COPY_FROM])
+    first, *_ = enqueue_many(
+        [noop.using(group=group).prepare(), *[noop.prepare()] * MIN_JOBS_FOR_COPY]
+    )
 
     assert ActiveJob.objects.get(pk=first.id).group_key == group

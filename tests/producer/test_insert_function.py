@@ -11,7 +11,7 @@ from django.db import ProgrammingError, connection, transaction
 from django_pgjobs import enqueue_many
 from django_pgjobs.migrations._sql import read_sql, run_script
 from django_pgjobs.producer.guards.privileges import has_insert_functions
-from django_pgjobs.producer.inserting import COPY_FROM
+from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.producer.waking import awake
 from django_pgjobs.store.enqueue import enqueue_job_and_wake, enqueue_plain_job
 from django_pgjobs.store.roles import forget_insert_functions, may_call_insert
@@ -94,10 +94,10 @@ def test_a_producer_can_enqueue_on_the_schema_of_an_earlier_release():
 
     noop.enqueue()
     enqueue_many([noop.prepare()] * 2)
-    enqueue_many([noop.prepare()] * COPY_FROM)
+    enqueue_many([noop.prepare()] * MIN_JOBS_FOR_COPY)
     check_grouped_enqueue()
 
-    assert query("SELECT count(*) FROM jobs_active") == [(4 + COPY_FROM,)]
+    assert query("SELECT count(*) FROM jobs_active") == [(4 + MIN_JOBS_FOR_COPY,)]
 
 
 def test_a_projects_own_job_key_is_left_alone():
@@ -143,7 +143,9 @@ def test_a_large_bulk_insert_works_under_row_level_security(monkeypatch):
         role = create_role(cursor, "producer")
     query(f"SET LOCAL ROLE {role}; SET LOCAL app.tenant_id = 7")
 
-    jobs = enqueue_many(noop.using(tenant=7, priority=n).prepare() for n in range(COPY_FROM))
+    jobs = enqueue_many(
+        noop.using(tenant=7, priority=n).prepare() for n in range(MIN_JOBS_FOR_COPY)
+    )
 
     query("RESET ROLE")
     assert query("SELECT id FROM jobs_active ORDER BY priority") == [(job.id,) for job in jobs]

@@ -11,7 +11,12 @@ from django.utils.translation import gettext_lazy
 
 from django_pgjobs import Batch
 from django_pgjobs.exceptions import InvalidOption
-from django_pgjobs.producer.options import MAX_PARENTS, EnqueueOptions, as_stored, aware
+from django_pgjobs.producer.options import (
+    MAX_PARENTS,
+    EnqueueOptions,
+    to_aware_utc,
+    to_model_datetime,
+)
 from tests.app.jobs import noop
 
 NOON = datetime(2026, 7, 1, 12)
@@ -127,7 +132,7 @@ def test_a_delay_can_be_replaced_with_at():
 def test_an_aware_datetime_is_that_instant():
     value = NOON.replace(tzinfo=timezone(timedelta(hours=5)))
 
-    assert (aware(value), aware(value).utcoffset()) == (value, timedelta(0))
+    assert (to_aware_utc(value), to_aware_utc(value).utcoffset()) == (value, timedelta(0))
 
 
 def test_a_naive_datetime_is_warned_about_where_time_zones_are_used(settings):
@@ -135,7 +140,7 @@ def test_a_naive_datetime_is_warned_about_where_time_zones_are_used(settings):
     settings.TIME_ZONE = "Europe/Berlin"
 
     with pytest.warns(RuntimeWarning) as warned:
-        value = aware(NOON)
+        value = to_aware_utc(NOON)
 
     assert value == datetime(2026, 7, 1, 10, tzinfo=UTC)
     assert repr(NOON) in str(warned[0].message)
@@ -145,7 +150,7 @@ def test_a_naive_datetime_is_accepted_without_time_zone_support(settings):
     settings.USE_TZ = False
     settings.TIME_ZONE = "Europe/Berlin"
 
-    assert aware(NOON) == datetime(2026, 7, 1, 10, tzinfo=UTC)
+    assert to_aware_utc(NOON) == datetime(2026, 7, 1, 10, tzinfo=UTC)
 
 
 @pytest.mark.parametrize("delay", [timedelta(hours=-1), -0.5, "-5 min"])
@@ -160,7 +165,7 @@ def test_a_local_time_is_in_the_default_time_zone_not_the_active_one(settings, g
 
     with override("Asia/Tokyo"):
         row = noop.using(at=given, expires=given).prepare().row
-        assert as_stored(row.scheduled_at) == NOON
+        assert to_model_datetime(row.scheduled_at) == NOON
 
     assert row.scheduled_at == row.expires_at == datetime(2026, 7, 1, 10, tzinfo=UTC)
 

@@ -7,7 +7,7 @@ from django.db import connections, transaction
 
 from django_pgjobs import enqueue, enqueue_many
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.producer.inserting import COPY_FROM
+from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from tests.app.jobs import noop
 
 
@@ -18,7 +18,7 @@ def put(request):
         "one": noop.enqueue,
         "by name": lambda: enqueue("tests.noop"),
         "INSERT": lambda: enqueue_many([noop.prepare()]),
-        "COPY": lambda: enqueue_many([noop.prepare()] * COPY_FROM),
+        "COPY": lambda: enqueue_many([noop.prepare()] * MIN_JOBS_FOR_COPY),
     }[request.param]
 
 

@@ -33,7 +33,7 @@ from django_pgjobs.exceptions import TenantKeyUnknown
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
 from django_pgjobs.observability.tenant_names import read_tenant_names
 from django_pgjobs.producer.guards import privileges
-from django_pgjobs.producer.inserting import COPY_FROM
+from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.testing import make_job, run_jobs
 from tests.app.jobs import noop
 from tests.releases.schemas import revert_to_format_12
@@ -119,7 +119,7 @@ def test_bulk_inserts_redrives_clones_and_commands_keep_the_key(settings):
     call_command("pgjobs_enqueue", noop.name, "--tenant", str(ORG).upper())
     call_command("pgjobs_enqueue", noop.name, tenant=ORG)
     settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.current"}
-    enqueue_many([noop.prepare()] * COPY_FROM)
+    enqueue_many([noop.prepare()] * MIN_JOBS_FOR_COPY)
 
     assert [get_job(row.pk).tenant for row in ActiveJob.objects.order_by("pk")[:5]] == [ORG] * 5
 

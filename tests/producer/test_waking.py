@@ -12,7 +12,12 @@ from django.test.utils import CaptureQueriesContext
 
 from django_pgjobs import enqueue_many, job
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.producer.waking import AWAKE_CACHE_TTL, awake, is_soon, should_wake_for
+from django_pgjobs.producer.waking import (
+    AWAKE_CACHE_TTL,
+    awake,
+    is_due_before_poll,
+    should_wake_for,
+)
 from django_pgjobs.testing import run_jobs
 from tests.factories import completed_job
 from tests.producer.notifications import add_worker, listen, notified
@@ -344,7 +349,7 @@ def test_a_job_with_a_time_or_a_delay_of_one_poll_is_due_soon():
     interval = timedelta(seconds=5)
 
     for request in (noop.using(at="2020-01-01T00:00Z"), noop.using(delay=interval)):
-        assert is_soon(request.prepare().row, interval)
+        assert is_due_before_poll(request.prepare().row, interval)
 
 
 def test_a_cache_entry_from_a_frozen_clock_is_ignored():

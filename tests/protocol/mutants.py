@@ -19,7 +19,7 @@ from django_pgjobs.store import administer, keys, quotas, schedules
 from django_pgjobs.store.cursors import save_cursor, take_cursor
 from django_pgjobs.store.enqueue import KeyPolicy
 from django_pgjobs.store.gates import admission as gates
-from django_pgjobs.store.gates.admission import Entry
+from django_pgjobs.store.gates.admission import GateRequest
 from django_pgjobs.store.gates.dependencies import Dependency, add_dependencies
 from django_pgjobs.store.maintenance import upkeep as maintain
 from tests import factories
@@ -122,7 +122,7 @@ def a_slot_fires_once(connection):
 def the_mark_of_a_schedule_does_not_go_back(connection):
     schedule, now = factories.CronScheduleFactory(), factories.server_now()
     for handled_until in (now, None, now - calls.LEASE):
-        advance = schedules.Advance(
+        advance = schedules.ScheduleUpdate(
             id=schedule.id, handled_until=handled_until, next_run_at=now + calls.LEASE
         )
         schedules.advance_schedules(connection, [advance])
@@ -332,12 +332,15 @@ def new_jobs_do_not_overtake_those_in_line(connection):
     factories.ActiveJobFactory(status="blocked", held_by="limit bank", held_cost=1)
     job = factories.running_job()
     ActiveJob.objects.filter(pk=job.id).update(scheduled_at=factories.server_now())
-    assert gates.admit_by_limits(connection, [Entry(job.id, job.fence_token, "limit bank")]) != []
+    assert (
+        gates.admit_by_limits(connection, [GateRequest(job.id, job.fence_token, "limit bank")])
+        != []
+    )
 
 
 def nobody_passes_a_limit_without_a_row(connection):
     job = factories.running_job()
-    entry = Entry(job.id, job.fence_token, "limit bank")
+    entry = GateRequest(job.id, job.fence_token, "limit bank")
     refusals = gates.admit_by_limits(connection, [entry])
     assert [(one.id, one.has_row) for one in refusals] == [(job.id, False)]
 

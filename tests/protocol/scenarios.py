@@ -26,7 +26,7 @@ from django_pgjobs.store import (
 from django_pgjobs.store.finish import Success
 from django_pgjobs.store.gates import admission as gates
 from django_pgjobs.store.gates import unblocking
-from django_pgjobs.store.gates.admission import Entry, Refusal
+from django_pgjobs.store.gates.admission import GateRequest, Refusal
 from django_pgjobs.store.gates.dependencies import (
     Dependency,
     add_dependencies,
@@ -182,7 +182,7 @@ def asking(index: int):
     def ask(connection, env):
         job, gate = env["jobs"][index], env["gate"]
         enter = gates.admit_by_limits if gate.startswith("limit") else gates.admit_by_groups
-        env["refused"] = enter(connection, [Entry(job.id, job.fence_token, gate)])
+        env["refused"] = enter(connection, [GateRequest(job.id, job.fence_token, gate)])
         return not env["refused"]
 
     return ask

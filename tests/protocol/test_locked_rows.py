@@ -178,7 +178,7 @@ class TestHeartbeat:
             release="b41f9c2",
             measurements=Measurements(),
             on_drain=lambda is_draining: None,
-            on_unwanted=lambda attempt: None,
+            on_lost_or_cancelled=lambda attempt: None,
             on_isolation=lambda: None,
             random=Random(1),
         )
@@ -377,7 +377,7 @@ class TestMaintenance:
         lock("SELECT * FROM maintenance_leader")
         maintainer = Maintainer.from_settings(PgJobsSettings(), Registry())
 
-        maintainer._turn()
+        maintainer._run_pass()
 
         assert BreakerRow.objects.get(name="free").state == "half_open"
         assert BreakerRow.objects.get(name="locked").state == "open"

@@ -11,9 +11,9 @@ import pytest
 
 import django_pgjobs
 from django_pgjobs import JobContext
-from django_pgjobs.definitions.attempts.free_retries import count_retry
+from django_pgjobs.definitions.attempts.free_retries import next_free_retry
 from django_pgjobs.schema import job_meta
-from django_pgjobs.schema.job_meta import ClaimedMeta, read_entry
+from django_pgjobs.schema.job_meta import ClaimedMeta, read_meta_entry
 from django_pgjobs.testing import run_jobs
 
 PACKAGE = Path(django_pgjobs.__file__).parent
@@ -79,11 +79,11 @@ def test_a_reader_cannot_change_what_the_next_one_reads():
 
     context.meta["ids"].append(2)
     context.claimed_meta["tags"].clear()
-    count_retry(context, "locked")
+    next_free_retry(context, "locked")
 
     assert job_meta.read_meta(meta) == json.loads(meta)
 
 
 @pytest.mark.parametrize("meta", [None, '["tags"]', '{"data": {"tags": 1}}'])
 def test_only_a_key_at_the_top_is_an_entry(meta):
-    assert read_entry(meta, "tags", "none") == "none"
+    assert read_meta_entry(meta, "tags", "none") == "none"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.administration.privacy.task_search import PAGE
+from django_pgjobs.administration.privacy.task_search import PAGE_SIZE
 from django_pgjobs.operations import Person, erase
 from tests.backend.shop_tasks import nudge
 
@@ -35,12 +35,12 @@ def erase_among(tasks, orders):
 
 def test_more_pages_need_no_more_searches():
     _, few = erase_among(3, [1])
-    _, many = erase_among(3 * PAGE, [1])
+    _, many = erase_among(3 * PAGE_SIZE, [1])
 
     assert 0 < many <= few
 
 
 def test_tasks_are_found_at_both_ends_of_every_page():
-    orders = [1, PAGE, PAGE + 1, 2 * PAGE, 2 * PAGE + 1]
+    orders = [1, PAGE_SIZE, PAGE_SIZE + 1, 2 * PAGE_SIZE, 2 * PAGE_SIZE + 1]
 
-    assert erase_among(2 * PAGE + 1, orders)[0] == len(orders)
+    assert erase_among(2 * PAGE_SIZE + 1, orders)[0] == len(orders)

@@ -25,7 +25,7 @@ from django_pgjobs.exceptions import ResultNotStored
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.models.internal import JobDependency
 from django_pgjobs.operations import Person, erase, purge
-from django_pgjobs.schema.job_data import ATTEMPT, ERASED_RESULT, PART, places_by_kind
+from django_pgjobs.schema.job_data import ATTEMPT, ERASED_RESULT, PART, locations_by_kind
 from django_pgjobs.testing import advance, run_jobs
 from tests.app import tasks
 from tests.app.jobs import collect, echo
@@ -59,7 +59,7 @@ def celery(declare, settings):
 
 def rows_by_job(connection):
     tables = {"jobs_active": "id", "jobs_completed": "id"}
-    tables |= {place.table: "job_id" for place in places_by_kind(ATTEMPT, PART)}
+    tables |= {place.table: "job_id" for place in locations_by_kind(ATTEMPT, PART)}
     rows = {}
     for table, key in tables.items():
         for job_id, row in connection.execute(f"SELECT {key}, one::text FROM {table} AS one"):

@@ -7,7 +7,13 @@ import re
 from django_pgjobs.administration.operations import purge
 from django_pgjobs.models.steps import JobCursor
 from django_pgjobs.schema.job_columns import COLUMNS
-from django_pgjobs.schema.job_data import GATE, PLACES, TRACE, place_for_table, places_by_kind
+from django_pgjobs.schema.job_data import (
+    DATA_LOCATIONS,
+    GATE,
+    TRACE,
+    location_for_table,
+    locations_by_kind,
+)
 from django_pgjobs.store.sql import sources
 from tests import factories
 from tools.grants import our_relations
@@ -46,7 +52,7 @@ def test_every_column_is_listed_or_has_no_personal_data(connection):
     ).fetchall()
 
     assert {".".join(row) for row in rows if row[1] not in NAMES} - {*NAMES, TENANT_KEY} == {
-        f"{place.table}.{column}" for place in PLACES for column in place.columns
+        f"{place.table}.{column}" for place in DATA_LOCATIONS for column in place.columns
     }
 
 
@@ -56,10 +62,10 @@ def test_the_statements_of_an_erasure_name_every_place():
             *re.findall(
                 r"(\w+) = (?:NULL|'|nullif|CASE WHEN .* @ERASED_RESULT END)", statement(name)
             )
-        } == {*place_for_table(table).columns}
-    for place in places_by_kind(GATE):
+        } == {*location_for_table(table).columns}
+    for place in locations_by_kind(GATE):
         assert f"@delete_for_jobs({place.table}," in statement("erase_jobs")
-    for place in places_by_kind(TRACE):
+    for place in locations_by_kind(TRACE):
         parts = [one for one in statement("erase_text").split("\n)") if place.table in one]
         for column in place.columns:
             assert re.search(rf"@(json_)?mentions\(.*\.{column}\b", "".join(parts)), place

@@ -11,7 +11,7 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.operations import Person, erase
-from django_pgjobs.schema.job_data import PLACES
+from django_pgjobs.schema.job_data import DATA_LOCATIONS
 from django_pgjobs.testing import advance, run_jobs
 
 from .markers import HOUR, SETTINGS, plant, plant_as_operator, plant_in_celery, tables_with
@@ -41,7 +41,7 @@ def test_an_erasure_leaves_no_marker(declare, conninfo):
     plant(declare, MARKER, MARKER)
     plant_in_celery(MARKER)
     plant_as_operator(MARKER, MARKER)
-    assert tables_with(conninfo, MARKER) | NOT_PLANTED == {place.table for place in PLACES}
+    assert tables_with(conninfo, MARKER) | NOT_PLANTED == {place.table for place in DATA_LOCATIONS}
 
     erase(Person(text=MARKER))
 
@@ -81,7 +81,7 @@ def move_to_the_past(connection):
     times = connection.execute(
         "SELECT table_name, array_agg(column_name::text) FROM information_schema.columns "
         "WHERE table_name = ANY (%s) AND udt_name = 'timestamptz' GROUP BY 1",
-        [[place.table for place in PLACES if place.table != "admin_audit_log"]],
+        [[place.table for place in DATA_LOCATIONS if place.table != "admin_audit_log"]],
     )
     for table, columns in times.fetchall():
         changes = ", ".join(f"{name} = {name} - interval '100 days'" for name in columns)

@@ -47,7 +47,7 @@ def test_a_job_is_kept_while_it_has_dependents_or_is_locked(connection, connect)
     run_jobs()
     redrive = connect(autocommit=False)
     redrive.execute("SELECT FROM jobs_completed WHERE id = %s FOR UPDATE", [locked.id])
-    pruner = HistoryPruner(of_queues={"default": -DAY}, of_jobs={echo.name: -DAY})
+    pruner = HistoryPruner(queue_retention={"default": -DAY}, job_retention={echo.name: -DAY})
 
     assert pruner.run_once(connection, batch_size=10).touched == [free.id]
 
@@ -101,6 +101,6 @@ def test_successes_can_expire_before_failures(connection):
     factories.completed_job(job_name="poll")
     factories.completed_job(job_name="pay", **old)
     gone = factories.completed_job(job_name="poll", **old)
-    pruner = HistoryPruner(of_queues={}, of_jobs={}, of_successes={"poll": DAY})
+    pruner = HistoryPruner(queue_retention={}, job_retention={}, success_retention={"poll": DAY})
 
     assert pruner.run_once(connection, batch_size=10).touched == [gone.id]

@@ -11,7 +11,7 @@ from django.db import connections
 from django.db.migrations.recorder import MigrationRecorder
 
 from django_pgjobs.migrations._sql import make_tables
-from django_pgjobs.observability.database.schema import list_unapplied
+from django_pgjobs.observability.database.schema import list_unapplied_migrations
 from django_pgjobs.store.shards.ids import number_shard
 from tests.fixtures.database import database, empty_tables
 from tools.machine import free_port
@@ -64,7 +64,7 @@ def make_shard(address: str, alias: str, number: int) -> None:
     """Turn a database into a shard as ``migrate`` does, but faster."""
     with alias_for(alias, address):
         make_tables(connections[alias])
-        for name in list_unapplied(connections[alias]):
+        for name in list_unapplied_migrations(connections[alias]):
             MigrationRecorder(connections[alias]).record_applied("django_pgjobs", name)
         number_shard(connections[alias], number)
         if not number:

@@ -22,7 +22,7 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
 from django_pgjobs.operations import clone, run_schedule
-from django_pgjobs.producer.inserting import COPY_FROM
+from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.producer.options import EnqueueOptions
 from django_pgjobs.schema.job_columns import CLAIMED, COLUMNS, INHERITED, carried_columns
 from django_pgjobs.store.administer import cancel_jobs
@@ -143,7 +143,7 @@ def test_the_list_has_each_option_that_is_stored_as_it_is():
 ENQUEUES = {
     "single": lambda job: job.enqueue(1),
     "bulk": lambda job: enqueue_many([job.prepare(1), job.prepare(1)]),
-    "copy": lambda job: enqueue_many([job.prepare(1) for _ in range(COPY_FROM)]),
+    "copy": lambda job: enqueue_many([job.prepare(1) for _ in range(MIN_JOBS_FOR_COPY)]),
     "batch": lambda job: enqueue_batch([job.prepare(1)]),
 }
 
@@ -174,7 +174,7 @@ def test_an_option_is_stored_when_it_is_the_only_one(work, column):
 @each_option
 def test_a_copy_tells_apart_jobs_that_differ_in_one_option(work, column):
     job = work()
-    others = [job.prepare() for _ in range(COPY_FROM)]
+    others = [job.prepare() for _ in range(MIN_JOBS_FOR_COPY)]
 
     *_, last = enqueue_many([*others, job.using(**as_options([column])).prepare()])
 

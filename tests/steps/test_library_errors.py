@@ -23,7 +23,7 @@ from pydantic_core import PydanticCustomError
 
 from django_pgjobs import JobContext, get_job
 from django_pgjobs.definitions.steps import records
-from django_pgjobs.definitions.steps.failures import describe
+from django_pgjobs.definitions.steps.failures import encode_exception
 from django_pgjobs.exceptions import StepError
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.testing import advance, run_jobs
@@ -114,7 +114,7 @@ def test_a_database_error_keeps_its_diagnostics(replay):
 
 def test_a_new_process_raises_the_error_class_of_a_relation(monkeypatch):
     relation = Permission.content_type
-    stored = describe(relation.RelatedObjectDoesNotExist("Unset."))
+    stored = encode_exception(relation.RelatedObjectDoesNotExist("Unset."))
     monkeypatch.delitem(vars(relation), "RelatedObjectDoesNotExist")
 
     error = rebuild(stored)
@@ -238,7 +238,7 @@ def test_an_error_with_cycles_is_replayed(replay):
 def test_a_replayed_error_can_be_recorded_again():
     error = Declined(code=(SimpleNamespace(status=402),))
 
-    assert rebuild(describe(rebuild(describe(error)))).code[0].status == 402
+    assert rebuild(encode_exception(rebuild(encode_exception(error)))).code[0].status == 402
 
 
 def test_pydantic_errors_that_do_not_fit_are_not_taken_for_none():
@@ -246,7 +246,7 @@ def test_pydantic_errors_that_do_not_fit_are_not_taken_for_none():
         Order()
 
     with pytest.raises(StepError):
-        rebuild(describe(caught.value, 0)).errors()
+        rebuild(encode_exception(caught.value, 0)).errors()
 
 
 def test_details_leave_room_for_results(replay, monkeypatch):

@@ -12,7 +12,7 @@ from django.db.models import F, Value
 from django.db.models.functions import Replace
 
 from django_pgjobs import JobContext
-from django_pgjobs.definitions.steps.failures import describe
+from django_pgjobs.definitions.steps.failures import encode_exception
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.testing import run_jobs
 
@@ -69,7 +69,7 @@ def test_a_new_boto3_client_catches_the_replay_of_its_generated_class():
         return sessions.Session().create_client("s3", "us-east-1", **keys)
 
     error = new_client().exceptions.NoSuchKey({"Error": {"Code": "NoSuchKey"}}, "GetObject")
-    stored = json.loads(json.dumps(describe(error)))
+    stored = json.loads(json.dumps(encode_exception(error)))
     client = new_client()
     # As a worker does with the clients that modules create.
     gc.freeze()

@@ -10,14 +10,14 @@ import pytest
 from django.contrib.auth.models import User
 from django.core.exceptions import ValidationError
 
-from django_pgjobs.definitions.steps.failures import describe
+from django_pgjobs.definitions.steps.failures import encode_exception
 from django_pgjobs.exceptions import StepError
 
 from .stored_errors import rebuild
 
 
 def replayed(error, **options):
-    return rebuild(json.loads(json.dumps(describe(error, **options))))
+    return rebuild(json.loads(json.dumps(encode_exception(error, **options))))
 
 
 @pytest.mark.parametrize(
@@ -63,21 +63,21 @@ def test_the_messages_of_each_field_survive_without_room_for_details():
     error = ValidationError({"name": ["short", "taken"], "age": "low"})
 
     assert replayed(error, room=0).message_dict == error.message_dict
-    assert describe(error, room=0)["is_partial"]
+    assert encode_exception(error, room=0)["is_partial"]
 
 
 def test_all_details_share_the_room():
     error = ValueError()
     error.first = error.second = b"x" * 6000
 
-    assert len(json.dumps(describe(error, room=10_000))) < 10_000
+    assert len(json.dumps(encode_exception(error, room=10_000))) < 10_000
 
 
 def test_a_secret_in_the_details_is_left_out():
     error = ValueError()
     error.request = {"password": "hunter2", "body": b""}
 
-    assert "hunter2" not in json.dumps(describe(error))
+    assert "hunter2" not in json.dumps(encode_exception(error))
 
 
 def test_a_row_keeps_its_database_and_its_numbers():

@@ -17,7 +17,7 @@ from django_pgjobs import JobContext, Retry, Snooze, enqueue_batch, get_job, ope
 from django_pgjobs.administration.privacy.reencryption import reencrypt
 from django_pgjobs.definitions.arguments.encryption import decrypt_arguments, new_key
 from django_pgjobs.definitions.steps import journal
-from django_pgjobs.definitions.steps.failures import describe
+from django_pgjobs.definitions.steps.failures import encode_exception
 from django_pgjobs.definitions.steps.values import FAILED
 from django_pgjobs.exceptions import EncryptionKeyMissing, EnqueueError, InvalidPayload, StepError
 from django_pgjobs.operations import Person
@@ -188,7 +188,7 @@ def test_a_mistake_cannot_be_swallowed(declare, monkeypatch, mistake):
     ],
 )
 def test_a_replayed_error_is_like_the_original(error):
-    again = rebuild(json.loads(json.dumps(describe(error))))
+    again = rebuild(json.loads(json.dumps(encode_exception(error))))
 
     assert isinstance(again, type(error))
     assert (str(again), vars(again)) == (str(error), vars(error))
@@ -198,11 +198,11 @@ def test_a_replayed_error_is_like_the_original(error):
 def test_a_replayed_error_matches_every_class_with_its_name():
     kinds = [type("NoSuchKey", (Exception,), {}) for _ in range(2)]
 
-    assert all(isinstance(rebuild(describe(kind())), kind) for kind in kinds)
+    assert all(isinstance(rebuild(encode_exception(kind())), kind) for kind in kinds)
 
 
 def test_only_the_numbers_of_other_objects_are_replayed():
-    again = rebuild(describe(Declined(code=SimpleNamespace(status=402, url="secret"))))
+    again = rebuild(encode_exception(Declined(code=SimpleNamespace(status=402, url="secret"))))
 
     assert again.code.status == 402
     with pytest.raises(StepError):
@@ -210,7 +210,7 @@ def test_only_the_numbers_of_other_objects_are_replayed():
 
 
 def test_a_stored_name_is_neither_imported_nor_called():
-    data = describe(ValueError("a"))
+    data = encode_exception(ValueError("a"))
     data["classes"][:0] = ["this.Error", "builtins.dict"]
 
     assert type(rebuild(data)) is ValueError

@@ -135,7 +135,7 @@ class TestAwaiting:
         step.follow(2)
         step.follow(3)
 
-        assert (step.given_id, step.awaited_id) == (1, 3)
+        assert (step.requested_id, step.awaited_id) == (1, 3)
 
     def test_one_member_makes_the_wait_for_a_batch_circular(self):
         batch = rows.add_batch()
@@ -162,8 +162,8 @@ class TestAwaiting:
         ]
 
     def test_an_empty_batch_is_over_and_an_unfinished_job_is_not_lost(self):
-        assert read_awaited("batch", rows.add_batch()) == steps.Awaited(outcomes="[]")
-        assert read_awaited("job", pending_job().id) == steps.Awaited()
+        assert read_awaited("batch", rows.add_batch()) == steps.AwaitedState(outcomes="[]")
+        assert read_awaited("job", pending_job().id) == steps.AwaitedState()
         assert not read_awaited("batch", OTHER).is_known
 
     def test_the_result_of_an_erased_or_deleted_job_or_unknown_successor_is_lost(self):
@@ -338,7 +338,9 @@ class TestReviews:
         steps.review_messages(connection, limit=10)
 
         assert select("job_id", "pgjobs_messages", "is_new") == [waiting.id, running.id]
-        assert steps.review_messages(connection, limit=10) == [steps.Review(waiting.id, "a", True)]
+        assert steps.review_messages(connection, limit=10) == [
+            steps.ReviewedWait(waiting.id, "a", True)
+        ]
 
     def test_the_oldest_unexpected_message_hastens_its_job_and_none_delays_it(self):
         first, second = suspended_job(), suspended_job()

@@ -18,7 +18,7 @@ from django_pgjobs import (
     Snooze,
     operations,
 )
-from django_pgjobs.administration.operations.forecasts import foresee_reschedule
+from django_pgjobs.administration.operations.forecasts import forecast_reschedule
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.testing import advance, run_jobs
@@ -84,7 +84,7 @@ def test_rescheduling_skips_a_waiting_workflow(payment, delay):
     run_jobs()
     before = ActiveJob.objects.values().get()
 
-    assert list(dict(foresee_reschedule([[job.id]]))) == [job.id]
+    assert list(dict(forecast_reschedule([[job.id]]))) == [job.id]
     assert operations.reschedule(job, delay=delay).skipped == [job.id]
     assert ActiveJob.objects.values().get() == before
 

@@ -82,8 +82,8 @@ def test_a_step_that_fails_after_the_timeout_is_not_retried(context):
 
 
 def test_a_handler_is_shielded_only_inside_a_step(context):
-    assert context.step("a", lambda: Lifecycle().is_shielded(context))
-    assert not Lifecycle().is_shielded(context)
+    assert context.step("a", lambda: Lifecycle().must_defer_cancellation(context))
+    assert not Lifecycle().must_defer_cancellation(context)
 
 
 def test_an_abort_cancels_an_async_step_and_those_after_it(context):

@@ -8,7 +8,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
-from django_pgjobs.states import EXPECTED, EXPIRED, JobStatus, Outcome
+from django_pgjobs.states import EXPECTED_FINGERPRINT, EXPIRED_FINGERPRINT, JobStatus, Outcome
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.finish import UnsuccessfulEnding, end_attempts
 from tests import factories
@@ -114,7 +114,7 @@ def test_a_jobs_own_cap_limits_the_backoff():
     assert ActiveJob.objects.get().scheduled_at == FUTURE
 
 
-@pytest.mark.parametrize("fingerprint", [EXPECTED, EXPIRED])
+@pytest.mark.parametrize("fingerprint", [EXPECTED_FINGERPRINT, EXPIRED_FINGERPRINT])
 def test_an_attempt_without_an_error_group_has_its_log_and_release(fingerprint):
     factories.JobWorkerFactory(release="old")
     factories.JobWorkerFactory(worker_id=WORKER, pid=1, release="new")

@@ -10,7 +10,7 @@ from django.db import connection
 from django_pgjobs import JobContext, enqueue_batch, operations
 from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.states import EXPECTED, EXPIRED, EndReason, Outcome
+from django_pgjobs.states import EXPECTED_FINGERPRINT, EXPIRED_FINGERPRINT, EndReason, Outcome
 from django_pgjobs.store.celery_tasks import was_cancelled_by_erasure
 from django_pgjobs.store.monitoring.undone import list_cancelled_dependents, list_expired_jobs
 from django_pgjobs.testing import advance, run_jobs
@@ -51,12 +51,17 @@ def rewrite(request):
         (2, Outcome.FAILED, {}, "out_of_attempts"),
         (2, Outcome.LOST, {}, "out_of_attempts"),
         (2, Outcome.FAILED, {"may_retry": False}, "permanent_error"),
-        (2, Outcome.FAILED, {"may_retry": False, "fingerprint": EXPECTED}, "expected_error"),
+        (
+            2,
+            Outcome.FAILED,
+            {"may_retry": False, "fingerprint": EXPECTED_FINGERPRINT},
+            "expected_error",
+        ),
         (2, Outcome.LOST, {"error_class": "django_pgjobs.exceptions.PoisonPill"}, "poison_pill"),
         (1, Outcome.RELEASED, {}, "interrupted"),
         (1, Outcome.LOST, {}, "interrupted"),
         (2, Outcome.CANCELLED, {}, "cancelled"),
-        (2, Outcome.CANCELLED, {"fingerprint": EXPIRED}, "expired"),
+        (2, Outcome.CANCELLED, {"fingerprint": EXPIRED_FINGERPRINT}, "expired"),
     ],
 )
 def test_a_worker_stores_why_the_last_attempt_ended_the_job(most, outcome, ending, reason):

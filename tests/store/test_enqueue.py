@@ -13,7 +13,7 @@ from django.db import transaction as django_transaction
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.enqueue import (
-    STRICT,
+    WORTH_WITHOUT_AGING,
     copy_jobs,
     enqueue_job,
     enqueue_job_and_wake,
@@ -135,7 +135,11 @@ class TestEveryWay:
             job_id = write(connection, new_job(queue=queue, priority=2))
             worth[queue] = ActiveJob.objects.get(id=job_id).priority_worth
 
-        assert worth == {"aging": 60_000, "strict": STRICT, "default": STRICT}
+        assert worth == {
+            "aging": 60_000,
+            "strict": WORTH_WITHOUT_AGING,
+            "default": WORTH_WITHOUT_AGING,
+        }
 
     def test_a_rolled_back_job_does_not_exist(self, write):
         with django_transaction.atomic():

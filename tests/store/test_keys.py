@@ -273,7 +273,7 @@ def test_the_record_of_the_latest_job_is_renewed_for_as_long_as_a_redrive_is_pos
 def test_a_history_that_is_kept_forever_can_always_be_redriven(settings):
     settings.PGJOBS = {"HISTORY_RETENTION": None}
 
-    assert keys.redrivable_for() > timedelta(days=36_500)
+    assert keys.redrive_period() > timedelta(days=36_500)
 
 
 def test_a_replace_exempts_all_the_jobs_that_it_has_changed():

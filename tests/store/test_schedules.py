@@ -14,7 +14,7 @@ from django_pgjobs.store import schedules
 from django_pgjobs.store.monitoring.explain import explain
 from django_pgjobs.store.monitoring.lists import list_runs
 from django_pgjobs.store.schedules import (
-    Advance,
+    ScheduleUpdate,
     advance_schedules,
     fire_slots,
     list_late_schedules,
@@ -271,14 +271,14 @@ class TestAdvanceSchedules:
         advance_schedules(
             connection,
             [
-                Advance(
+                ScheduleUpdate(
                     id=one.id,
                     handled_until=now,
                     next_run_at=now + MINUTE,
                     queued_slot_at=now,
                     job_id=7,
                 ),
-                Advance(id=other.id, handled_until=None, next_run_at=now, problem="bad"),
+                ScheduleUpdate(id=other.id, handled_until=None, next_run_at=now, problem="bad"),
             ],
         )
 
@@ -294,7 +294,7 @@ class TestAdvanceSchedules:
         schedule = factories.CronScheduleFactory(last_slot_at=now)
 
         for until in (None, now - MINUTE):
-            advance = Advance(id=schedule.id, handled_until=until, next_run_at=now)
+            advance = ScheduleUpdate(id=schedule.id, handled_until=until, next_run_at=now)
             advance_schedules(connection, [advance])
             assert CronSchedule.objects.get().last_slot_at == now
 
@@ -303,14 +303,14 @@ class TestAdvanceSchedules:
         values = {"id": schedule.id, "handled_until": None, "next_run_at": factories.server_now()}
 
         for job_id, last in [(None, 8), (9, 9)]:
-            advance_schedules(connection, [Advance(**values, job_id=job_id, holder_id=8)])
+            advance_schedules(connection, [ScheduleUpdate(**values, job_id=job_id, holder_id=8)])
             assert CronSchedule.objects.get().last_job_id == last
 
     def test_the_last_run_is_kept_when_nothing_was_fired(self):
         now = factories.server_now()
         schedule = factories.CronScheduleFactory(last_run_at=now, last_job_id=7)
 
-        advance = Advance(id=schedule.id, handled_until=now, next_run_at=now + MINUTE)
+        advance = ScheduleUpdate(id=schedule.id, handled_until=now, next_run_at=now + MINUTE)
         advance_schedules(connection, [advance])
 
         schedule.refresh_from_db()

@@ -136,7 +136,7 @@ async def leave_tasks(context):
 
 
 class AlwaysInStep(Lifecycle):
-    def is_shielded(self, context):
+    def must_defer_cancellation(self, context):
         return True
 
 

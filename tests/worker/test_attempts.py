@@ -89,14 +89,14 @@ def test_the_claimer_learns_once_that_a_capped_tenant_has_a_free_slot(in_flight)
 
     in_flight.remove(attempts)
 
-    assert [in_flight.take_below_caps() for _ in range(2)] == [{7}, set()]
+    assert [in_flight.take_tenants_below_caps() for _ in range(2)] == [{7}, set()]
 
 
 def test_the_free_slots_of_several_capped_tenants_add_up(in_flight):
     for tenant in (7, 8):
-        in_flight.note_below_caps({tenant})
+        in_flight.note_tenants_below_caps({tenant})
 
-    assert in_flight.take_below_caps() == {7, 8}
+    assert in_flight.take_tenants_below_caps() == {7, 8}
 
 
 def test_a_failure_wakes_the_claimer_for_its_retry(in_flight):
@@ -138,7 +138,7 @@ def test_an_attempt_that_is_not_in_flight_frees_no_slot(in_flight, load):
 
 
 def test_a_wake_up_lasts_until_the_claimer_has_waited_for_it(in_flight):
-    in_flight.note_below_caps({0})
+    in_flight.note_tenants_below_caps({0})
     in_flight.remove([])
     assert not in_flight.times_out(lambda: False, timeout=0)
 

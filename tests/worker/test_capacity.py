@@ -79,7 +79,7 @@ def test_nothing_is_prefetched_behind_slots_that_are_all_spoken_for(clock):
 
     load.add(["job"])
 
-    assert (load.slots_of("export"), load.slots_of("job"), load.room) == (9, 1, 0)
+    assert (load.count_slots_held("export"), load.count_slots_held("job"), load.room) == (9, 1, 0)
 
 
 def test_a_queue_has_room_as_its_own_pools_have():
@@ -220,13 +220,13 @@ def test_the_slots_of_a_queue_include_those_taken_in_each_pool_but_no_prefetch()
 
 
 @pytest.mark.parametrize(
-    ("names", "staying", "kept"),
+    ("names", "names_to_keep", "kept"),
     [("aba", "", 2), ("ababa", "b", 4), ("cc", "", 1)],
     ids=["each pool counts alone", "up to the last that stays", "always the first"],
 )
-def test_slow_jobs_without_a_slot_are_surplus(names, staying, kept):
+def test_slow_jobs_without_a_slot_are_surplus(names, names_to_keep, kept):
     loads = {name: PoolLoad(1) for name in "abc"}
     loads["c"].add(["c"])
     jobs = [SimpleNamespace(job_name=name) for name in names]
 
-    assert find_slow_surplus(jobs, loads, set(staying)) == jobs[kept:]
+    assert find_slow_surplus(jobs, loads, set(names_to_keep)) == jobs[kept:]

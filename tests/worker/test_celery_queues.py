@@ -7,7 +7,7 @@ from django.db import connection
 
 from django_pgjobs.celery.running.queues import CeleryQueues, find_celery_queues
 from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.definitions.integrations import brings_stages
+from django_pgjobs.definitions.integrations import with_worker_stages
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import SETTLE_QUEUE
@@ -24,7 +24,7 @@ class Task(JobDefinition):
 def registry(settings):
     def noop(): ...
 
-    @brings_stages("django_pgjobs.celery.running.queues.CeleryStages")
+    @with_worker_stages("django_pgjobs.celery.running.queues.CeleryStages")
     def task(): ...
 
     settings.PGJOBS = {"SERVE_CELERY_QUEUES": False}
@@ -54,15 +54,15 @@ def test_an_undeclared_queue_is_left_for_a_while_after_its_last_task(db, monkeyp
     now, left = 0, CeleryQueues(frozenset())
     monkeypatch.setattr("django_pgjobs.celery.running.queues.monotonic", lambda: now)
     pending_job(queue_name="routed", meta={"celery": {}})
-    assert left.exclude(connection, ["routed", "empty"]) == []
+    assert left.drop_excluded(connection, ["routed", "empty"]) == []
 
     ActiveJob.objects.update(meta=None)
     pending_job(queue_name="empty")
     for _ in range(2):
-        assert left.exclude(connection, ["routed", "empty"]) == ["empty"]
+        assert left.drop_excluded(connection, ["routed", "empty"]) == ["empty"]
 
     now += 60
-    assert left.exclude(connection, ["routed"]) == ["routed"]
+    assert left.drop_excluded(connection, ["routed"]) == ["routed"]
 
 
 def test_excluding_a_queue_still_leaves_celerys_queues(db, registry):
@@ -75,6 +75,6 @@ def test_excluding_a_queue_still_leaves_celerys_queues(db, registry):
     )._database_workers
 
     assert database_worker.order.served == {"default", SETTLE_QUEUE}
-    assert database_worker.claimer.poller.excluded.exclude(
+    assert database_worker.claimer.poller.excluded.drop_excluded(
         connection, ["routed", "video", "new"]
     ) == ["new"]

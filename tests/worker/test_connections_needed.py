@@ -93,7 +93,7 @@ def test_the_number_of_processes_comes_from_the_option_or_else_the_setting():
 
 @pytest.mark.parametrize(("steals", "others"), [(False, []), (True, ["default"])])
 def test_a_worker_connects_to_other_shards_only_if_it_steals(steals, others):
-    assert replace(options(), shards=["eu"], steals=steals).stolen_from == others
+    assert replace(options(), shards=["eu"], steals=steals).shards_to_steal_from == others
 
 
 def test_a_listener_with_its_own_alias_needs_a_connection():

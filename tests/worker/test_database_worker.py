@@ -162,7 +162,7 @@ class TestCaps:
         worker = new_worker(registry_of(breaker="bank"))
 
         assert worker.claim() == []
-        assert worker.database_worker.in_flight.below_caps == {0}
+        assert worker.database_worker.in_flight.tenants_below_caps == {0}
 
 
 class TestOutcomes:
@@ -215,7 +215,7 @@ class TestOutcomes:
         worker = new_worker()
         pending_jobs(3)
         retried, suspended, snoozed = worker.claim()
-        worker.finish(retried, ending_of(retried, Outcome.SNOOZED, retries_call=True))
+        worker.finish(retried, ending_of(retried, Outcome.SNOOZED, retries_without_counting=True))
         worker.finish(suspended, ending_of(suspended, Outcome.SNOOZED, is_suspension=True))
         worker.finish(snoozed, ending_of(snoozed, Outcome.SNOOZED))
 

@@ -49,7 +49,7 @@ def test_only_the_other_shards_are_stolen_from(worker):
 def test_the_listener_connects_through_its_own_alias(worker):
     listener = worker._database_workers[0]._listener
 
-    assert (listener._session.alias, listener._is_hosted) == ("eu_direct", False)
+    assert (listener._session.alias, listener._uses_heartbeat_connection) == ("eu_direct", False)
 
 
 def test_one_unreachable_shard_does_not_stop_the_worker(worker):
@@ -73,16 +73,16 @@ def test_until_empty_needs_two_empty_checks_in_a_row_of_every_shard(db, worker, 
     for pause in ("CHECK_EVERY", "_RECHECK_EMPTY_EVERY"):
         monkeypatch.setattr(f"django_pgjobs.worker.worker.{pause}", 0)
     first, second = worker._database_workers
-    worker._stop_as_empty(second)
+    worker._stop_if_all_shards_empty(second)
     if news == "a claim":
         worker._submit([])
     else:
         job = pending_job()
-        worker._stop_as_empty(second)
+        worker._stop_if_all_shards_empty(second)
         job.delete()
 
     for database_worker in (first, second) * 2:
         assert not worker.is_stopping
-        worker._stop_as_empty(database_worker)
+        worker._stop_if_all_shards_empty(database_worker)
 
     assert worker.is_stopping

@@ -62,4 +62,4 @@ def test_debouncing_and_keyed_breakers_apply_under_a_former_name():
         registry_of(former_names=("old",), breaker=breaker, debounce=HOUR, unique_by=())
     )
 
-    assert declared.debounced == set(declared.guarded) == {"old", "tests.noop"}
+    assert declared.debounced == set(declared.with_keyed_breaker) == {"old", "tests.noop"}

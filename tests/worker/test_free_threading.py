@@ -14,7 +14,7 @@ from threading import Event, Thread
 import pytest
 
 from django_pgjobs.exceptions import JobTimeout
-from django_pgjobs.worker.pools.gil_watch import GilWatch
+from django_pgjobs.worker.pools.gil_watch import GilMonitor
 from django_pgjobs.worker.run.stacks import is_inside
 from django_pgjobs.worker.run.stopping.deadlines import Deadline
 from tests.fixtures.workers import PATIENCE, ROOT, wait_until
@@ -102,8 +102,8 @@ def test_a_handler_does_not_go_on_after_its_program_is_killed(watch):
 IMPORTS_LATE = """
 import django, importlib.util, _testmultiphase
 django.setup()
-from django_pgjobs.worker.pools.gil_watch import GilWatch
-watch = GilWatch()
+from django_pgjobs.worker.pools.gil_watch import GilMonitor
+watch = GilMonitor()
 for _ in range(20):
     watch.check({})
 print("importing", flush=True)
@@ -144,7 +144,7 @@ def test_an_import_that_turns_the_gil_on_is_reported_once(variables, names):
 
 @free_threaded
 def test_the_gil_that_python_holds_during_an_import_is_not_reported(monkeypatch, caplog):
-    watch = GilWatch()
+    watch = GilMonitor()
     for is_enabled in [True, True, False] * 10:
         monkeypatch.setattr(sys, "_is_gil_enabled", is_enabled.__bool__)
         watch.check({})
@@ -153,7 +153,7 @@ def test_the_gil_that_python_holds_during_an_import_is_not_reported(monkeypatch,
 
 
 def test_a_build_whose_gil_has_never_changed_is_not_reported(caplog):
-    watch = GilWatch()
+    watch = GilMonitor()
     for _ in range(20):
         watch.check({})
 

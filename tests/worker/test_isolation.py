@@ -33,7 +33,7 @@ class Outage:
         (self.database_worker,) = self.worker._database_workers
 
     def claim(self, **fields):
-        (attempt,) = self.database_worker._attempts_of(
+        (attempt,) = self.database_worker._build_attempts(
             [new_attempt(job_name="plain", **fields).job]
         )
         self.database_worker.in_flight.add([attempt])

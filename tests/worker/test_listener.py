@@ -22,7 +22,11 @@ def listener(tables, woken, monkeypatch):
     monkeypatch.setattr("django_pgjobs.worker.listener._LONGEST_WAIT", 0.01)
     with closing(Session("default", "own")) as session:
         yield Listener(
-            session=session, channel="news", wake=woken.append, random=Random(1), is_hosted=True
+            session=session,
+            channel="news",
+            wake=woken.append,
+            random=Random(1),
+            uses_heartbeat_connection=True,
         )
 
 

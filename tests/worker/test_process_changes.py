@@ -10,10 +10,10 @@ from types import SimpleNamespace
 import pytest
 
 from django_pgjobs.worker.process_changes import (
-    changing_logger,
     once,
     patch,
     temporary_changes,
+    tracking_logger_changes,
 )
 from django_pgjobs.worker.startup import flush_each_line
 
@@ -44,7 +44,7 @@ def test_a_logger_is_restored(monkeypatch):
     logger, handler = logging.getLogger(__name__), logging.NullHandler()
     monkeypatch.setattr(logger, "handlers", [handler])
 
-    with temporary_changes(), changing_logger(__name__):
+    with temporary_changes(), tracking_logger_changes(__name__):
         logger.handlers, logger.propagate = [logging.NullHandler()], False
         logger.setLevel(logging.INFO)
 

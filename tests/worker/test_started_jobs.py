@@ -12,7 +12,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import Attempt, Phase, build_context
-from django_pgjobs.worker.run.outcomes.end_attempt import end
+from django_pgjobs.worker.run.outcomes.end_attempt import end_from_outside
 from tests.app.jobs import fail_once, noop, snooze
 from tests.store import calls
 
@@ -68,7 +68,7 @@ def test_an_attempt_that_was_released_as_unstarted_cannot_start(connection):
     (job,) = calls.claim_jobs(connection).jobs
     attempt = Attempt(job, build_context(job, "worker-a", Event()), "threads")
 
-    end([attempt])
+    end_from_outside([attempt])
 
     ending = attempt.outcome
     assert (ending.outcome, ending.has_started) == (Outcome.RELEASED, False)

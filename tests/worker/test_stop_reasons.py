@@ -169,7 +169,7 @@ def test_a_hung_thread_stops_the_worker_and_fails_its_liveness_probe(monkeypatch
     for name in {"claimer", "heartbeat", "finisher"} - {hung}:
         getattr(worker._database_workers[0], name)._note_waiting()
 
-    assert worker._wait_for_reason() is ExitReason.STUCK
+    assert worker._watch_until_exit_reason() is ExitReason.STUCK
 
     wait_until(lambda: f"thread=pgjobs-{hung}" in caplog.text, "the thread is named")
     assert len(probed) == 1

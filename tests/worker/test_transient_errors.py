@@ -9,7 +9,7 @@ import pytest
 from psycopg import errors
 
 from django_pgjobs.store.outages import is_transient
-from django_pgjobs.worker.outages import LONGEST_PAUSE, describe, pause_after
+from django_pgjobs.worker.outages import LONGEST_PAUSE, choose_backoff_seconds, describe
 
 
 @pytest.mark.parametrize(
@@ -36,7 +36,7 @@ def test_faults_of_the_data_are_not_transient(error):
 
 def test_pauses_grow_up_to_a_bound():
     random = Random(1)
-    pauses = [pause_after(failures, random) for failures in (1, 2, 3, 50, 10_000)]
+    pauses = [choose_backoff_seconds(failures, random) for failures in (1, 2, 3, 50, 10_000)]
 
     assert 0.05 <= pauses[0] <= 0.1
     assert max(pauses) <= LONGEST_PAUSE

@@ -8,7 +8,7 @@ from contextvars import ContextVar
 
 import pytest
 
-from django_pgjobs.worker.watchdog import VitalThread, thread_deaths
+from django_pgjobs.worker.watchdog import VitalThread, on_thread_death
 from tests.worker.in_process import die
 
 
@@ -19,7 +19,7 @@ def leave():
 @pytest.mark.parametrize("target", [die, leave])
 def test_the_death_of_a_vital_thread_is_noted_and_logged(caplog, target):
     deaths = []
-    with thread_deaths(lambda: deaths.append(True)):
+    with on_thread_death(lambda: deaths.append(True)):
         thread = VitalThread(target, name="pgjobs-test")
         thread.start()
         thread.join()
@@ -45,7 +45,7 @@ def test_a_vital_thread_inherits_no_context_variables():
 def test_without_a_worker_the_error_of_a_thread_propagates(monkeypatch):
     heard = []
     monkeypatch.setattr(threading, "excepthook", lambda death: heard.append(death.thread))
-    with thread_deaths(lambda: None):
+    with on_thread_death(lambda: None):
         pass
 
     thread = VitalThread(die, name="pgjobs-test")

@@ -15,12 +15,12 @@ from django.utils import timezone
 from django.utils.text import capfirst
 
 from ...administration import bulk
-from ...administration.access.actors import actor_name, may
+from ...administration.access.actors import actor_name, has_permission
 from ...administration.access.tenants import tenant_scope
 from ...administration.bulk.work import count_recent_outcomes
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
-from ...observability.tenant_names import tenant_in, with_labels
+from ...observability.tenant_names import find_tenant_id, replace_hashed_ids
 from ...parsing.tenants import may_be_hash
 from ...shards import on_shard
 from ...store.redrives import OutcomeCounts
@@ -29,7 +29,7 @@ from ...translation import gettext_lazy
 from ..common.base import BIGINT, ReadOnlyAdmin
 from ..common.csv_export import export_log
 from ..common.links import admin_url, parse_url_id
-from ..common.tenant_labels import read_tenant_labels
+from ..common.tenant_labels import visible_tenant_labels
 from ..common.timeouts import with_timeout
 from ..jobs.filters import PERIODS
 from ..overview.pauses import read_redrive_pauses
@@ -83,7 +83,7 @@ class LogForm(forms.Form):
 def _search_filter(text: str) -> Q:
     """Return a filter that searches users, subjects and reasons and, for a number, job ids."""
     condition = Q(actor__iexact=text) | Q(subject__icontains=text) | Q(reason__icontains=text)
-    if may_be_hash(tenant := tenant_in(text)):
+    if may_be_hash(tenant := find_tenant_id(text)):
         # The text may be a tenant's UUID. The log shows that, but stores the id hashed from it.
         condition |= Q(subject__contains=str(tenant))
     if (job_id := parse_url_id(text)) is None:
@@ -193,13 +193,15 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
     return page.render(
         request,
         "pgjobs/entry.html",
-        title=capfirst(with_labels(describe_entry(entry), tenant_names)),
+        title=capfirst(replace_hashed_ids(describe_entry(entry), tenant_names)),
         tenant_names=tenant_names,
         entry=entry,
         shows_origins=_may_see_origins(request),
         progress=progress,
         pauses=pauses,
-        may_stop=action and is_under_way and may(request.user, bulk.KINDS[action.act].permission),
+        may_stop=action
+        and is_under_way
+        and has_permission(request.user, bulk.KINDS[action.act].permission),
         details=_flatten_details(entry),
         ids=ids,
         has_more_ids=len(ids) < (entry.jobs or 0),
@@ -210,7 +212,7 @@ def _read_tenant_names(request: HttpRequest, entries: list[AuditEntry]) -> dict[
     """Return the labels of the tenants that some entries are about."""
     # With its action, because the subject of "change tenant" is a bare id.
     texts = (f"{entry.act} {entry.subject}" for entry in entries)
-    return read_tenant_labels(request, texts)
+    return visible_tenant_labels(request, texts)
 
 
 def _stop(page: ReadOnlyAdmin, request: HttpRequest, entry: AuditEntry) -> HttpResponse:

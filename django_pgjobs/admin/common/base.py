@@ -1,7 +1,7 @@
 """The ModelAdmin base classes of all our admin pages.
 
 - ``GuardedAdmin`` limits a user to their tenants, and rejects invalid ids and unknown filters.
-- ``LinkedAdmin`` adds extra pages below the list, such as confirmations.
+- ``ExtraPagesAdmin`` adds extra pages below the list, such as confirmations.
 - ``ReadOnlyAdmin`` is for rows that nobody edits in the admin, such as jobs and workers.
 - ``ConfigAdmin`` is for rows that operators edit, and records each change in the audit log.
 """
@@ -27,7 +27,7 @@ from django.utils.text import capfirst
 
 from ...administration.access.actors import is_in_tenant_scope
 from ...administration.access.audit import audit_origin, record
-from ...administration.access.tenants import is_own, tenant_scope, within
+from ...administration.access.tenants import filter_by_tenants, may_access_tenant, tenant_scope
 from ...conf import get_settings
 from ...definitions.definition import is_text
 from ...shards import shard_of_tenant
@@ -56,7 +56,7 @@ _LIMIT_FIELDS: Final = ("concurrency", "per_period")
 
 #: The request parameters that take one value, besides model fields and job arguments. Other names
 #: are not checked, because a project's subclass may add filters and actions that take several.
-SINGLE_FIELDS: Final = frozenset(
+SINGLE_VALUE_PARAMETERS: Final = frozenset(
     {
         *(
             SHARD_PARAMETER,
@@ -145,7 +145,7 @@ class GuardedAdmin(Admin):
         """Return the rows of the tenants that the user is limited to."""
         rows: models.QuerySet[Any] = super().get_queryset(request)
         has_tenant_column = any(field.name == "tenant_id" for field in self.opts.fields)
-        return within(rows, tenant_scope(request.user)) if has_tenant_column else rows
+        return filter_by_tenants(rows, tenant_scope(request.user)) if has_tenant_column else rows
 
     def has_view_permission(self, request: HttpRequest, obj: Any = None) -> bool:
         """Also hide data that all tenants share from users who are limited to some tenants."""
@@ -234,7 +234,7 @@ class GuardedAdmin(Admin):
         return names - {"", None}
 
 
-class LinkedAdmin(GuardedAdmin):
+class ExtraPagesAdmin(GuardedAdmin):
     """A ModelAdmin with extra pages at URLs below its list."""
 
     #: The extra pages by name, each with a function that returns its view. See ``admin.lazy``.
@@ -288,7 +288,7 @@ class LinkedAdmin(GuardedAdmin):
         return cast("View", guarded)
 
 
-class ReadOnlyAdmin(LinkedAdmin):
+class ReadOnlyAdmin(ExtraPagesAdmin):
     """An admin for rows that only workers and the maintenance process write."""
 
     def has_add_permission(self, request: HttpRequest) -> bool:
@@ -397,7 +397,7 @@ class ConfigAdmin(GuardedAdmin):
 
 
 def _require_own(request: HttpRequest, tenant: int | None) -> None:
-    if not is_own(request.user, tenant):
+    if not may_access_tenant(request.user, tenant):
         raise PermissionDenied(_("You don't have access to this tenant."))
 
 
@@ -465,4 +465,4 @@ def _takes_one_value(page: admin.ModelAdmin[Any], name: str) -> bool:
     is_column = any(field.name == name for field in page.opts.fields)
     if name in _LIMIT_FIELDS:
         return is_column or page.opts.model_name == "limit"
-    return is_column or name in SINGLE_FIELDS or name.startswith("arg-")
+    return is_column or name in SINGLE_VALUE_PARAMETERS or name.startswith("arg-")

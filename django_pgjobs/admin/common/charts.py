@@ -15,7 +15,7 @@ from ...observability.durations import duration, local_time
 from ...translation import gettext as _
 
 #: The height of a sparkline, and the width of its bars including their gap, in pixels.
-HEIGHT: Final = 24
+SPARKLINE_HEIGHT: Final = 24
 _BAR_WIDTH: Final = 2
 
 
@@ -137,12 +137,12 @@ def sparkline(up: Sequence[int], down: Sequence[int]) -> Sparkline:
     """
     highest = max(up, default=0)
     deepest = max(down, default=0)
-    room = HEIGHT - 2
+    room = SPARKLINE_HEIGHT - 2
     # The pixels below the axis. If both sides have bars, each gets at least 4.
     below = room // 2 if deepest else 0
     if deepest and highest:
         below = min(max(round(room * deepest / (highest + deepest)), 4), room - 4)
-    axis = HEIGHT - 1 - below
+    axis = SPARKLINE_HEIGHT - 1 - below
     width = _BAR_WIDTH * max(len(up), len(down))
     return Sparkline(
         width=width,

@@ -15,24 +15,24 @@ from ...translation import gettext as _
 NOTHING: Final = "-"
 
 
-def local_time(instant: datetime) -> str:
+def format_local_time(instant: datetime) -> str:
     """Format a datetime in local time, to the second. Without USE_TZ it's already local."""
     local = instant if timezone.is_naive(instant) else timezone.localtime(instant)
     return local.strftime("%Y-%m-%d %H:%M:%S")
 
 
-def moment(field: str, label: Any) -> Callable[[Any, Any], str]:
+def datetime_column(field: str, label: Any) -> Callable[[Any, Any], str]:
     """Return a column that shows a datetime with seconds, which Django's formats leave out."""
 
     @admin.display(description=label)
     def show(page: Any, row: Any) -> str:
         instant: datetime | None = getattr(row, field)
-        return NOTHING if instant is None else local_time(instant)
+        return NOTHING if instant is None else format_local_time(instant)
 
     return show
 
 
-def span(start: datetime | None, end: datetime | None) -> str:
+def format_duration_between(start: datetime | None, end: datetime | None) -> str:
     """Format the time between two datetimes, such as ``12.345 s``."""
     if start is None or end is None:
         return NOTHING

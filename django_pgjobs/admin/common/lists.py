@@ -12,11 +12,11 @@ from django.utils.text import capfirst
 
 from ...translation import gettext as _
 from ..lazy import views
-from .base import LinkedAdmin, ReadOnlyAdmin
+from .base import ExtraPagesAdmin, ReadOnlyAdmin
 from .links import admin_url
 
 
-class ListPage(LinkedAdmin):
+class ListPage(ExtraPagesAdmin):
     """A list with its own template. Admin actions are posted to it as usual."""
 
     #: Extends ``pgjobs/page.html``.

@@ -13,8 +13,8 @@ from django.utils.text import Truncator
 
 from ...observability.durations import duration
 from ...observability.jobs.tracebacks import own_frames
-from ...observability.status.problems import counted
-from .columns import local_time
+from ...observability.status.problems import format_job_count
+from .columns import format_local_time
 
 #: Shown for an unknown value.
 NONE = "–"
@@ -44,14 +44,14 @@ def figure(count: float | None) -> str:
 
 def bounded(count: int) -> str:
     """Format a capped count, with a plus sign if it reached the cap."""
-    return counted(count) if count else figure(count)
+    return format_job_count(count) if count else figure(count)
 
 
 def distance(instant: datetime | None) -> str:
     """Format the time since or until a datetime, such as ``43 min``."""
     if instant is None:
         return NONE
-    return moment(instant, duration(abs(_aware(timezone.now()) - _aware(instant))))
+    return time_with_tooltip(instant, duration(abs(_aware(timezone.now()) - _aware(instant))))
 
 
 def clock(instant: datetime | None) -> str:
@@ -61,17 +61,17 @@ def clock(instant: datetime | None) -> str:
     local = _local(instant)
     now = _local(timezone.now())
     is_today = abs(now - local) < timedelta(hours=12) or local.date() == now.date()
-    return moment(instant, date_format(local, "H:i" if is_today else "j M"))
+    return time_with_tooltip(instant, date_format(local, "H:i" if is_today else "j M"))
 
 
 def exact(instant: datetime | None) -> str:
     """Format a datetime to the second, leaving out the date if it's today."""
     if instant is None:
         return NONE
-    text = local_time(instant)
+    text = format_local_time(instant)
     day, _, time = text.partition(" ")
-    today = local_time(timezone.now()).partition(" ")[0]
-    return moment(instant, time if day == today else text)
+    today = format_local_time(timezone.now()).partition(" ")[0]
+    return time_with_tooltip(instant, time if day == today else text)
 
 
 def _local(instant: datetime) -> datetime:
@@ -83,10 +83,13 @@ def _aware(instant: datetime) -> datetime:
     return timezone.make_aware(instant) if timezone.is_naive(instant) else instant
 
 
-def moment(instant: datetime, text: str) -> SafeString:
+def time_with_tooltip(instant: datetime, text: str) -> SafeString:
     """Return ``text`` with the exact time as its tooltip."""
     return format_html(
-        '<time datetime="{}" title="{}">{}</time>', instant.isoformat(), local_time(instant), text
+        '<time datetime="{}" title="{}">{}</time>',
+        instant.isoformat(),
+        format_local_time(instant),
+        text,
     )
 
 

@@ -20,7 +20,7 @@ from django.utils.http import urlencode
 from ...administration.access.tenants import tenant_scope
 from ...conf import first_shard, get_settings, get_shards
 from ...exceptions import ShardUnavailable
-from ...observability.tenant_names import tenant_in
+from ...observability.tenant_names import find_tenant_id
 from ...shards import ask_each, shard_of, shard_of_tenant
 from ...store.outages import is_unavailable
 from ...translation import gettext as _
@@ -65,7 +65,7 @@ def shard_of_page(request: HttpRequest) -> str:
 
 def _default_shard(request: HttpRequest) -> str:
     """Return the shard to show if neither the URL nor the referrer names one."""
-    page_tenant = tenant_in(request.GET.get("tenant", ""))
+    page_tenant = find_tenant_id(request.GET.get("tenant", ""))
     if page_tenant and _is_tenant_page(request):
         return shard_of_tenant(page_tenant)
     if user_tenants := tenant_scope(request.user):

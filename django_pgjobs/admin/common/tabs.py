@@ -12,7 +12,7 @@ from django.db.models import Q, QuerySet, Value
 from django.http import HttpRequest
 from django.urls import NoReverseMatch
 
-from ...administration.access.actors import may
+from ...administration.access.actors import has_permission
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...models import Breaker, CronSchedule, JobBatch, Limit, Quota
@@ -156,7 +156,10 @@ def _first_visible_url(
 
 def _may_view_model(request: HttpRequest, model: str) -> bool:
     # As everywhere in the admin, the change permission implies the view permission.
-    return any(may(request.user, f"django_pgjobs.{verb}_{model}") for verb in ("view", "change"))
+    return any(
+        has_permission(request.user, f"django_pgjobs.{verb}_{model}")
+        for verb in ("view", "change")
+    )
 
 
 def _aria_current(

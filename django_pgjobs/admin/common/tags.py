@@ -11,8 +11,8 @@ from django import template
 from ...administration.access.actors import display_actor_name
 from ...observability.durations import duration
 from ...observability.jobs.holds import translate_breaker_reason
-from ...observability.tenant_keys import names_or_keys
-from ...observability.tenant_names import format_tenant, with_labels
+from ...observability.tenant_keys import read_tenant_labels
+from ...observability.tenant_names import format_tenant, replace_hashed_ids
 from ...translation import gettext as _
 from ..audit.labels import describe_entry, reason_to_stop
 from ..jobs.search import prefixed
@@ -42,7 +42,7 @@ register.filter("sentence", describe_entry)
 register.filter("shorten", markup.shorten)
 register.filter("shows_tenants", shows_tenants)
 register.filter("tenant_label", format_tenant)
-register.filter("with_labels", with_labels)
+register.filter("with_labels", replace_hashed_ids)
 register.filter("without_controls", markup.without_controls)
 register.filter("without_dead_links", without_dead_links)
 register.filter("without_forbidden_links", without_forbidden_links)
@@ -58,7 +58,7 @@ _FORMER_BLOCK_LABEL: Final = "Open…"
 def pgjobs_tenant_names(context: template.Context, rows: Any, attribute: str) -> dict[int, str]:
     """Return the names or keys of the tenants of all rows, for the ``tenant_label`` filter."""
     tenants = map(attrgetter(attribute), rows or ())
-    return names_or_keys(tenants, shows_payloads=may_see_payloads(context["request"]))
+    return read_tenant_labels(tenants, shows_payloads=may_see_payloads(context["request"]))
 
 
 @register.simple_tag

@@ -12,22 +12,22 @@ from collections.abc import Iterable
 from django.http import HttpRequest
 
 from ...administration.access.tenants import tenant_scope
-from ...observability.tenant_keys import names_or_keys
-from ...observability.tenant_names import hashes_in, with_labels
+from ...observability.tenant_keys import read_tenant_labels
+from ...observability.tenant_names import find_hashed_ids, replace_hashed_ids
 from .base import may_see_payloads
 
 
-def read_tenant_labels(
+def visible_tenant_labels(
     request: HttpRequest, texts: Iterable[str], others: Iterable[int] = ()
 ) -> dict[int, str]:
     """Return the labels that the user may see, for the tenants in ``texts`` and in ``others``."""
-    tenants = hashes_in(texts).union(others)
+    tenants = find_hashed_ids(texts).union(others)
     if tenants and (own := tenant_scope(request.user)) is not None:
         # A user can write any number into a text, such as the name of a schedule.
         tenants &= own
-    return names_or_keys(tenants, shows_payloads=may_see_payloads(request))
+    return read_tenant_labels(tenants, shows_payloads=may_see_payloads(request))
 
 
 def label_tenants(request: HttpRequest, text: str) -> str:
     """Return one text with its tenants' labels. A text without a hash costs no query."""
-    return with_labels(text, read_tenant_labels(request, [text]))
+    return replace_hashed_ids(text, visible_tenant_labels(request, [text]))

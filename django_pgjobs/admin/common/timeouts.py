@@ -13,11 +13,11 @@ from django.core.cache.backends.locmem import LocMemCache
 from django.http import HttpRequest
 
 from ...conf import get_connection, get_settings
-from ...store.monitoring.server import read_in_time
+from ...store.monitoring.server import read_with_timeout
 
 T = TypeVar("T")
 
-LONGEST: Final = "1s"
+STATEMENT_TIMEOUT: Final = "1s"
 
 # Local to the process instead of the project's cache, because results include error messages. The
 # timeout is shorter than the refresh interval, so a refresh never shows older data than before.
@@ -26,10 +26,10 @@ _CACHE: Final = LocMemCache(__name__, {"TIMEOUT": 3})
 
 def with_timeout(read: Callable[[], T]) -> T | None:
     """Call ``read`` in a transaction with a statement timeout. Return None if it times out."""
-    return read_in_time(get_connection(), read, timeout=LONGEST)
+    return read_with_timeout(get_connection(), read, timeout=STATEMENT_TIMEOUT)
 
 
-def cached(request: HttpRequest, read: Callable[[], T], *key: object) -> T | None:
+def cached_with_timeout(request: HttpRequest, read: Callable[[], T], *key: object) -> T | None:
     """Like ``with_timeout``, but live refreshes reuse each other's results for a few seconds.
 
     A normal page load always reads fresh data, because it must show what the user just did.

@@ -23,10 +23,10 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 
-from ...administration.access.actors import User, may
+from ...administration.access.actors import User, has_permission
 from ...exceptions import OperationError, PermissionRequired
 from ...shards import on_shard
-from ..common.base import LinkedAdmin, reason_field
+from ..common.base import ExtraPagesAdmin, reason_field
 from ..common.links import admin_url
 from ..common.tenant_labels import label_tenants
 
@@ -57,25 +57,25 @@ class Confirmation(ABC, Generic[T]):
     template: str = "pgjobs/confirm.html"
     is_dangerous: bool = False
 
-    def view(self, page: LinkedAdmin, request: HttpRequest, **url_args: Any) -> HttpResponse:
+    def view(self, page: ExtraPagesAdmin, request: HttpRequest, **url_args: Any) -> HttpResponse:
         """Check the user's permissions, then handle the request."""
         if not (self.may_view(page, request) and self.is_allowed(request)):
             raise PermissionDenied
         return self.respond(page, request, **url_args)
 
-    def may_view(self, page: LinkedAdmin, request: HttpRequest) -> bool:
+    def may_view(self, page: ExtraPagesAdmin, request: HttpRequest) -> bool:
         """Return whether the user may view this kind of subject."""
         return page.has_view_permission(request)
 
     def is_allowed(self, request: HttpRequest) -> bool:
         """Return whether the user may perform the action."""
-        return may(request.user, self.permission)
+        return has_permission(request.user, self.permission)
 
     def make_form(self, subject: T, data: QueryDict | None) -> forms.Form:
         """Return the form, bound to ``data`` for a POST request."""
         return self.form(data)
 
-    def confirm(self, page: LinkedAdmin, request: HttpRequest, subject: T) -> HttpResponse:
+    def confirm(self, page: ExtraPagesAdmin, request: HttpRequest, subject: T) -> HttpResponse:
         """Perform the action if a valid form was posted; otherwise show the form."""
         form = self.make_form(subject, request.POST if request.method == "POST" else None)
         if form.is_valid() and (response := self.perform(page, request, subject, form)):
@@ -87,17 +87,17 @@ class Confirmation(ABC, Generic[T]):
 
     @abstractmethod
     def respond(
-        self, page: LinkedAdmin, request: HttpRequest, *args: Any, **kwargs: Any
+        self, page: ExtraPagesAdmin, request: HttpRequest, *args: Any, **kwargs: Any
     ) -> HttpResponse:
         """Find the subject that the request names, and pass it to ``confirm()``."""
 
     @abstractmethod
-    def describe(self, page: LinkedAdmin, request: HttpRequest, subject: T) -> dict[str, Any]:
+    def describe(self, page: ExtraPagesAdmin, request: HttpRequest, subject: T) -> dict[str, Any]:
         """Return the template context: at least ``title``, ``button`` and the URL ``back``."""
 
     @abstractmethod
     def perform(
-        self, page: LinkedAdmin, request: HttpRequest, subject: T, form: forms.Form
+        self, page: ExtraPagesAdmin, request: HttpRequest, subject: T, form: forms.Form
     ) -> HttpResponse | None:
         """Perform the action and return a redirect, or None to show the form again."""
 
@@ -122,13 +122,13 @@ class RowConfirmation(Confirmation[T]):
     prompt: Callable[[T], Prompt]
     run: Callable[[User, T, str], str]
 
-    def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    def respond(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
         row = page.get_object(request, request.GET.get("id", ""))
         if row is None:
             raise Http404
         return self.confirm(page, request, row)
 
-    def describe(self, page: LinkedAdmin, request: HttpRequest, row: T) -> dict[str, Any]:
+    def describe(self, page: ExtraPagesAdmin, request: HttpRequest, row: T) -> dict[str, Any]:
         prompt = self.prompt(row)
         return prompt._asdict() | {
             "title": label_tenants(request, str(prompt.title)),
@@ -136,7 +136,7 @@ class RowConfirmation(Confirmation[T]):
         }
 
     def perform(
-        self, page: LinkedAdmin, request: HttpRequest, row: T, form: forms.Form
+        self, page: ExtraPagesAdmin, request: HttpRequest, row: T, form: forms.Form
     ) -> HttpResponse:
         try:
             with on_shard(None):

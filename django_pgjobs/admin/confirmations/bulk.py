@@ -55,13 +55,13 @@ from ...shards import ask_each, on_shard
 from ...states import JobStatus
 from ...translation import gettext as _
 from ...translation import gettext_lazy, ngettext
-from ..common.base import BIGINT, LinkedAdmin, may_see_payloads
+from ..common.base import BIGINT, ExtraPagesAdmin, may_see_payloads
 from ..common.links import admin_url, parse_url_id
 from ..common.shards import ask_available_shards, shard_down_message, with_shard
 from ..common.tenancy import shows_tenants
-from ..jobs.columns import preview
+from ..jobs.columns import preview_payload
 from ..jobs.filters import suggested_queues
-from ..jobs.tables import is_narrowed, visible_ids, without_group_by
+from ..jobs.tables import hides_some_jobs, visible_ids, without_group_by
 from . import bulk_texts as texts
 from .base import Confirmation
 from .bulk_forms import BulkForm, FilterForm, MoveForm, RedriveForm, RescheduleForm, parse_filter
@@ -136,7 +136,7 @@ class BulkConfirmation(Confirmation[Selection]):
     def __post_init__(self) -> None:
         object.__setattr__(self, "permission", bulk.KINDS[self.name].permission)
 
-    def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    def respond(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
         # The page's own form has its filter in the URL, and a reason in the body. Any other POST
         # with a filter in the body comes from a script.
         is_confirmation = bool(request.GET) and "reason" in request.POST
@@ -170,7 +170,7 @@ class BulkConfirmation(Confirmation[Selection]):
         return self.confirm(page, request, selection)
 
     def describe(
-        self, page: LinkedAdmin, request: HttpRequest, selection: Selection
+        self, page: ExtraPagesAdmin, request: HttpRequest, selection: Selection
     ) -> dict[str, Any]:
         summary = Preview.sum(selection.previews.values())
         button = texts.button_text(self.name, summary.affected)
@@ -178,7 +178,7 @@ class BulkConfirmation(Confirmation[Selection]):
         samples = list(visible.filter(pk__in=summary.samples).order_by("-pk"))
         if may_see_payloads(request):
             for job in samples:
-                job.arguments = preview(job.payload, job.job_name)
+                job.arguments = preview_payload(job.payload, job.job_name)
         query = request.GET
         conditions = [f"{key}:{query[key]}" for key in FilterForm.base_fields if query.get(key)]
         title = _("%(action)s?") % {"action": button} if summary.count else _("No matching jobs")
@@ -207,7 +207,7 @@ class BulkConfirmation(Confirmation[Selection]):
         }
 
     def _describe_side_effects(
-        self, page: LinkedAdmin, request: HttpRequest, wanted: JobFilter
+        self, page: ExtraPagesAdmin, request: HttpRequest, wanted: JobFilter
     ) -> list[str]:
         """Return the paragraphs about dependents and overlapping runs on the current shard."""
         paragraphs: list[str] = []
@@ -217,7 +217,7 @@ class BulkConfirmation(Confirmation[Selection]):
         return paragraphs
 
     def perform(
-        self, page: LinkedAdmin, request: HttpRequest, selection: Selection, form: forms.Form
+        self, page: ExtraPagesAdmin, request: HttpRequest, selection: Selection, form: forms.Form
     ) -> HttpResponse | None:
         counts = selection.counts
         if not counts or selection.has_grown(request.POST):
@@ -248,7 +248,7 @@ class BulkConfirmation(Confirmation[Selection]):
     def report(self, request: HttpRequest, action_id: int, form: forms.Form) -> None:
         """Add messages about the first batch on the current shard. By default, there are none."""
 
-    def _run_directly(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    def _run_directly(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
         """Apply a filter that a script posted in the body, then show the remaining jobs."""
         query = request.POST.copy()
         query.pop("csrfmiddlewaretoken", None)
@@ -272,7 +272,7 @@ class BulkConfirmation(Confirmation[Selection]):
         return HttpResponseRedirect(f"{request.path}?{query.urlencode()}")
 
 
-def _restrict(page: LinkedAdmin, request: HttpRequest, wanted: JobFilter) -> JobFilter:
+def _restrict(page: ExtraPagesAdmin, request: HttpRequest, wanted: JobFilter) -> JobFilter:
     """Restrict a selection to the jobs that the user may view.
 
     Raises:
@@ -280,7 +280,7 @@ def _restrict(page: LinkedAdmin, request: HttpRequest, wanted: JobFilter) -> Job
     """
     if isinstance(wanted, ChosenJobs):
         return ChosenJobs(visible_ids(page.admin_site, request, wanted.ids))
-    if is_narrowed(page.get_queryset(request), request):
+    if hides_some_jobs(page.get_queryset(request), request):
         raise OperationError(
             _("This filter could match jobs that are hidden from you. Select jobs instead.")
         )
@@ -359,7 +359,7 @@ PURGE_FINISHED: Final = replace(PURGE_UNFINISHED, filter=UnsuccessfulFilter)
 
 class _Move(BulkConfirmation):
     def describe(
-        self, page: LinkedAdmin, request: HttpRequest, selection: Selection
+        self, page: ExtraPagesAdmin, request: HttpRequest, selection: Selection
     ) -> dict[str, Any]:
         queues = suggested_queues(request.user)
         return super().describe(page, request, selection) | {"queues": queues}

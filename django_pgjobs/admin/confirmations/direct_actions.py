@@ -14,7 +14,7 @@ from django.contrib.admin.helpers import ACTION_CHECKBOX_NAME
 from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponseRedirect
 
-from ...administration.access.actors import User, may
+from ...administration.access.actors import User, has_permission
 from ...shards import on_shard
 from ...translation import gettext as _
 from ..common.base import GuardedAdmin, is_valid_pk
@@ -53,7 +53,9 @@ class DirectActionAdmin(GuardedAdmin):
         action = self.direct_actions.get(request.POST.get("action", ""))
         if action is None:
             return super().changelist_view(request, extra_context)
-        if not (self.has_view_permission(request) and may(request.user, action.permission)):
+        if not (
+            self.has_view_permission(request) and has_permission(request.user, action.permission)
+        ):
             raise PermissionDenied
         selected = request.POST.getlist(ACTION_CHECKBOX_NAME)
         if all(is_valid_pk(self.model, key) for key in selected):

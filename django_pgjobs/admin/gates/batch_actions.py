@@ -16,18 +16,18 @@ from ...exceptions import OperationError
 from ...models import ActiveJob, JobBatch
 from ...shards import on_shard_of
 from ...translation import gettext as _
-from ..common.base import LinkedAdmin
+from ..common.base import ExtraPagesAdmin
 from ..confirmations.base import Prompt, RowConfirmation
-from ..jobs.tables import is_narrowed, visible_rows
+from ..jobs.tables import hides_some_jobs, visible_rows
 
 
 class _CancelBatch(RowConfirmation[JobBatch]):
-    def may_view(self, page: LinkedAdmin, request: HttpRequest) -> bool:
+    def may_view(self, page: ExtraPagesAdmin, request: HttpRequest) -> bool:
         """Return whether the user may view the batch, and every job that could be in it."""
         if not super().may_view(page, request):
             return False
         jobs = visible_rows(page.admin_site, request, ActiveJob)
-        return jobs is not None and not is_narrowed(jobs, request)
+        return jobs is not None and not hides_some_jobs(jobs, request)
 
 
 def _prompt(batch: JobBatch) -> Prompt:

@@ -22,12 +22,12 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.utils import timezone
 from django.utils.http import urlencode
 
-from ...administration.access.actors import may
+from ...administration.access.actors import has_permission
 from ...administration.operations import REDRIVE_JOB
 from ...conf import get_connection
 from ...models import ActiveJob, JobBatch
 from ...observability.durations import duration
-from ...observability.tenant_keys import names_or_keys
+from ...observability.tenant_keys import read_tenant_labels
 from ...observability.tenant_names import format_tenant
 from ...states import JobStatus
 from ...store.monitoring.lists import (
@@ -61,7 +61,7 @@ _STALLED_AFTER: Final = timedelta(seconds=30)
 
 
 @dataclass(frozen=True, slots=True)
-class BatchLine:
+class BatchSummary:
     """A batch, with the values that the templates show."""
 
     row: BatchRow
@@ -209,11 +209,11 @@ def show_batch(page: ListPage, request: HttpRequest, object_id: str) -> HttpResp
     )
 
 
-def _with_tenants(request: HttpRequest, lines: Sequence[BatchLine]) -> list[BatchLine]:
+def _with_tenants(request: HttpRequest, lines: Sequence[BatchSummary]) -> list[BatchSummary]:
     tenants = [line.row.tenants[0] for line in lines if line.row.tenants]
-    names = names_or_keys(tenants, shows_payloads=may_see_payloads(request))
+    names = read_tenant_labels(tenants, shows_payloads=may_see_payloads(request))
 
-    def with_tenant(line: BatchLine) -> BatchLine:
+    def with_tenant(line: BatchSummary) -> BatchSummary:
         if not line.row.tenants:
             return line
         return replace(line, tenant=format_tenant(line.row.tenants[0], names))
@@ -224,19 +224,19 @@ def _with_tenants(request: HttpRequest, lines: Sequence[BatchLine]) -> list[Batc
 def _permissions(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     return {
         "may_cancel": CANCEL.may_view(page, request) and CANCEL.is_allowed(request),
-        "may_redrive": may(request.user, REDRIVE_JOB),
+        "may_redrive": has_permission(request.user, REDRIVE_JOB),
         "counted": COUNT_AT_MOST,
     }
 
 
-def _read_unfinished(before_id: int) -> tuple[list[BatchLine], int | None]:
+def _read_unfinished(before_id: int) -> tuple[list[BatchSummary], int | None]:
     created_by_id = find_open_batches(
         get_connection(), before=before_id, walked=_SCANNED, limit=_UNFINISHED_SHOWN + 1
     )
     return _read_page(created_by_id, _UNFINISHED_SHOWN)
 
 
-def _read_finished(before_id: int) -> tuple[list[BatchLine], int | None]:
+def _read_finished(before_id: int) -> tuple[list[BatchSummary], int | None]:
     unfinished = ActiveJob.objects.filter(batch_id=OuterRef("pk"))
     finished = JobBatch.objects.filter(~Exists(unfinished), pk__lt=before_id).order_by("-pk")
     created_by_id = dict(finished.values_list("pk", "created_at")[: _FINISHED_SHOWN + 1])
@@ -245,7 +245,7 @@ def _read_finished(before_id: int) -> tuple[list[BatchLine], int | None]:
 
 def _read_page(
     created_by_id: dict[int, datetime | None], size: int
-) -> tuple[list[BatchLine], int | None]:
+) -> tuple[list[BatchSummary], int | None]:
     """Return the first batches, and the id below which the next page starts, if there is one.
 
     An entry whose time is None is no batch. It marks the id at which the scan stopped early.
@@ -257,12 +257,12 @@ def _read_page(
     return _read_lines(page), next_before
 
 
-def _read_lines(created: dict[int, datetime]) -> list[BatchLine]:
+def _read_lines(created: dict[int, datetime]) -> list[BatchSummary]:
     connection = get_connection()
-    return [BatchLine(row) for row in list_batches(connection, created, counted=COUNT_AT_MOST)]
+    return [BatchSummary(row) for row in list_batches(connection, created, counted=COUNT_AT_MOST)]
 
 
-def _read_batch(batch: JobBatch) -> tuple[BatchLine | None, list[StepSummary]]:
+def _read_batch(batch: JobBatch) -> tuple[BatchSummary | None, list[StepSummary]]:
     lines = _read_lines({batch.pk: batch.created_at})
     steps = list_steps(get_connection(), batch.pk, made_at=batch.created_at, counted=COUNT_AT_MOST)
     return next(iter(lines), None), [StepSummary(row, batch.pk) for row in steps]

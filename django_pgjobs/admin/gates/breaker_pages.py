@@ -8,11 +8,11 @@ from typing import Any, Final
 from django.http import HttpRequest
 
 from ...administration import operations
-from ...administration.access.actors import User, may
+from ...administration.access.actors import User, has_permission
 from ...models import Breaker
-from ...observability.tenant_names import with_labels
+from ...observability.tenant_names import replace_hashed_ids
 from ...translation import gettext as _
-from ..common.tenant_labels import read_tenant_labels
+from ..common.tenant_labels import visible_tenant_labels
 from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
 from ..errors import ErrorRow, read_recent_errors
@@ -68,10 +68,10 @@ def read_breaker(page: BreakerAdmin, request: HttpRequest, breaker: Breaker) -> 
     """Return a breaker's state, and the recent errors of its jobs."""
     lines = with_timeout(lambda: describe_breakers([breaker]))
     names = lines[0].job_names if lines else breaker.job_names
-    sees_errors = may(request.user, "django_pgjobs.view_jobattempt")
-    tenant_names = read_tenant_labels(request, [breaker.name])
+    sees_errors = has_permission(request.user, "django_pgjobs.view_jobattempt")
+    tenant_names = visible_tenant_labels(request, [breaker.name])
     return {
-        "title": _("Breaker %(name)s") % {"name": with_labels(breaker.label, tenant_names)},
+        "title": _("Breaker %(name)s") % {"name": replace_hashed_ids(breaker.label, tenant_names)},
         "breaker": breaker,
         "tenant_names": tenant_names,
         "line": lines[0] if lines else None,

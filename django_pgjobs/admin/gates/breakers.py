@@ -8,7 +8,7 @@ from django.contrib import admin, messages
 from django.db import models
 from django.http import HttpRequest
 
-from ...administration.access.actors import may
+from ...administration.access.actors import has_permission
 from ...exceptions import OperationError, PermissionRequired
 from ...models import Breaker
 from ...shards import on_shard
@@ -48,7 +48,7 @@ class BreakerAdmin(DirectActionAdmin, ReadOnlyListPage):
 
     def has_manage_permission(self, request: HttpRequest) -> bool:
         """Return whether the user may open, close and probe breakers."""
-        return may(request.user, views.operations.MANAGE_BREAKER)
+        return has_permission(request.user, views.operations.MANAGE_BREAKER)
 
     @admin.action(description=gettext_lazy("Probe selected breakers"), permissions=["manage"])
     def probe_breakers(self, request: HttpRequest, queryset: models.QuerySet[Breaker]) -> None:

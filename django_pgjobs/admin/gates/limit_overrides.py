@@ -35,7 +35,7 @@ from ...store.gates.overrides import may_override_keys
 from ...store.monitoring.stuck import list_limit_rules
 from ...translation import gettext as _
 from ...translation import gettext_lazy
-from ..common.base import LinkedAdmin, is_storable, reason_field
+from ..common.base import ExtraPagesAdmin, is_storable, reason_field
 from ..common.fields import TenantField, count_field
 from ..common.links import admin_url
 from ..common.timeouts import with_timeout
@@ -111,7 +111,7 @@ class NewOverrideForm(OverrideForm):
         return {option: number for option, number in numbers.items() if number is not None}
 
 
-def override_view(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+def override_view(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """Override the limit ``name`` for a stored ``key``, or else for one that the user enters."""
     if not page.has_change_permission(request):
         raise PermissionDenied
@@ -144,7 +144,7 @@ def override_view(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     )
 
 
-def find_limit(page: LinkedAdmin, request: HttpRequest) -> Limit:
+def find_limit(page: ExtraPagesAdmin, request: HttpRequest) -> Limit:
     """Return the limit in ``?name=``, or raise Http404."""
     limit: Limit | None = page.get_object(request, request.GET.get("name", ""))
     if limit is None:
@@ -179,7 +179,7 @@ def _form_for_new_key(data: Any, limit: Limit) -> OverrideForm:
     raise Http404("No job declares this limit with per_tenant or by.")
 
 
-def _save(page: LinkedAdmin, request: HttpRequest, limit: Limit, form: OverrideForm) -> None:
+def _save(page: ExtraPagesAdmin, request: HttpRequest, limit: Limit, form: OverrideForm) -> None:
     key = form.read_key()
     reason = form.cleaned_data["reason"]
     resume = form.cleaned_data.get("resume", False)
@@ -201,7 +201,7 @@ def _is_unused(limit: Limit, key: str) -> bool:
     return all(answer is False for answer in answers.values())
 
 
-def warn_if_paused(page: LinkedAdmin, request: HttpRequest, limit: Limit, key: str) -> bool:
+def warn_if_paused(page: ExtraPagesAdmin, request: HttpRequest, limit: Limit, key: str) -> bool:
     """Warn if jobs that were just resumed still can't start. Return whether it warned."""
     subject = f"{limit.name}/{key}" if key else limit.name
     is_paused = any(rule.is_zero for rule in list_limit_rules(get_connection(), [subject]))

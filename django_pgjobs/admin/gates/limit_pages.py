@@ -19,7 +19,7 @@ from django.db.models import Model, Q, QuerySet
 from django.http import HttpRequest
 from django.utils import timezone
 
-from ...administration.access.actors import may
+from ...administration.access.actors import has_permission
 from ...administration.operations import MANAGE_BREAKER
 from ...administration.operations.limit_keys import find_limit_declarations
 from ...administration.operations.limits import CHANGE_LIMIT
@@ -27,8 +27,8 @@ from ...conf import get_connection
 from ...definitions.gates.keys import shared_key, split_key
 from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration, local_time
-from ...observability.tenant_keys import names_or_keys
-from ...observability.tenant_names import format_tenant, hashes_in, tenant_in
+from ...observability.tenant_keys import read_tenant_labels
+from ...observability.tenant_names import find_hashed_ids, find_tenant_id, format_tenant
 from ...parsing.tenants import tenant_of_text
 from ...schema.gate_names import GROUP, LIMIT
 from ...store.monitoring.gates import count_held
@@ -112,7 +112,7 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     jobs = visible_jobs(page.admin_site, request).get(ActiveJob)
     groups = None if jobs is None else with_timeout(lambda: _read_groups(request, jobs, text))
     breakers = with_timeout(lambda: _read_breakers(request, text)) if may_see[Breaker] else None
-    tenants = hashes_in(line.breaker.name for line in breakers or ())
+    tenants = find_hashed_ids(line.breaker.name for line in breakers or ())
     tenants.update(group.tenant for group in groups or ())
     names = _read_tenant_labels(request, [row.key for row in limits or ()], tenants)
     return {
@@ -126,8 +126,8 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
         "may_see_breakers": may_see[Breaker],
         "may_see_limits": may_see[Limit],
         "may_see_quotas": may_see[Quota],
-        "may_manage": may(request.user, MANAGE_BREAKER),
-        "may_change": may(request.user, CHANGE_LIMIT),
+        "may_manage": has_permission(request.user, MANAGE_BREAKER),
+        "may_change": has_permission(request.user, CHANGE_LIMIT),
         "counted": COUNT_AT_MOST,
     }
 
@@ -144,7 +144,7 @@ def read_usage(request: HttpRequest, name: str) -> dict[str, Any]:
     return {
         "is_per_tenant": any(limit.per_tenant for limit in declarations),
         "has_keys": any(limit.by for limit in declarations),
-        "may_change": may(request.user, CHANGE_LIMIT),
+        "may_change": has_permission(request.user, CHANGE_LIMIT),
         "subtitle": _("Limit %(name)s") % {"name": name},
         "limits": with_timeout(lambda: _read_limits(request, ranges)),
         "counted": COUNT_AT_MOST,
@@ -162,7 +162,7 @@ def _read_breakers(request: HttpRequest, text: str) -> Paged[BreakerLine]:
     is_closed = Q(state=Breaker.State.CLOSED)
     declared = Breaker.objects.filter(keyed_by=None).values("pk")
     matches = Q(name__icontains=text)
-    if tenant := tenant_in(text):
+    if tenant := find_tenant_id(text):
         matches |= Q(name__contains=str(tenant))
     is_declared = Q(keyed_by=None)
     is_unclosed_key = Q(keyed_by__in=declared) & ~is_closed
@@ -226,7 +226,7 @@ def _search_limits(request: HttpRequest, text: str) -> Paged[LimitRow]:
     # The text may be a tenant's string key, or else contain its id or UUID.
     if text:
         ranges += _tenant_ranges(tenant_of_text(text))
-    if (tenant := tenant_in(text)) is not None:
+    if (tenant := find_tenant_id(text)) is not None:
         ranges += _tenant_ranges(tenant)
     return _read_rows(request, ranges)
 
@@ -290,7 +290,7 @@ def _read_tenant_labels(
 ) -> dict[int, str]:
     """Return the labels that the user may see, for the tenants in ``keys`` and in ``others``."""
     tenants = [tenant for tenant, _arguments in map(split_key, keys) if tenant is not None]
-    return names_or_keys([*tenants, *others], shows_payloads=may_see_payloads(request))
+    return read_tenant_labels([*tenants, *others], shows_payloads=may_see_payloads(request))
 
 
 def read_key_label(request: HttpRequest, key: str) -> str:

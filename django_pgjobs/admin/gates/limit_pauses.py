@@ -21,7 +21,7 @@ from ...exceptions import OperationError
 from ...models import Limit
 from ...shards import ask_each
 from ...translation import gettext as _
-from ..common.base import LinkedAdmin
+from ..common.base import ExtraPagesAdmin
 from ..common.links import overview_url
 from ..confirmations.base import Confirmation
 from .limit_overrides import check_key, find_limit, read_override, warn_if_paused
@@ -59,7 +59,7 @@ class PausedLimit(NamedTuple):
 class _Resume(Confirmation[PausedLimit]):
     """Removes only the overrides of 0. Another override may be what a customer's plan allows."""
 
-    def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    def respond(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
         limit = find_limit(page, request)
         if not page.has_change_permission(request, limit):
             raise PermissionDenied
@@ -68,7 +68,7 @@ class _Resume(Confirmation[PausedLimit]):
         return self.confirm(page, request, PausedLimit(limit, key))
 
     def describe(
-        self, page: LinkedAdmin, request: HttpRequest, subject: PausedLimit
+        self, page: ExtraPagesAdmin, request: HttpRequest, subject: PausedLimit
     ) -> dict[str, Any]:
         limit, key = subject
         if key:
@@ -85,7 +85,7 @@ class _Resume(Confirmation[PausedLimit]):
         }
 
     def perform(
-        self, page: LinkedAdmin, request: HttpRequest, subject: PausedLimit, form: forms.Form
+        self, page: ExtraPagesAdmin, request: HttpRequest, subject: PausedLimit, form: forms.Form
     ) -> HttpResponse | None:
         limit, key = subject
         reason = form.cleaned_data["reason"]

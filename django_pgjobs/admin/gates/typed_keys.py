@@ -11,10 +11,10 @@ from typing import Any, get_args, get_origin
 
 from ...definitions.arguments.attributes import COLLECTIONS, has_fields
 from ...definitions.arguments.builders import LenientBuilder
-from ...definitions.arguments.catalogs import classes_in, is_union, unwrapped
-from ...definitions.arguments.objects import without_values
+from ...definitions.arguments.catalogs import classes_in, is_union, underlying_type
+from ...definitions.arguments.objects import message_without_input
 from ...definitions.arguments.payloads import decode_stored
-from ...definitions.arguments.signatures import annotation_of
+from ...definitions.arguments.signatures import parameter_annotation
 from ...definitions.arguments.typed_text import read_alternatives, read_json, read_value
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.keys import arguments_key, encoded_argument
@@ -63,7 +63,7 @@ def read_keys(limit: Limit, name: str, text: str) -> dict[str, Any]:
 
 def _read_for(job: JobDefinition, name: str, text: str) -> dict[str, Any]:
     """Return each value that ``text`` could mean as one job's argument ``name``, by its key."""
-    annotation = annotation_of(job.receiver_of(name), name)
+    annotation = parameter_annotation(job.receiver_of(name), name)
     if _is_entered_as_json(annotation):
         values = [_parse_json_value(text, annotation)]
     else:
@@ -78,7 +78,7 @@ def _read_for(job: JobDefinition, name: str, text: str) -> dict[str, Any]:
 
 def _is_entered_as_json(annotation: Any) -> bool:
     """Return whether the annotation is an object, tuple or set. People enter those as JSON."""
-    annotation = unwrapped(annotation)
+    annotation = underlying_type(annotation)
     if is_union(annotation):
         members = [member for member in get_args(annotation) if member is not NoneType]
         return all(map(_is_entered_as_json, members))
@@ -94,7 +94,7 @@ def _parse_json_value(text: str, annotation: Any) -> Any:
         value = LenientBuilder(read_value).build(decode_stored(data), annotation)
     except Exception as error:
         # A class's own validators may raise anything.
-        raise ParseError("%(cause)s", cause=without_values(error)) from None
+        raise ParseError("%(cause)s", cause=message_without_input(error)) from None
     if not isinstance(value, (*COLLECTIONS, dict, NoneType)) and not has_fields(type(value)):
         raise ParseError(gettext_noop("%(value)s is not a valid %(type)s."), text, type="list")
     return value

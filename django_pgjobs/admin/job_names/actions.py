@@ -19,11 +19,11 @@ from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...parsing import ParseError, parse_datetime
-from ...parsing.tenants import with_entered_key, without_key
+from ...parsing.tenants import mark_key_unknown, with_entered_key
 from ...shards import on_shard
 from ...translation import gettext as _
 from ...translation import gettext_lazy
-from ..common.base import LinkedAdmin, reason_field
+from ..common.base import ExtraPagesAdmin, reason_field
 from ..common.fields import TenantField
 from ..common.links import admin_url
 from ..confirmations.base import Confirmation, ReasonForm
@@ -68,14 +68,14 @@ class EnqueueForm(forms.Form):
 class _PauseConfirmation(Confirmation[str]):
     """Confirms a change of a job name's pause, on all shards."""
 
-    def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    def respond(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
         name = request.GET.get("job", "")
         if not is_text(name, MAX_NAME_BYTES):
             raise Http404
         return self.confirm(page, request, name)
 
     def perform(
-        self, page: LinkedAdmin, request: HttpRequest, name: str, form: forms.Form
+        self, page: ExtraPagesAdmin, request: HttpRequest, name: str, form: forms.Form
     ) -> HttpResponse | None:
         try:
             with on_shard(None):
@@ -93,7 +93,7 @@ class _PauseConfirmation(Confirmation[str]):
 
 
 class _Pause(_PauseConfirmation):
-    def describe(self, page: LinkedAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
+    def describe(self, page: ExtraPagesAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
         effect = _(
             "No job with this name will start, in any queue, including jobs that are enqueued "
             "later. Running jobs and jobs with other names continue."
@@ -108,7 +108,7 @@ class _Pause(_PauseConfirmation):
 
 
 class _Resume(_PauseConfirmation):
-    def describe(self, page: LinkedAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
+    def describe(self, page: ExtraPagesAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
         effect = _("The waiting jobs will start as fast as the workers can take them.")
         title = _("Resume %(job)s?") % {"job": name}
         return _context(request, name, title=title, button=_("Resume jobs"), paragraphs=[effect])
@@ -122,7 +122,7 @@ class _Resume(_PauseConfirmation):
 class _Enqueue(Confirmation[ArgumentsForm]):
     """Asks for a job name, then for its arguments and options."""
 
-    def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    def respond(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
         if not request.GET.get("job"):
             # Celery tasks (``is_foreign``) can't be enqueued here.
             names = sorted(job.name for job in registry if not job.is_foreign)
@@ -136,7 +136,7 @@ class _Enqueue(Confirmation[ArgumentsForm]):
         return self.confirm(page, request, ArgumentsForm(definition, data=data))
 
     def describe(
-        self, page: LinkedAdmin, request: HttpRequest, arguments: ArgumentsForm
+        self, page: ExtraPagesAdmin, request: HttpRequest, arguments: ArgumentsForm
     ) -> dict[str, Any]:
         definition = registry.get(request.GET["job"])
         return _context(
@@ -149,7 +149,11 @@ class _Enqueue(Confirmation[ArgumentsForm]):
         )
 
     def perform(
-        self, page: LinkedAdmin, request: HttpRequest, arguments: ArgumentsForm, form: forms.Form
+        self,
+        page: ExtraPagesAdmin,
+        request: HttpRequest,
+        arguments: ArgumentsForm,
+        form: forms.Form,
     ) -> HttpResponse | None:
         if not arguments.is_valid():
             return None
@@ -164,7 +168,7 @@ class _Enqueue(Confirmation[ArgumentsForm]):
         if "tenant" in options:
             options["tenant"] = with_entered_key(options["tenant"], form["tenant"].data)
         elif len(user_tenants) == 1 and job.tenant_by is None:
-            options["tenant"] = without_key(*user_tenants)
+            options["tenant"] = mark_key_unknown(*user_tenants)
         note = describe_input(job, values, options.get("at"))
         past_warnings = list(warn_of_start(options.get("at")))
         # Ask for confirmation of a past start time, because a warning after the job has run is too

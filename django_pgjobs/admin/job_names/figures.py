@@ -24,7 +24,7 @@ from ...observability.status.problems import COUNT_AT_MOST
 from ...states import JobStatus
 from ...store.monitoring.server import read_now
 from ...store.monitoring.statistics import MERGED_PERIOD, PERIODS_KEPT
-from ..jobs.lists import BY_STATUS, WorkflowState
+from ..jobs.lists import LISTS_BY_STATE, WorkflowState
 
 _COUNTS: Final = ("completed", "failed", "dead", "microseconds")
 
@@ -180,7 +180,7 @@ def count_unfinished(name: str | None, jobs: QuerySet[Any]) -> UnfinishedCounts:
     # A suspended workflow is stored as snoozed, but is counted under the state of its own tab.
     suspended = (
         When(
-            Q(status=JobStatus.RETRYABLE) & BY_STATUS[suspension].extra_filter,
+            Q(status=JobStatus.RETRYABLE) & LISTS_BY_STATE[suspension].extra_filter,
             Value(suspension.value),
         )
         for suspension in WorkflowState

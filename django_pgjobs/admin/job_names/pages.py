@@ -16,7 +16,7 @@ from django.db.models import QuerySet
 from django.http import Http404, HttpRequest, HttpResponse
 from django.utils import timezone
 
-from ...administration.access.actors import may
+from ...administration.access.actors import has_permission
 from ...administration.access.tenants import tenant_scope
 from ...conf import get_connection, get_settings
 from ...definitions.definition import MAX_NAME_BYTES, is_text
@@ -26,14 +26,14 @@ from ...models import ActiveJob, CompletedJob
 from ...states import FINAL, SETTLE, JobStatus
 from ...store.pauses import JobPauseState, read_job_pauses
 from ...translation import gettext as _
-from ..common.base import LinkedAdmin
+from ..common.base import ExtraPagesAdmin
 from ..common.charts import chart_of_counts, chart_of_times
 from ..common.links import admin_url
 from ..common.pagers import Pager, search_text
-from ..common.timeouts import cached, with_timeout
+from ..common.timeouts import cached_with_timeout, with_timeout
 from ..confirmations.bulk import MOVE
 from ..jobs.lists import WorkflowState
-from ..jobs.tables import is_narrowed, visible_jobs
+from ..jobs.tables import hides_some_jobs, visible_jobs
 from .actions import ENQUEUE, PAUSE_JOB, RESUME_JOB
 from .figures import (
     DAY,
@@ -93,7 +93,7 @@ class Sources:
         return self.unfinished.by_name.get(name, Counter()) if self.unfinished else Counter()
 
 
-def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+def show_names(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """List the names of registered, unfinished and recently finished jobs."""
     if not page.has_view_permission(request):
         raise PermissionDenied
@@ -150,7 +150,7 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     )
 
 
-def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+def show_name(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """Show the job name in ``?job=``, whether or not it is registered."""
     name = request.GET.get("job", "")
     if not page.has_view_permission(request):
@@ -178,7 +178,7 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         states=_links_to_states(request, name, sources),
         completed=_url(request, "changelist", name, status=JobStatus.COMPLETED.value),
         dead=_url(request, "changelist", name, status=JobStatus.DEAD.value),
-        errors=may(request.user, "django_pgjobs.view_jobattempt")
+        errors=has_permission(request.user, "django_pgjobs.view_jobattempt")
         and admin_url(request, "jobattempt", "errors", job=name),
         **sources.context(),
         is_week=span is WEEK,
@@ -210,7 +210,7 @@ def _read_release_changes(
     """Return the change of each of ``names``, or of all names for None. None after a timeout."""
     if not sources.sees_releases:
         return {}
-    return cached(request, lambda: read_changes(names), "job name changes", names)
+    return cached_with_timeout(request, lambda: read_changes(names), "job name changes", names)
 
 
 def _rank(change: Change | None, order: str) -> tuple[bool, bool, float]:
@@ -223,24 +223,26 @@ def _rank(change: Change | None, order: str) -> tuple[bool, bool, float]:
 
 
 def _read_sources(
-    page: LinkedAdmin, request: HttpRequest, name: str | None, span: Span
+    page: ExtraPagesAdmin, request: HttpRequest, name: str | None, span: Span
 ) -> Sources:
     """Read what the user may see about one job name, or about all if ``name`` is None."""
     tables = visible_jobs(page.admin_site, request)
     active = tables[ActiveJob]
     history = tables.get(CompletedJob)
     sees_all = tenant_scope(request.user) is None and not any(
-        is_narrowed(jobs, request) for jobs in tables.values()
+        hides_some_jobs(jobs, request) for jobs in tables.values()
     )
     key = ("job names", name, None if sees_all else request.user.pk)
     pauses = read_job_pauses(get_connection())
     return Sources(
         activity=None
         if history is None
-        else cached(
+        else cached_with_timeout(
             request, lambda: read_activity(name, None if sees_all else history, span), span, key
         ),
-        unfinished=cached(request, lambda: count_unfinished(name, active), "unfinished", key),
+        unfinished=cached_with_timeout(
+            request, lambda: count_unfinished(name, active), "unfinished", key
+        ),
         pauses={job_name: pause for pause in pauses for job_name in pause.job_names},
         history=history,
         sees_all=sees_all,

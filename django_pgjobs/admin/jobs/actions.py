@@ -16,7 +16,7 @@ from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 
 from ...administration import operations
-from ...administration.access.actors import User, may
+from ...administration.access.actors import User, has_permission
 from ...administration.dependents import describe_dependents
 from ...administration.filters import ChosenJobs
 from ...administration.operations.cancellations import cancel_with_children
@@ -24,7 +24,7 @@ from ...administration.operations.cloning import CLONE_JOB, clone
 from ...administration.operations.inspections import VIEW_PAYLOAD, start_inspection
 from ...administration.operations.priorities import prioritize
 from ...administration.operations.rescheduling import RESCHEDULE_JOB, replay_workflow, reschedule
-from ...celery.messages import task_id_of
+from ...celery.messages import find_task_id
 from ...definitions.definition import PRIORITIES
 from ...exceptions import OperationError
 from ...models import ActiveJob
@@ -37,7 +37,7 @@ from ...producer.handles.enqueued import get_job
 from ...states import FINAL, JobStatus
 from ...translation import gettext as _
 from ...translation import gettext_lazy
-from ..common.base import LinkedAdmin, may_see_payloads, reason_field
+from ..common.base import ExtraPagesAdmin, may_see_payloads, reason_field
 from ..common.fields import IntegerField
 from ..common.links import admin_url
 from ..confirmations.base import Confirmation
@@ -116,21 +116,21 @@ class JobAction(Confirmation[BaseJob]):
         """Return what the confirmation page says before anything else."""
         return warn_of_restart(job) if self.permission == operations.REDRIVE_JOB else []
 
-    def may_view(self, page: LinkedAdmin, request: HttpRequest) -> bool:
+    def may_view(self, page: ExtraPagesAdmin, request: HttpRequest) -> bool:
         """Return whether the user may view either job table: jobs move between them."""
         return bool(visible_jobs(page.admin_site, request))
 
     def is_allowed(self, request: HttpRequest) -> bool:
-        if self is RUN_AGAIN and not may(request.user, operations.REDRIVE_JOB):
+        if self is RUN_AGAIN and not has_permission(request.user, operations.REDRIVE_JOB):
             return False
         if self.needs_payloads and not may_see_payloads(request):
             return False
         return super().is_allowed(request)
 
-    def respond(self, page: LinkedAdmin, request: HttpRequest, object_id: int) -> HttpResponse:
+    def respond(self, page: ExtraPagesAdmin, request: HttpRequest, object_id: int) -> HttpResponse:
         job = find_visible_job(page.admin_site, request, object_id)
         # A Celery task, which has a task id, can't be cloned.
-        if job is None or (self.form is CloneForm and task_id_of(job.meta)):
+        if job is None or (self.form is CloneForm and find_task_id(job.meta)):
             raise Http404
         return self.confirm(page, request, job)
 
@@ -146,7 +146,9 @@ class JobAction(Confirmation[BaseJob]):
             form.fields["children"] = forms.BooleanField(label=label, required=False)
         return form
 
-    def describe(self, page: LinkedAdmin, request: HttpRequest, job: BaseJob) -> dict[str, Any]:
+    def describe(
+        self, page: ExtraPagesAdmin, request: HttpRequest, job: BaseJob
+    ) -> dict[str, Any]:
         back = admin_url(request, job._meta.model_name, "change", job.pk)
         paragraphs = list(self.paragraphs)
         # A link to another action, which may be what the user wants instead.
@@ -190,7 +192,7 @@ class JobAction(Confirmation[BaseJob]):
         }
 
     def perform(
-        self, page: LinkedAdmin, request: HttpRequest, job: BaseJob, form: forms.Form
+        self, page: ExtraPagesAdmin, request: HttpRequest, job: BaseJob, form: forms.Form
     ) -> HttpResponse | None:
         try:
             message, job_id = self.run(request.user, job, form.cleaned_data)
@@ -210,7 +212,7 @@ class JobAction(Confirmation[BaseJob]):
 
 def _describe_celery_cancellation(job: ActiveJob) -> list[str]:
     """Say what cancelling a Celery task does to the tasks after it. Empty for any other job."""
-    if not task_id_of(job.meta):
+    if not find_task_id(job.meta):
         return []
     paragraphs = [_("In a chain or chord, the tasks after this one will not run.")]
     if job.status == JobStatus.RUNNING:
@@ -239,7 +241,7 @@ def actions_for_job(
     """
     for action in (find() for find in JOB_ACTIONS.values()):
         # The actions on steps have their own buttons, and a Celery task can't be cloned.
-        if action.is_step_action or (action is CLONE and task_id_of(job.meta)):
+        if action.is_step_action or (action is CLONE and find_task_id(job.meta)):
             continue
         # A wait keeps its deadline, so the job would only be suspended again.
         if is_suspended and action is RESCHEDULE:

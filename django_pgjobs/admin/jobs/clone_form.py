@@ -12,7 +12,7 @@ from django.http import QueryDict
 
 from ...definitions.arguments.encryption import upcast_arguments
 from ...definitions.arguments.files import referenced_files
-from ...definitions.arguments.inputs import reject_blind_edits
+from ...definitions.arguments.inputs import reject_edits_of_hidden_state
 from ...definitions.arguments.masking import REDACTED, mask_arguments
 from ...definitions.arguments.typed_text import format_input_text, read_argument
 from ...definitions.definition import JobDefinition
@@ -81,7 +81,7 @@ class ArgumentsForm(forms.Form):
             try:
                 # Refuse an edit of an object that the form has shown only in part. Then convert
                 # the entered values to the handler's types, and check them against its signature.
-                reject_blind_edits(arguments, self.original)
+                reject_edits_of_hidden_state(arguments, self.original)
                 entered = self.definition.from_person(arguments, self.original)
                 arguments = file_arguments | entered
                 self.definition.bind((), self.definition.rebuilt(arguments))

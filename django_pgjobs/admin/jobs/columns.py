@@ -17,7 +17,7 @@ from django.utils.html import format_html
 from django.utils.safestring import SafeString
 
 from ...administration.access.actors import display_message
-from ...celery.display import summarize, without_secrets
+from ...celery.display import mask_secrets, summarize
 from ...celery.messages import read_call
 from ...definitions.arguments.encryption import encrypted_names
 from ...definitions.arguments.files import referenced_files
@@ -27,19 +27,26 @@ from ...definitions.arguments.payloads import decode_stored
 from ...definitions.attempts.progress import decode_progress
 from ...exceptions import UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt
-from ...models.jobs import completed_by
+from ...models.jobs import id_of_completing_job
 from ...observability.database.findings import format_number
 from ...observability.durations import duration
 from ...observability.jobs.steps import describe_wait
-from ...observability.tenant_names import with_labels
+from ...observability.tenant_names import replace_hashed_ids
 from ...schema.gate_names import gate_label
 from ...schema.mail_names import EMAIL_JOBS
 from ...states import EVENT_JOBS, JobStatus
 from ...translation import gettext as _
 from ...translation import gettext_lazy
-from ..common.markup import NONE, distance, error_location, moment, short_class_name, shorten
+from ..common.markup import (
+    NONE,
+    distance,
+    error_location,
+    short_class_name,
+    shorten,
+    time_with_tooltip,
+)
 from .facts import RowDetails, is_unusual
-from .lists import MEANINGS, State, WorkflowState, list_state
+from .lists import STATE_DESCRIPTIONS, State, WorkflowState, list_state
 
 #: The number of characters of a job's arguments that the list shows.
 _PREVIEW_LENGTH: Final = 100
@@ -73,10 +80,10 @@ def preview_arguments(job: Any) -> str:
     if job.job_name in EVENT_JOBS and isinstance(payload, dict):
         event = unguard_payload(payload)
         payload = {name: event[name] for name in _EVENT_ARGUMENTS if event.get(name)} or payload
-    return preview(payload, job.job_name)
+    return preview_payload(payload, job.job_name)
 
 
-def preview(payload: Any, job_name: str = "") -> str:
+def preview_payload(payload: Any, job_name: str = "") -> str:
     """Format a payload on one line, such as ``order_id=88412 size='large' card=…``.
 
     Encrypted arguments are shown only on the job's own page, so that nobody sees them by accident.
@@ -94,7 +101,7 @@ def preview(payload: Any, job_name: str = "") -> str:
         return str(mask(payload))[:_PREVIEW_LENGTH]
     # A Celery task's payload is its message. Show the call that it contains.
     if arguments.keys() == {"envelope", "body"} and (call := read_call(arguments)):
-        text = summarize(without_secrets(call))
+        text = summarize(mask_secrets(call))
     else:
         # A task's hidden arguments have no names, so they can't be shown by name.
         show = mask_arguments if hidden else show_arguments
@@ -179,7 +186,7 @@ def _attempts(job: ActiveJob | CompletedJob, facts: RowDetails) -> str:
 
 def _run_time(job: ActiveJob, facts: RowDetails) -> SafeString:
     length = running_for(job, facts.now)
-    html = moment(job.locked_at or facts.now, duration(length))
+    html = time_with_tooltip(job.locked_at or facts.now, duration(length))
     if is_unusual(length, facts.usual.get(job.job_name)):
         return format_html('<span class="pg-alarm">{}</span>', html)
     return html
@@ -208,7 +215,7 @@ def _pending_reason(job: ActiveJob, facts: RowDetails) -> str:
 
 
 def _gate(job: ActiveJob, facts: RowDetails) -> str:
-    return with_labels(gate_label(job.held_by), facts.tenant_names)
+    return replace_hashed_ids(gate_label(job.held_by), facts.tenant_names)
 
 
 def _starts_in(job: ActiveJob, facts: RowDetails) -> str:
@@ -269,7 +276,7 @@ def _state_detail(job: ActiveJob | CompletedJob, facts: RowDetails) -> str:
 
 def _finished_detail(job: CompletedJob, facts: RowDetails) -> str:
     if job.status == JobStatus.COMPLETED:
-        text = _("completed without running") if completed_by(job) else _("took %(time)s")
+        text = _("completed without running") if id_of_completing_job(job) else _("took %(time)s")
         return text % {"time": format_run_time(job)}
     return error_text(job, shows_payloads=facts.shows_payloads)
 
@@ -281,7 +288,7 @@ def state_badge(
     state = list_state(status, is_waiting=is_waiting, is_retrying_step=is_retrying_step)
     color = JobStatus.FAILED if state == WorkflowState.STEP_RETRY else status
     html = '<span class="pg-state pg-{}" title="{}">{}</span>'
-    return format_html(html, color, MEANINGS[state], state.label)
+    return format_html(html, color, STATE_DESCRIPTIONS[state], state.label)
 
 
 def _state(job: ActiveJob | CompletedJob, facts: RowDetails) -> SafeString:

@@ -10,21 +10,21 @@ from django.core.exceptions import PermissionDenied
 from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponse
 
-from ...administration.access.actors import display_message, may
+from ...administration.access.actors import display_message, has_permission
 from ...administration.access.tenants import tenant_scope
 from ...administration.operations.cloning import options_of_copy
-from ...celery.display import as_text, show_call
-from ...celery.messages import read_call, task_id_of
+from ...celery.display import format_json_value, show_call
+from ...celery.messages import find_task_id, read_call
 from ...conf import get_connection, get_settings
 from ...definitions.arguments.code import format_enqueue_code
 from ...definitions.arguments.codec import Typed
 from ...definitions.arguments.encryption import stored_arguments
 from ...definitions.arguments.files import referenced_files
 from ...definitions.arguments.masking import mask, mask_arguments, show_arguments
-from ...definitions.arguments.payloads import decode_stored, unkept_reason
+from ...definitions.arguments.payloads import decode_stored, not_stored_reason
 from ...definitions.arguments.typed_text import display
 from ...definitions.attempts.encryption import CURSOR, RESULT
-from ...definitions.attempts.typed_results import unwrapped
+from ...definitions.attempts.typed_results import result_data_for_display
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor
@@ -34,13 +34,13 @@ from ...observability.jobs.obstacles import attempts_of
 from ...observability.jobs.output import show_output
 from ...observability.jobs.restarts import describe_predecessor, warn_of_restart
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
-from ...observability.tenant_keys import names_of_jobs
+from ...observability.tenant_keys import tenant_labels_for_jobs
 from ...schema.job_meta import DATA, TAGS
-from ...states import EXPECTED, FINAL, JobStatus
+from ...states import EXPECTED_FINGERPRINT, FINAL, JobStatus
 from ...store.monitoring.jobs import UsualTime, find_lock_holder, find_query
 from ...store.monitoring.server import read_only
 from ...translation import gettext as _
-from ..common.base import LinkedAdmin, may_see_payloads
+from ..common.base import ExtraPagesAdmin, may_see_payloads
 from ..common.links import admin_url, parse_url_id
 from ..common.markup import short_class_name
 from ..common.pagers import Pager
@@ -104,7 +104,7 @@ class _Explanation(NamedTuple):
     is_restarted: bool
 
 
-def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpResponse:
+def show_job(page: ExtraPagesAdmin, request: HttpRequest, object_id: str) -> HttpResponse:
     """Show a job from either table. ``?claim=`` selects the attempt whose error is shown.
 
     Raises:
@@ -152,7 +152,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         crumb=str(job.pk),
         parents=[(TITLES[workflow.state], _list_url(request, job, status=workflow.state.value))],
         job=job,
-        tenant_names=names_of_jobs([job], shows_payloads=shows_payloads),
+        tenant_names=tenant_labels_for_jobs([job], shows_payloads=shows_payloads),
         headline=workflow.headline()
         or job_headline(
             job,
@@ -222,7 +222,7 @@ def _explain_stuck(job: ActiveJob | CompletedJob, *, is_limited: bool) -> list[s
 
 def _with_job_links(
     explanation: _Explanation,
-    page: LinkedAdmin,
+    page: ExtraPagesAdmin,
     request: HttpRequest,
     job: ActiveJob | CompletedJob,
 ) -> _Explanation:
@@ -291,12 +291,12 @@ def _read_failure(
 
 
 def _count_dead_with_same_error(
-    page: LinkedAdmin, request: HttpRequest, job: ActiveJob | CompletedJob
+    page: ExtraPagesAdmin, request: HttpRequest, job: ActiveJob | CompletedJob
 ) -> dict[str, Any] | None:
     """Return the number of other jobs that died of the same error, with links to them."""
     if isinstance(job, ActiveJob) or job.status != JobStatus.DEAD or not job.fingerprint:
         return None
-    if job.fingerprint == EXPECTED:
+    if job.fingerprint == EXPECTED_FINGERPRINT:
         # All expected errors share this fingerprint.
         return None
     dead = visible_jobs(page.admin_site, request)[CompletedJob].filter(
@@ -309,7 +309,7 @@ def _count_dead_with_same_error(
     # Leave out this job, unless the count is only a lower bound.
     others = count if count.is_cut else Count(count.jobs - 1)
     redrive_url = None
-    if may(request.user, REDRIVE.permission):
+    if has_permission(request.user, REDRIVE.permission):
         redrive_url = admin_url(request, "completedjob", REDRIVE.name, **values)
     return {
         "count": others.jobs,
@@ -325,12 +325,12 @@ def _payload_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     context: dict[str, Any] = {
         "tags": meta.get(TAGS, ()),
         "meta": mask(meta.get(DATA) or {}),
-        "task_id": task_id_of(meta),
+        "task_id": find_task_id(meta),
     }
     if isinstance(job, CompletedJob):
         context["message"] = display_message(job.error_message)
         # Why the result wasn't stored, or None if it was.
-        context["unkept"] = unkept_reason(job.result)
+        context["unkept"] = not_stored_reason(job.result)
         context["result"] = show_result(job)
     try:
         arguments = stored_arguments(job, with_files=False)
@@ -344,7 +344,9 @@ def _payload_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
         call = read_call(arguments)
         pairs = (show_call(call) if call else masked).items()
         return context | {
-            "arguments": [(as_text(name), as_text(value)) for name, value in pairs],
+            "arguments": [
+                (format_json_value(name), format_json_value(value)) for name, value in pairs
+            ],
             "files": list(files.items()),
         }
     return context | {
@@ -405,6 +407,6 @@ def show_result(job: CompletedJob) -> str | None:
     if (result := RESULT.show(job.pk, job.result)) is None:
         return None
     try:
-        return display(decode_stored(unwrapped(result)))
+        return display(decode_stored(result_data_for_display(result)))
     except UndecodablePayload:
         return str(result)

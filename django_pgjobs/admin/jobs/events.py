@@ -9,10 +9,10 @@ from typing import Final
 
 from django.http import HttpRequest
 
-from ...administration.access.actors import may
+from ...administration.access.actors import has_permission
 from ...definitions.attempts.encryption import show_log
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobWorker
-from ...models.jobs import completed_by
+from ...models.jobs import id_of_completing_job
 from ...states import JobStatus
 from ...translation import gettext as _
 from ..common.links import admin_url
@@ -128,7 +128,7 @@ def _last_events(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> Iter
         case ActiveJob(status=JobStatus.RUNNING):
             text = _("attempt %(attempt)d running") % values
             yield Event(job.locked_at, text, "running", worker=worker)
-        case CompletedJob() if completed_by(job):
+        case CompletedJob() if id_of_completing_job(job):
             # Another job has done this job's work.
             yield Event(job.completed_at, _("completed without running"), "completed")
         case CompletedJob(status=JobStatus.COMPLETED):
@@ -145,7 +145,7 @@ def _last_events(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> Iter
 def link_workers(request: HttpRequest, events: list[Event]) -> list[Event]:
     """Add the URL of each worker that still exists, if the user may view workers."""
     ids = {event.worker for event in events if event.worker}
-    if not (ids and may(request.user, "django_pgjobs.view_jobworker")):
+    if not (ids and has_permission(request.user, "django_pgjobs.view_jobworker")):
         return events
     urls = {
         worker: admin_url(request, "jobworker", "change", worker)

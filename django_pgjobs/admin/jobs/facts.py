@@ -69,7 +69,7 @@ class RowDetails:
     tenant_names: dict[int, str] = field(default_factory=dict)
 
 
-def read_facts(
+def read_row_details(
     jobs: Sequence[ActiveJob | CompletedJob],
     *,
     shows_payloads: bool,

@@ -21,7 +21,7 @@ from ...models import CompletedJob, JobWorker, QueueConfig
 from ...states import JobStatus
 from ...translation import gettext_lazy as _
 from ..common.fields import TenantField
-from .lists import BY_STATUS, State, WorkflowState
+from .lists import LISTS_BY_STATE, State, WorkflowState
 from .search import Search, SearchError, parse, read_status
 
 PERIODS: Final = {
@@ -208,7 +208,9 @@ class JobFilterForm(forms.Form):
     @property
     def state(self) -> State | None:
         """The state whose list a valid form asks for, or None for all jobs."""
-        return next((state for state in BY_STATUS if state == self.cleaned_data["status"]), None)
+        return next(
+            (state for state in LISTS_BY_STATE if state == self.cleaned_data["status"]), None
+        )
 
     @cached_property
     def wanted(self) -> JobListFilter:

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
-from ...celery.messages import task_id_of
+from ...celery.messages import find_task_id
 from ...definitions.attempts.errors import was_refused
 from ...definitions.attempts.progress import JobProgress, decode_progress
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob, JobAttempt
-from ...models.jobs import completed_by
+from ...models.jobs import id_of_completing_job
 from ...models.steps import JobStep
 from ...observability.database.findings import format_number
 from ...observability.durations import duration
@@ -21,7 +21,7 @@ from ...states import EndReason, JobStatus
 from ...store.monitoring.jobs import UsualTime
 from ...translation import gettext as _
 from ...translation import ngettext
-from ..common.columns import local_time
+from ..common.columns import format_local_time
 from ..common.markup import short_class_name
 from .columns import format_run_time, progress_text, running_for
 
@@ -99,7 +99,7 @@ def step_retry_headline(job: ActiveJob | CompletedJob, step: JobStep) -> Headlin
 
 def is_task_retry(job: ActiveJob | CompletedJob, attempt: JobAttempt) -> bool:
     """Return whether a Celery task called ``retry()``, which doesn't count as an attempt."""
-    return attempt.outcome == "snoozed" and bool(attempt.error_class and task_id_of(job.meta))
+    return attempt.outcome == "snoozed" and bool(attempt.error_class and find_task_id(job.meta))
 
 
 def _running_headline(
@@ -205,7 +205,7 @@ def _explain_death(job: CompletedJob, fatal_step: JobStep | None) -> str:
 
 
 def _explain_permanent_error(job: CompletedJob, fatal_step: JobStep | None) -> str:
-    if task_id_of(job.meta):
+    if find_task_id(job.meta):
         return _("A Celery task is retried only if it asks for a retry and has retries left.")
     definition = registry.find(job.job_name)
     if definition and _includes_class(definition.discard_on, job.error_class):
@@ -233,7 +233,7 @@ def _finished_headline(
     values = {"ago": duration(now - job.completed_at), "time": format_run_time(job)}
     if job.status == JobStatus.CANCELLED:
         return Headline(_("Cancelled %(ago)s ago.") % values, [*reasons, _at(job.completed_at)])
-    if completed_by(job):
+    if id_of_completing_job(job):
         # Another job has done this job's work, so it has no run time.
         return Headline(_("Completed %(ago)s ago.") % values, [*reasons, _at(job.completed_at)])
     text = _("Completed %(ago)s ago. Took %(time)s.") % values
@@ -266,9 +266,9 @@ def _describe_timeout(job: ActiveJob) -> list[str]:
         or job.locked_at is None
     ):
         return []
-    end = local_time(job.locked_at + timeout)
+    end = format_local_time(job.locked_at + timeout)
     return [_("It will time out at %(time)s.") % {"time": end}]
 
 
 def _at(instant: datetime) -> str:
-    return _("At %(time)s.") % {"time": local_time(instant)}
+    return _("At %(time)s.") % {"time": format_local_time(instant)}

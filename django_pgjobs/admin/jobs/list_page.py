@@ -2,7 +2,7 @@
 
 Each tab lists one *state*. Most states are a value of the column ``status``. But snoozed jobs,
 waiting workflows and workflows that retry a step are three states that share one status.
-``BY_STATUS`` maps each state to the ``JobList`` that queries its tab.
+``LISTS_BY_STATE`` maps each state to the ``JobList`` that queries its tab.
 
 Throughout, ``jobs`` maps each of the two job models to the rows that the user may see.
 """
@@ -24,15 +24,15 @@ from django.utils.text import Truncator
 
 from ...administration.access.tenants import tenant_scope
 from ...models.steps import JobStep
-from ...observability.tenant_keys import names_of_jobs
+from ...observability.tenant_keys import tenant_labels_for_jobs
 from ...states import FINAL, JobStatus
 from ...translation import gettext as _
 from ...translation import gettext_lazy, ngettext
-from ..common.base import LinkedAdmin, may_see_payloads
+from ..common.base import ExtraPagesAdmin, may_see_payloads
 from ..common.csv_export import export_jobs
 from ..common.links import admin_url, is_on_site
 from ..common.tenancy import shows_tenants
-from ..common.timeouts import cached, with_timeout
+from ..common.timeouts import cached_with_timeout, with_timeout
 from ..confirmations.bulk import (
     CANCEL,
     MOVE,
@@ -44,12 +44,12 @@ from ..confirmations.bulk import (
 )
 from .columns import COLUMNS, Column, preview_arguments
 from .counts import Count, count_jobs
-from .facts import RowDetails, read_facts
+from .facts import RowDetails, read_row_details
 from .filters import JobFilterForm, JobListFilter
 from .lists import (
     ALWAYS_SHOWN,
-    BY_STATUS,
-    MEANINGS,
+    LISTS_BY_STATE,
+    STATE_DESCRIPTIONS,
     WHOLE_TABLE_LISTS,
     JobList,
     State,
@@ -110,7 +110,7 @@ class Tab:
 
 
 def show_jobs(
-    model_admin: LinkedAdmin, request: HttpRequest
+    model_admin: ExtraPagesAdmin, request: HttpRequest
 ) -> HttpResponse | StreamingHttpResponse:
     """Show the job list, or export it as CSV.
 
@@ -157,7 +157,7 @@ def show_jobs(
     shown_page = result or Page(jobs=[], next=None, is_cut=False)
     # What the cells show besides a job's own row, such as its last error.
     row_details = with_timeout(
-        lambda: read_facts(
+        lambda: read_row_details(
             shown_page.jobs, shows_payloads=shows_payloads, is_limited=is_tenant_restricted
         )
     )
@@ -191,7 +191,7 @@ def _offered_buttons(
     """Return the bulk buttons. There are none on the "All" tab, or on a tab without matches."""
     if not state or not job_filter:
         return []
-    if count == "0" or not job_filter.can_match_status(BY_STATUS[state].status):
+    if count == "0" or not job_filter.can_match_status(LISTS_BY_STATE[state].status):
         return []
     offers_all = _can_act_on_all(state, counts)
     return list(bulk_buttons_for(request, state, job_filter, count, offers_all))
@@ -209,7 +209,7 @@ def _can_act_on_all(state: State, counts: dict[str, Count]) -> bool:
 
     A bulk action selects by status. If other tabs share this one's status, they must be empty.
     """
-    shares_its_status = bool(BY_STATUS[state].extra_filter)
+    shares_its_status = bool(LISTS_BY_STATE[state].extra_filter)
     if not shares_its_status:
         return True
     others = {JobStatus.RETRYABLE, *WorkflowState} - {state}
@@ -265,7 +265,9 @@ def _count_by_state(
 ) -> dict[str, Count]:
     """Return the number of jobs in each state, or {} if counting would be too expensive."""
     lists = {
-        str(state): job_list for state, job_list in BY_STATUS.items() if job_list.model in jobs
+        str(state): job_list
+        for state, job_list in LISTS_BY_STATE.items()
+        if job_list.model in jobs
     }
 
     def count_tabs() -> dict[str, Count]:
@@ -277,7 +279,7 @@ def _count_by_state(
     if job_filter.search.has_only_columns:
         # Cached per user, because a project's get_queryset() can differ for each one.
         key = (request.user.pk, request.build_absolute_uri())
-        return cached(request, count_tabs, "counts", key) or {}
+        return cached_with_timeout(request, count_tabs, "counts", key) or {}
     if not (page_has_all_matches and page):
         return {}
     # The page already holds every job that matches the search.
@@ -318,7 +320,7 @@ def _tabs(
 ) -> Iterator[Tab]:
     all_url = _query_string(request, status=None)
     yield Tab(label=_("All"), url=all_url, count=None, is_current=current is None)
-    for state, job_list in BY_STATUS.items():
+    for state, job_list in LISTS_BY_STATE.items():
         is_unused = state not in {current, *ALWAYS_SHOWN} and counts.get(str(state)) == Count(0)
         if job_list.model in jobs and state is not None and not is_unused:
             yield Tab(
@@ -326,7 +328,7 @@ def _tabs(
                 url=_query_string(request, status=state.value),
                 count=str(counts[str(state)]) if counts else None,
                 is_current=state == current,
-                meaning=MEANINGS[state],
+                meaning=STATE_DESCRIPTIONS[state],
             )
 
 
@@ -385,7 +387,7 @@ def _rows_context(
     request: HttpRequest, page: Page, state: State | None, row_details: RowDetails | None
 ) -> dict[str, Any]:
     """Return the template context for the rows and the pagination links."""
-    names = names_of_jobs(page.jobs, shows_payloads=may_see_payloads(request))
+    names = tenant_labels_for_jobs(page.jobs, shows_payloads=may_see_payloads(request))
     row_details = row_details and replace(row_details, tenant_names=names)
     return {
         "columns": COLUMNS[state],
@@ -402,7 +404,7 @@ def _rows_context(
 def _order_label(request: HttpRequest, state: State | None) -> str:
     if state == JobStatus.PENDING and not shows_tenants(request):
         return str(_("in claim order for each queue"))
-    return str((BY_STATUS[state] if state else WHOLE_TABLE_LISTS[0]).order_label)
+    return str((LISTS_BY_STATE[state] if state else WHOLE_TABLE_LISTS[0]).order_label)
 
 
 @dataclass(frozen=True, slots=True)
@@ -432,7 +434,7 @@ def bulk_buttons_for(
     ``count`` is the formatted number of matching jobs, or None if they were not counted.
     """
     bulk_filter = job_filter.as_bulk_parameters()
-    stored_status = str(BY_STATUS[state].status)
+    stored_status = str(LISTS_BY_STATE[state].status)
     model = "completedjob" if state in FINAL else "activejob"
     for action in _actions_for(state):
         if not (action.is_allowed(request) and is_on_site(request, model)):

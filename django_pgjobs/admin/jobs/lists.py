@@ -76,7 +76,7 @@ def find_states(jobs: Sequence[BaseJob]) -> list[State]:
 #: The other states have a tab or a total only while they have jobs.
 ALWAYS_SHOWN: Final = ("running", "pending", "failed", "completed", "dead")
 
-MEANINGS: Final[dict[State | None, Any]] = {
+STATE_DESCRIPTIONS: Final[dict[State | None, Any]] = {
     JobStatus.RUNNING: _("Claimed by a worker, and not finished yet."),
     JobStatus.PENDING: _("Ready to start as soon as a worker has a free slot."),
     JobStatus.SCHEDULED: _("Enqueued to start at a later time."),
@@ -224,16 +224,16 @@ FINISHED: Final = tuple(
 
 #: The list of each state, in the order of the tabs. Three states share the status RETRYABLE, and
 #: differ in ``extra_filter``: snoozed jobs, workflows that retry a step, and waiting workflows.
-BY_STATUS: Final[dict[State | None, JobList]] = {
+LISTS_BY_STATE: Final[dict[State | None, JobList]] = {
     job_list.status: job_list for job_list in UNFINISHED
 }
-BY_STATUS[WorkflowState.STEP_RETRY] = replace(
-    BY_STATUS[JobStatus.RETRYABLE], extra_filter=~is_waiting() & is_retrying_step()
+LISTS_BY_STATE[WorkflowState.STEP_RETRY] = replace(
+    LISTS_BY_STATE[JobStatus.RETRYABLE], extra_filter=~is_waiting() & is_retrying_step()
 )
-BY_STATUS[WorkflowState.WAITING] = replace(
-    BY_STATUS[JobStatus.RETRYABLE], extra_filter=is_waiting()
+LISTS_BY_STATE[WorkflowState.WAITING] = replace(
+    LISTS_BY_STATE[JobStatus.RETRYABLE], extra_filter=is_waiting()
 )
-BY_STATUS.update({job_list.status: job_list for job_list in FINISHED})
+LISTS_BY_STATE.update({job_list.status: job_list for job_list in FINISHED})
 
 #: The unfinished jobs that have failed before, in any state. ``attempt`` includes a running
 #: attempt, so a running job has failed only if it is above 1. The oldest jobs come first, so that

@@ -13,9 +13,9 @@ from django.http import HttpRequest, HttpResponse, JsonResponse
 from django.urls import URLPattern, path
 
 from ...models import ActiveJob, CompletedJob
-from ...models.jobs import find_among
+from ...models.jobs import find_job_in
 from ...translation import gettext
-from ..common.base import LinkedAdmin, ReadOnlyAdmin, is_valid_pk, may_see_payloads
+from ..common.base import ExtraPagesAdmin, ReadOnlyAdmin, is_valid_pk, may_see_payloads
 from ..common.home_link import add_overview_link
 from ..common.shards import View
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin
@@ -53,7 +53,7 @@ class JobAdmin(ReadOnlyAdmin):
     ) -> Any:
         """Return a job from this table only, for Django's history and delete views."""
         jobs = {self.model: views.tables.without_group_by(self.get_queryset(request))}
-        return find_among(jobs, int(object_id)) if is_valid_pk(self.model, object_id) else None
+        return find_job_in(jobs, int(object_id)) if is_valid_pk(self.model, object_id) else None
 
     def read_searched_ids(self, text: str) -> tuple[int, ...]:
         """Return the job ids that a search asks for, which identify its shard."""
@@ -99,7 +99,7 @@ def _find_action(name: str) -> View:
     return view
 
 
-def _count_problems(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+def _count_problems(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """Return the title of the overview, such as "5 problems", for the admin's home page."""
     if not page.has_module_permission(request):
         raise PermissionDenied

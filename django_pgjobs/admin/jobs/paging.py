@@ -19,7 +19,7 @@ from ...schema.mail_names import EMAIL_JOBS
 from ...states import EVENT_JOBS
 from ..common.keysets import Key, Scan, ScanResult, read_position, write_position
 from .filters import JobListFilter
-from .lists import BY_STATUS, WHOLE_TABLE_LISTS, JobList, State
+from .lists import LISTS_BY_STATE, WHOLE_TABLE_LISTS, JobList, State
 
 #: The list doesn't read payloads of this many bytes or more.
 _LARGE: Final = 8_000
@@ -108,7 +108,7 @@ def read_page(
 def _lists_to_read(state_or_list: State | JobList | None) -> tuple[JobList, ...]:
     if isinstance(state_or_list, JobList):
         return (state_or_list,)
-    return (BY_STATUS[state_or_list],) if state_or_list else WHOLE_TABLE_LISTS
+    return (LISTS_BY_STATE[state_or_list],) if state_or_list else WHOLE_TABLE_LISTS
 
 
 def _build_scan(

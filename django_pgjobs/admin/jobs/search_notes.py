@@ -14,7 +14,7 @@ from ...administration.access.tenants import tenant_scope
 from ...conf import get_settings, get_shards
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob
-from ...observability.tenant_names import tenant_in
+from ...observability.tenant_names import find_tenant_id
 from ...parsing.suggestions import nearest
 from ...translation import gettext as _
 from ..common.shards import with_shard
@@ -65,7 +65,7 @@ def explain_empty(
         notes.append(Note(_("Searched in unfinished and finished jobs.")))
     notes += [*_suggest(search, typed), *_describe_unsearched(request, form.wanted, tables)]
     may_be_tenant_name = get_settings().tenant_names and search.terms
-    may_be_tenant = may_be_tenant_name or tenant_in(typed)
+    may_be_tenant = may_be_tenant_name or find_tenant_id(typed)
     if may_be_tenant and not search.columns and (url := tenants_url(request)):
         notes.append(
             Note(_("It may also be a tenant."), _("Search tenants"), url + _search_url(typed))

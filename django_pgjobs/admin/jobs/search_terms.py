@@ -39,7 +39,7 @@ from ...schema.job_meta import SCHEDULE, TASK_ID
 from ...store.history import CLOCK_SKEW
 from ...translation import gettext as _
 from ..common.base import is_storable
-from ..common.columns import local_time
+from ..common.columns import format_local_time
 
 #: The characters of an error that are compared. Its start is enough to identify it.
 _MAX_ERROR_LENGTH: Final = 200
@@ -198,8 +198,8 @@ class Time:
 
     def __str__(self) -> str:
         return _("enqueued, due, started or finished between %(start)s and %(end)s (%(zone)s)") % {
-            "start": local_time(self.start),
-            "end": local_time(self.start + self.length),
+            "start": format_local_time(self.start),
+            "end": format_local_time(self.start + self.length),
             "zone": timezone.get_current_timezone_name(),
         }
 

@@ -15,11 +15,11 @@ from django.contrib.admin import AdminSite
 from django.db import models
 from django.http import HttpRequest
 
-from ...administration.access.tenants import tenant_scope, within
+from ...administration.access.tenants import filter_by_tenants, tenant_scope
 from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob
-from ...models.jobs import find_among
-from ...observability.tenant_keys import with_keys
+from ...models.jobs import find_job_in
+from ...observability.tenant_keys import annotate_tenant_keys
 from ...store.monitoring.server import read_only
 from ..common.base import is_storable
 
@@ -54,13 +54,15 @@ def find_visible_job(
     site: AdminSite, request: HttpRequest, job_id: int
 ) -> ActiveJob | CompletedJob | None:
     """Return a job from either table, or None if the user may not see it."""
-    tables = {model: with_keys(jobs) for model, jobs in visible_jobs(site, request).items()}
-    return find_among(tables, job_id) if is_storable(job_id) else None
+    tables = {
+        model: annotate_tenant_keys(jobs) for model, jobs in visible_jobs(site, request).items()
+    }
+    return find_job_in(tables, job_id) if is_storable(job_id) else None
 
 
-def is_narrowed(jobs: models.QuerySet[Any], request: HttpRequest) -> bool:
+def hides_some_jobs(jobs: models.QuerySet[Any], request: HttpRequest) -> bool:
     """Return whether a project's ``get_queryset`` filters by more than the user's tenants."""
-    usual = within(jobs.model.objects.all(), tenant_scope(request.user))
+    usual = filter_by_tenants(jobs.model.objects.all(), tenant_scope(request.user))
     return bool(jobs.query.where != usual.query.where)
 
 

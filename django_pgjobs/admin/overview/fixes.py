@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 from django.http import HttpRequest
 from django.utils import timezone
 
-from ...administration.access.actors import may
+from ...administration.access.actors import has_permission
 from ...administration.access.tenants import tenant_scope
 from ...administration.operations import (
     CANCEL_JOB,
@@ -39,7 +39,7 @@ from ...observability.status.health import DEAD_WITHIN
 from ...observability.status.problems import Problem, Subject
 from ...observability.status.remedies import Action, Remedy
 from ...schema.gate_names import BREAKER, split_gate
-from ...states import EVENT_JOBS, EXPIRED, JobStatus
+from ...states import EVENT_JOBS, EXPIRED_FINGERPRINT, JobStatus
 from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.links import admin_url, is_on_site, optional_url
@@ -195,7 +195,7 @@ def is_visible(problem: Problem, request: HttpRequest) -> bool:
     """Return whether the user may see a problem."""
     page = _SUBJECT_PAGES.get(problem.subject)
     model = _VIEW_PERMISSION_MODELS.get(problem.subject, page.model if page else None)
-    return model is None or may(request.user, f"django_pgjobs.view_{model}")
+    return model is None or has_permission(request.user, f"django_pgjobs.view_{model}")
 
 
 def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
@@ -204,7 +204,7 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
     link = None if problem.key.startswith(f"{MORE}:") else _subject_link(problem, request)
     if link is None:
         return None
-    if problem.subject == Subject.AWAITED_MESSAGE and may(request.user, MESSAGE_JOB):
+    if problem.subject == Subject.AWAITED_MESSAGE and has_permission(request.user, MESSAGE_JOB):
         url = admin_url(request, "activejob", "act-send", problem.job_id, step=problem.name)
         return Fix(_("Send message…"), url, about=link.url)
     # A remedy that has no button, or one that the user may not press, leaves None in this list.
@@ -236,7 +236,7 @@ def _url_to_retry(problem: Problem, request: HttpRequest) -> str:
     one's ``consequences``. Return "" if there are none, or the user may not reschedule jobs.
     """
     failing = next((caused for caused in problem.consequences if caused.key == problem.key), None)
-    if not (problem.job_name and failing and may(request.user, RESCHEDULE_JOB)):
+    if not (problem.job_name and failing and has_permission(request.user, RESCHEDULE_JOB)):
         return ""
     status = JobStatus.RETRYABLE if _is_retried_by_steps(failing) else JobStatus.FAILED
     return admin_url(request, "activejob", "reschedule", status=status.value, job=problem.job_name)
@@ -275,7 +275,7 @@ def _redrive_button(problem: Problem, request: HttpRequest) -> Fix | None:
     # ``is_final`` means that a redrive is certain to fail again.
     if problem.is_final or not is_dead_or_expired:
         return None
-    if not (problem.name and may(request.user, REDRIVE_JOB)):
+    if not (problem.name and has_permission(request.user, REDRIVE_JOB)):
         return None
     query = _filter_of_dead_or_expired(problem, request)
     return Fix(_("Retry…"), admin_url(request, "completedjob", "redrive", **query))
@@ -284,7 +284,7 @@ def _redrive_button(problem: Problem, request: HttpRequest) -> Fix | None:
 def _delete_button(problem: Problem, request: HttpRequest) -> Fix | None:
     """Return the button that deletes a problem's dead jobs, for those that can never succeed."""
     is_dead = problem.subject == Subject.DEAD_JOBS
-    if not (is_dead and problem.name and may(request.user, PURGE_JOB)):
+    if not (is_dead and problem.name and has_permission(request.user, PURGE_JOB)):
         return None
     # Jobs with another name can have the same fingerprint.
     query = _filter_of_dead_or_expired(problem, request) | {"job": problem.job_name}
@@ -297,7 +297,7 @@ def _filter_of_dead_or_expired(problem: Problem, request: HttpRequest) -> dict[s
     since = (timezone.now() - DEAD_WITHIN).isoformat(timespec="minutes")
     query = {"status": "dead", "fingerprint": problem.name, "since": since}
     if problem.subject == Subject.EXPIRED_JOBS:
-        query |= {"status": "cancelled", "fingerprint": EXPIRED, "queue": problem.name}
+        query |= {"status": "cancelled", "fingerprint": EXPIRED_FINGERPRINT, "queue": problem.name}
     if problem.error_classes:
         query |= {"job": problem.job_name, "error_classes": problem.error_classes}
     # Leave out the webhooks that failed because of a customer's endpoint, as the problem does. For
@@ -311,12 +311,14 @@ def _subject_button(subject: Subject, name: str, request: HttpRequest) -> Fix | 
     """Return the button that resumes a queue, recovers a worker's jobs or probes a breaker."""
     user = request.user
     match subject:
-        case Subject.PAUSED_QUEUE if may(user, PAUSE_QUEUE):
+        case Subject.PAUSED_QUEUE if has_permission(user, PAUSE_QUEUE):
             label = _("Resume %(queue)s…") % {"queue": name}
             return Fix(label, admin_url(request, "queueconfig", "resume", queue=name))
-        case Subject.WORKER if may(user, MANAGE_WORKER):
+        case Subject.WORKER if has_permission(user, MANAGE_WORKER):
             return Fix(_("Recover jobs now…"), admin_url(request, "jobworker", "run", id=name))
-        case Subject.OPEN_BREAKER if may(user, MANAGE_BREAKER) and is_on_site(request, "breaker"):
+        case Subject.OPEN_BREAKER if has_permission(user, MANAGE_BREAKER) and is_on_site(
+            request, "breaker"
+        ):
             url = admin_url(request, "breaker")
             return Fix(_("Probe now"), url, action="probe_breakers", key=name)
     return None
@@ -327,7 +329,7 @@ def _remedy_button(remedy: Remedy, request: HttpRequest) -> Fix | None:
     if remedy.action is None:
         return None
     label, permissions, model, page = _REMEDY_BUTTONS[remedy.action]
-    if not all(may(request.user, permission) for permission in permissions):
+    if not all(has_permission(request.user, permission) for permission in permissions):
         return None
     query = dict(remedy.arguments)
     # An ``id`` goes into the URL's path, and the other arguments into its query string.
@@ -341,7 +343,9 @@ def _subject_link(problem: Problem, request: HttpRequest) -> Fix | None:
     if problem.subject not in _SUBJECT_PAGES:
         return None
     label, model, page = _SUBJECT_PAGES[problem.subject]
-    if model in {"jobworker", "limit"} and not may(request.user, f"django_pgjobs.view_{model}"):
+    if model in {"jobworker", "limit"} and not has_permission(
+        request.user, f"django_pgjobs.view_{model}"
+    ):
         return None
     row = problem.job_id if model in {"activejob", "completedjob"} else problem.name
     args = [row] if page == "change" else []
@@ -356,7 +360,7 @@ def _subject_link(problem: Problem, request: HttpRequest) -> Fix | None:
         Subject.EXPIRED_JOBS: {
             "status": "cancelled",
             "queue": problem.name,
-            "q": f"fingerprint:{EXPIRED}",
+            "q": f"fingerprint:{EXPIRED_FINGERPRINT}",
         },
     }.get(problem.subject, {})
     return Fix(str(label), admin_url(request, model, page, *args, **query))

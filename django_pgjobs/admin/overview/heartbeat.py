@@ -14,7 +14,7 @@ from django.db.models.functions import Now
 from ...alerts.ledger import Ledger
 from ...conf import get_settings, get_shards
 from ...models.internal import AlertState
-from ...producer.options import aware
+from ...producer.options import to_aware_utc
 from ..common.timeouts import with_timeout
 
 
@@ -28,4 +28,6 @@ def is_heartbeat_withheld() -> bool:
     if row is None:
         return False
     state, now = row
-    return Ledger.from_json(json.dumps(state)).is_unheard(aware(now), settings.alert_interval)
+    return Ledger.from_json(json.dumps(state)).is_delivery_overdue(
+        to_aware_utc(now), settings.alert_interval
+    )

@@ -16,15 +16,15 @@ from typing import Any, Final
 import psycopg
 from django.http import HttpRequest
 
-from ...administration.access.actors import display_actor_name, may
+from ...administration.access.actors import display_actor_name, has_permission
 from ...administration.operations.limits import CHANGE_LIMIT
 from ...administration.operations.tenant_caps import CHANGE_TENANT
 from ...conf import PgJobsSettings
 from ...definitions.gates.keys import shared_key, split_key
 from ...observability.durations import duration
 from ...observability.status.health import HealthData, read_health_data
-from ...observability.status.lateness import GATES_EACH, is_late
-from ...observability.status.problems import COUNT_AT_MOST, Kind, Problem, counted
+from ...observability.status.lateness import MAX_GATES_PER_KIND, is_late
+from ...observability.status.problems import COUNT_AT_MOST, Kind, Problem, format_job_count
 from ...observability.tenant_names import format_tenant
 from ...schema.gate_names import LIMIT, PAUSE
 from ...store.monitoring.holds import StoredHold, list_holds
@@ -76,7 +76,7 @@ class HoldNotice:
     @property
     def facts(self) -> str:
         """Its backlog, who has set it, and when it ends."""
-        jobs = counted(self.jobs, has_more=self.has_more)
+        jobs = format_job_count(self.jobs, has_more=self.has_more)
         sentences = [_("Waiting jobs: %(jobs)s.") % {"jobs": jobs}]
         if self.actor and self.age is not None:
             values = {"actor": display_actor_name(self.actor), "time": duration(self.age)}
@@ -114,7 +114,7 @@ def read_with_holds(
         waiting_tenants=waiting_tenants,
         late_tenants={tenant for queue in late_queues for tenant in queue.tenants},
         queues=[queue.queue_name for queue in queues_with_pending],
-        walked=GATES_EACH,
+        walked=MAX_GATES_PER_KIND,
         counted=_COUNTED_AT_MOST,
         most=_READ_AT_MOST,
     )
@@ -148,7 +148,7 @@ def describe_holds(
     if health is None:
         return []
     notices: list[HoldNotice] = []
-    if may(request.user, "django_pgjobs.view_activejob"):
+    if has_permission(request.user, "django_pgjobs.view_activejob"):
         reported = {(problem.kind, problem.name) for problem in problems}
         notices += _pause_notices(request, health, reported)
     holds = visible_holds(request, health)
@@ -172,7 +172,7 @@ def describe_holds(
 
 def _may_view(request: HttpRequest, hold: StoredHold) -> bool:
     model = "limit" if hold.tenant_id is None else "tenantconfig"
-    return may(request.user, f"django_pgjobs.view_{model}")
+    return has_permission(request.user, f"django_pgjobs.view_{model}")
 
 
 def tenant_of_hold(hold: StoredHold) -> int | None:
@@ -247,7 +247,7 @@ def _limit_notice(
         jobs=sum(jobs.jobs for jobs in blocked),
         has_more=any(jobs.has_more for jobs in blocked),
         label=_("Resume…") if hold.is_pause else _("Change…"),
-        url=url if may(request.user, CHANGE_LIMIT) else "",
+        url=url if has_permission(request.user, CHANGE_LIMIT) else "",
     )
 
 
@@ -259,12 +259,12 @@ def _tenant_notice(request: HttpRequest, hold: StoredHold, tenant: str) -> HoldN
         jobs=hold.pending,
         has_more=hold.pending >= _COUNTED_AT_MOST,
         label=_("Resume…") if hold.is_pause else _("Remove cap…"),
-        url=url if may(request.user, CHANGE_TENANT) else "",
+        url=url if has_permission(request.user, CHANGE_TENANT) else "",
     )
 
 
 def _attribution(request: HttpRequest, hold: StoredHold) -> dict[str, Any]:
     """Return who has set a hold, why and when, which comes from the audit log."""
-    if not may(request.user, "django_pgjobs.view_auditentry"):
+    if not has_permission(request.user, "django_pgjobs.view_auditentry"):
         return {"actor": "", "reason": "", "age": None}
     return {"actor": hold.actor, "reason": hold.reason, "age": hold.age}

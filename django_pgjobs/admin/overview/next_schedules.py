@@ -10,10 +10,10 @@ from django.db.models.expressions import RawSQL
 from django.http import HttpRequest
 
 from ...administration.access.actors import Actor
-from ...administration.access.tenants import tenant_scope, within
+from ...administration.access.tenants import filter_by_tenants, tenant_scope
 from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob, CronSchedule
-from ...observability.tenant_keys import shown_keys
+from ...observability.tenant_keys import visible_tenant_keys
 from ...observability.tenant_names import read_tenant_names
 from ...states import JobStatus
 from ...store.history import CLOCK_SKEW
@@ -51,7 +51,7 @@ class NextSchedule:
 
 def read_next_schedules(user: Actor) -> list[NextSchedule]:
     """Return the next schedules of the tenants that the user may see, soonest first."""
-    visible = within(in_state(CronSchedule.objects.all(), "active"), tenant_scope(user))
+    visible = filter_by_tenants(in_state(CronSchedule.objects.all(), "active"), tenant_scope(user))
     schedules = list(
         visible.annotate(stored_key=_TENANT_KEY).order_by("next_run_at")[:_SCHEDULES_AT_MOST]
     )
@@ -87,7 +87,7 @@ def name_tenants(request: HttpRequest, rows: list[NextSchedule]) -> dict[int, st
     """Return the names or keys of the schedules' tenants, by id."""
     keys = [StoredKey(row.schedule.tenant_id, vars(row.schedule)["stored_key"]) for row in rows]
     names = read_tenant_names(key.tenant_id for key in keys)
-    return shown_keys(keys, shows_payloads=may_see_payloads(request)) | names
+    return visible_tenant_keys(keys, shows_payloads=may_see_payloads(request)) | names
 
 
 def _with_last_run(schedule: CronSchedule, job: ActiveJob | CompletedJob | None) -> NextSchedule:

@@ -16,7 +16,7 @@ from typing import Any, Final
 from django.http import HttpRequest
 from django.utils.translation import get_language
 
-from ...administration.access.actors import may
+from ...administration.access.actors import has_permission
 from ...administration.access.tenants import tenant_scope
 from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_connection, get_settings
@@ -28,7 +28,7 @@ from ...observability.status.health import (
     read_problems_of_tenants,
 )
 from ...observability.status.named_tenants import find_hashed_tenants
-from ...observability.status.problems import Kind, Problem, counted
+from ...observability.status.problems import Kind, Problem, format_job_count
 from ...observability.status.remedies import remedy
 from ...observability.status.site_problems import problems_of_locks
 from ...states import JobStatus
@@ -42,8 +42,8 @@ from ..common.base import may_see_payloads
 from ..common.charts import Chart, chart_of_counts, chart_of_times
 from ..common.links import admin_url
 from ..common.shards import ask_available_shards, shard_down_message, shard_of_page
-from ..common.tenant_labels import read_tenant_labels
-from ..common.timeouts import cached, with_timeout
+from ..common.tenant_labels import visible_tenant_labels
+from ..common.timeouts import cached_with_timeout, with_timeout
 from ..errors import read_recent_errors
 from ..job_names.figures import DAY, HOUR, WEEK, Span, read_week
 from ..jobs.lists import WorkflowState
@@ -102,7 +102,7 @@ def _read_tenant_labels(
     tenants.update(filter(None, map(tenant_of_hold, visible_holds(request, health))))
     if not tenants:
         return {}
-    return with_timeout(lambda: read_tenant_labels(request, (), tenants)) or {}
+    return with_timeout(lambda: visible_tenant_labels(request, (), tenants)) or {}
 
 
 def overview_title(request: HttpRequest) -> str:
@@ -161,12 +161,12 @@ def _problem_context(request: HttpRequest) -> dict[str, Any]:
     if write_problem and (is_standby or tenants is not None):
         problems = [write_problem]
     elif tenants is None:
-        health = cached(request, lambda: _read_health(write_problem), "health")
+        health = cached_with_timeout(request, lambda: _read_health(write_problem), "health")
         problems = health.problems if health else None
     else:
         # A user who is limited to some tenants gets only those tenants' problems.
         key = (sorted(tenants), get_language())
-        problems = cached(request, lambda: _read_own_problems(tenants), "own", key)
+        problems = cached_with_timeout(request, lambda: _read_own_problems(tenants), "own", key)
     may_query_more = write_problem is None and problems is not None
     redrives: list[Redrive] = []
     if may_query_more:
@@ -233,10 +233,10 @@ def _full_context(request: HttpRequest) -> dict[str, Any]:
     user = request.user
     sees_all = tenant_scope(request.user) is None
     sees = {
-        "queues": sees_all and may(user, "django_pgjobs.view_activejob"),
-        "errors": may(user, "django_pgjobs.view_jobattempt"),
-        "workers": may(user, "django_pgjobs.view_jobworker"),
-        "schedules": may(user, "django_pgjobs.view_cronschedule"),
+        "queues": sees_all and has_permission(user, "django_pgjobs.view_activejob"),
+        "errors": has_permission(user, "django_pgjobs.view_jobattempt"),
+        "workers": has_permission(user, "django_pgjobs.view_jobworker"),
+        "schedules": has_permission(user, "django_pgjobs.view_cronschedule"),
     }
     page = _problem_context(request)
     if page["is_standby"]:
@@ -260,7 +260,7 @@ def _full_context(request: HttpRequest) -> dict[str, Any]:
         "is_heartbeat_withheld": health is not None and is_heartbeat_withheld(),
         "sees": sees,
         "queues": queue_rows(health.queues, figures, request) if health else None,
-        "may_pause": may(user, PAUSE_QUEUE),
+        "may_pause": has_permission(user, PAUSE_QUEUE),
         "errors": read_recent_errors(request) if sees["errors"] else None,
         "hosts": with_timeout(read_hosts) if sees["workers"] else None,
         "schedules": schedules,
@@ -285,7 +285,9 @@ def _read_activity(request: HttpRequest, span: Span, health: HealthData | None) 
 
 def _read_charts(request: HttpRequest, span: Span, since: datetime) -> list[Chart] | None:
     axis = since, span.period
-    rows = cached(request, lambda: read_periods(get_connection(), *axis, span.periods), axis)
+    rows = cached_with_timeout(
+        request, lambda: read_periods(get_connection(), *axis, span.periods), axis
+    )
     if rows is None:
         return None
     has_activity = any(any(row) for row in rows)
@@ -297,7 +299,7 @@ def _read_charts(request: HttpRequest, span: Span, since: datetime) -> list[Char
 
 def _chart_week(request: HttpRequest, since: datetime) -> list[Chart] | None:
     """Chart the statistics of job names, because those of queues are kept for only a day."""
-    periods = cached(request, lambda: read_week(since), "week", since)
+    periods = cached_with_timeout(request, lambda: read_week(since), "week", since)
     if periods is None:
         return None
     if not any(period.attempts for period in periods):
@@ -352,7 +354,7 @@ def _describe_retries(health: HealthData) -> str:
         "%(count)s jobs have failed and are being retried.",
         jobs,
     )
-    return text % {"count": counted(jobs, has_more=has_more)}
+    return text % {"count": format_job_count(jobs, has_more=has_more)}
 
 
 def _retrying_state(health: HealthData) -> str:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from django.http import HttpRequest
 
-from ...administration.access.actors import may
+from ...administration.access.actors import has_permission
 from ...administration.access.tenants import tenant_scope
 from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_connection
@@ -30,7 +30,7 @@ def describe_pauses(
     request: HttpRequest, names: Iterable[JobPauseState], queues: Iterable[QueueConfig] = ()
 ) -> list[PauseNotice]:
     """Return a notice for each paused job name and queue, if the user may see jobs."""
-    if not may(request.user, "django_pgjobs.view_activejob"):
+    if not has_permission(request.user, "django_pgjobs.view_activejob"):
         return []
     return [
         *(describe_paused_name(request, pause.job_name, pause.pause_reason) for pause in names),
@@ -52,7 +52,7 @@ def describe_paused_queue(request: HttpRequest, name: str, reason: str) -> Pause
 
 def _notice(request: HttpRequest, text: str, reason: str, url: str) -> PauseNotice:
     sees_all = tenant_scope(request.user) is None
-    may_resume = may(request.user, PAUSE_QUEUE)
+    may_resume = has_permission(request.user, PAUSE_QUEUE)
     return PauseNotice(text, reason if sees_all else "", url if may_resume else "")
 
 

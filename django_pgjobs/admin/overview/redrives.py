@@ -11,14 +11,14 @@ from typing import Final
 
 from django.http import HttpRequest
 
-from ...administration.access.actors import may
+from ...administration.access.actors import has_permission
 from ...administration.access.tenants import tenant_scope
 from ...administration.bulk.requests import requested_filter
 from ...administration.filters import UnsuccessfulFilter
 from ...conf import get_connection, get_settings
 from ...models import BulkAct
 from ...observability.status.problems import Problem
-from ...producer.options import aware
+from ...producer.options import to_aware_utc
 from ...states import JobStatus
 from ...store.monitoring.server import read_now
 from ..common.links import admin_url
@@ -44,7 +44,7 @@ class Redrive:
     def covers(self, problem: Problem) -> bool:
         """Return whether it is certain to reach all the dead jobs of a problem."""
         job_filter = requested_filter(self.action)
-        asked_at = aware(self.action.asked_at)
+        asked_at = to_aware_utc(self.action.asked_at)
         # Only a problem of dead jobs has ``advice`` to redrive. ``age`` and ``last_age`` are the
         # times since the first and the latest of them died.
         if not problem.advice or problem.age is None or problem.last_age is None:
@@ -55,9 +55,9 @@ class Redrive:
             return False
         first_death = self.now - problem.age
         latest_death = self.now - problem.last_age
-        if job_filter.since is not None and aware(job_filter.since) > first_death:
+        if job_filter.since is not None and to_aware_utc(job_filter.since) > first_death:
             return False
-        return latest_death < min(asked_at, aware(job_filter.until or asked_at))
+        return latest_death < min(asked_at, to_aware_utc(job_filter.until or asked_at))
 
     def _selects_same_jobs(self, job_filter: UnsuccessfulFilter, problem: Problem) -> bool:
         """Return whether the filter, apart from its times, includes all of a problem's jobs."""
@@ -79,7 +79,7 @@ class Redrive:
 
 def read_redrives(request: HttpRequest) -> list[Redrive]:
     """Return the oldest unfinished redrives that the user may see."""
-    if not may(request.user, "django_pgjobs.view_completedjob"):
+    if not has_permission(request.user, "django_pgjobs.view_completedjob"):
         return []
     rows = BulkAct.objects.filter(act="redrive", ended_at=None)
     tenants = tenant_scope(request.user)
@@ -100,7 +100,7 @@ def read_redrives(request: HttpRequest) -> list[Redrive]:
 
 
 def _progress_url(action: BulkAct, request: HttpRequest) -> str:
-    if not may(request.user, "django_pgjobs.view_auditentry"):
+    if not has_permission(request.user, "django_pgjobs.view_auditentry"):
         return ""
     url = admin_url(request, "auditentry", "change", action.pk)
     return with_shard(url, get_settings().database)

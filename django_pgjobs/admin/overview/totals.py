@@ -9,16 +9,16 @@ from typing import Final
 
 from django.http import HttpRequest
 
-from ...administration.access.actors import may
+from ...administration.access.actors import has_permission
 from ...conf import get_connection
 from ...observability.status.problems import COUNT_AT_MOST
 from ...states import FINAL, JobStatus
 from ...store.monitoring.queues import QueueState
 from ...store.monitoring.totals import count_by_state
 from ..common.links import admin_url
-from ..common.timeouts import cached
+from ..common.timeouts import cached_with_timeout
 from ..jobs.counts import Count
-from ..jobs.lists import ALWAYS_SHOWN, BY_STATUS
+from ..jobs.lists import ALWAYS_SHOWN, LISTS_BY_STATE
 
 #: Counting one of these jobs can mean reading its row.
 COUNTED_AT_MOST: Final = 1_000
@@ -38,7 +38,7 @@ def read_totals(
     request: HttpRequest, queues: Sequence[QueueState], since: datetime
 ) -> list[Total]:
     """Return the totals that the user may see, or none if counting times out."""
-    rows = cached(
+    rows = cached_with_timeout(
         request,
         lambda: count_by_state(get_connection(), since=since, most=COUNTED_AT_MOST),
         "totals",
@@ -54,8 +54,8 @@ def read_totals(
 
 
 def _visible_totals(request: HttpRequest, counts: dict[str, Count]) -> Iterator[Total]:
-    sees_finished = may(request.user, "django_pgjobs.view_completedjob")
-    for state in filter(None, BY_STATUS):
+    sees_finished = has_permission(request.user, "django_pgjobs.view_completedjob")
+    for state in filter(None, LISTS_BY_STATE):
         is_finished = state in FINAL
         if is_finished and not sees_finished:
             continue

@@ -14,14 +14,14 @@ from typing import Final
 
 from django.http import HttpRequest
 
-from ...administration.access.actors import may
-from ...administration.access.tenants import tenant_scope, within
+from ...administration.access.actors import has_permission
+from ...administration.access.tenants import filter_by_tenants, tenant_scope
 from ...conf import get_connection, get_settings
 from ...models import CompletedJob
 from ...models.steps import unreached_steps
 from ...observability.jobs.repairs import advise_on_unreached
 from ...observability.status.health import DEAD_WITHIN
-from ...observability.status.problems import counted
+from ...observability.status.problems import format_job_count
 from ...states import JobStatus
 from ...store.monitoring.server import read_now
 from ...translation import ngettext
@@ -46,14 +46,16 @@ class UnreachedSteps:
 
 def read_unreached_steps(request: HttpRequest) -> list[UnreachedSteps]:
     """Return the current shard's notices about the last day's jobs that the user may see."""
-    if not may(request.user, "django_pgjobs.view_completedjob"):
+    if not has_permission(request.user, "django_pgjobs.view_completedjob"):
         return []
     return with_timeout(partial(_read, request)) or []
 
 
 def _read(request: HttpRequest) -> list[UnreachedSteps]:
     since = read_now(get_connection()) - DEAD_WITHIN
-    recent = within(unreached_steps(), tenant_scope(request.user)).filter(unreached_at__gt=since)
+    recent = filter_by_tenants(unreached_steps(), tenant_scope(request.user)).filter(
+        unreached_at__gt=since
+    )
     rows = list(recent.order_by("-unreached_at").values_list("job_id", "name")[:_STEPS_READ])
     step_by_job = dict(rows)
     if not step_by_job:
@@ -86,4 +88,8 @@ def _describe(name: str, ids: list[int], step: str, *, has_more: bool) -> str:
         "'%(step)s'.",
         len(ids),
     )
-    return text % {"jobs": counted(len(ids), has_more=has_more), "name": name, "step": step}
+    return text % {
+        "jobs": format_job_count(len(ids), has_more=has_more),
+        "name": name,
+        "step": step,
+    }

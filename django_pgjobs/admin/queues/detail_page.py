@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Any, Final
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 
-from ...administration.access.actors import display_actor_name, may
+from ...administration.access.actors import display_actor_name, has_permission
 from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_connection, get_settings
 from ...definitions.definition import queue_problems
 from ...models import ActiveJob, AuditEntry, JobWorker, QueueConfig
 from ...observability.status.health import read_queue_states
-from ...observability.tenant_keys import names_or_keys
+from ...observability.tenant_keys import read_tenant_labels
 from ...store.monitoring.queues import PendingJobs, QueueState, read_pending
 from ...store.monitoring.statistics import QueueHistory
 from ...translation import gettext as _
@@ -98,7 +98,7 @@ def show_queue(page: QueueConfigAdmin, request: HttpRequest, name: str) -> HttpR
         parents=(),
         config=config,
         form=form if page.has_change_permission(request, config) else None,
-        may_pause=may(request.user, PAUSE_QUEUE),
+        may_pause=has_permission(request.user, PAUSE_QUEUE),
         **_read_sections(name, request),
     )
 
@@ -114,7 +114,7 @@ def _read_sections(name: str, request: HttpRequest) -> dict[str, Any]:
     permitted = {
         section: read
         for section, (model, read) in sections.items()
-        if may(request.user, f"django_pgjobs.view_{model}")
+        if has_permission(request.user, f"django_pgjobs.view_{model}")
     }
     results = {section: with_timeout(read) for section, read in permitted.items()}
     tenants = [tenant for line in results.get("pending") or () for tenant, _jobs in line.tenants]
@@ -123,7 +123,7 @@ def _read_sections(name: str, request: HttpRequest) -> dict[str, Any]:
         "chart": _hour_chart(row.hour) if row and row.hour else None,
         "empty_in": _time_to_empty(row) if row else None,
         "sees": permitted.keys(),
-        "tenant_names": names_or_keys(tenants, shows_payloads=may_see_payloads(request)),
+        "tenant_names": read_tenant_labels(tenants, shows_payloads=may_see_payloads(request)),
         **results,
     }
 

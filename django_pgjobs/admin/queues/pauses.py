@@ -18,13 +18,13 @@ from ...conf import get_connection, get_settings
 from ...exceptions import OperationError
 from ...models import QueueConfig
 from ...observability.durations import local_time
-from ...observability.status.problems import COUNT_AT_MOST, counted
+from ...observability.status.problems import COUNT_AT_MOST, format_job_count
 from ...shards import on_shard
 from ...store.monitoring.queues import QueueState, read_queues
 from ...store.monitoring.statistics import read_history
 from ...translation import gettext as _
 from ...translation import gettext_lazy, ngettext
-from ..common.base import LinkedAdmin, reason_field
+from ..common.base import ExtraPagesAdmin, reason_field
 from ..common.links import overview_url
 from ..common.shards import ask_available_shards, shard_down_message
 from ..confirmations.base import Confirmation, ReasonForm
@@ -50,15 +50,15 @@ class PauseForm(ResumeForm):
 class QueueConfirmation(Confirmation[str]):
     """Confirms an action on the queue that the parameter ``queue`` names. It needs no row."""
 
-    def may_view(self, page: LinkedAdmin, request: HttpRequest) -> bool:
+    def may_view(self, page: ExtraPagesAdmin, request: HttpRequest) -> bool:
         """Return True: the permission to pause queues is enough."""
         return True
 
-    def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    def respond(self, page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
         name = request.POST.get("queue") or request.GET.get("queue", "")
         return self.confirm(page, request, name)
 
-    def describe(self, page: LinkedAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
+    def describe(self, page: ExtraPagesAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
         shards, unreachable = ask_available_shards(lambda: _read_queue(name))
         for alias in unreachable:
             messages.warning(request, shard_down_message(alias))
@@ -72,7 +72,7 @@ class QueueConfirmation(Confirmation[str]):
         }
 
     def perform(
-        self, page: LinkedAdmin, request: HttpRequest, name: str, form: forms.Form
+        self, page: ExtraPagesAdmin, request: HttpRequest, name: str, form: forms.Form
     ) -> HttpResponse | None:
         try:
             return self.apply(page, request, **form.cleaned_data)
@@ -80,7 +80,7 @@ class QueueConfirmation(Confirmation[str]):
             form.add_error("queue", str(error))
             return None
 
-    def apply(self, page: LinkedAdmin, request: HttpRequest, **data: str) -> HttpResponse:
+    def apply(self, page: ExtraPagesAdmin, request: HttpRequest, **data: str) -> HttpResponse:
         """Run the operation on all shards, report the result, and redirect to the overview."""
         with on_shard(None):
             has_changed, text = self.run(request.user, data)
@@ -94,7 +94,7 @@ class QueueConfirmation(Confirmation[str]):
 
 
 class _Pause(QueueConfirmation):
-    def describe(self, page: LinkedAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
+    def describe(self, page: ExtraPagesAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
         context = super().describe(page, request, name)
         return context | {
             "title": _("Pause queue %(queue)s?") % {"queue": name} if name else self.label,
@@ -115,7 +115,7 @@ class _Pause(QueueConfirmation):
 
 
 class _Resume(QueueConfirmation):
-    def describe(self, page: LinkedAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
+    def describe(self, page: ExtraPagesAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
         return super().describe(page, request, name) | {
             "title": _("Resume queue %(queue)s?") % {"queue": name},
             "button": _("Resume queue"),
@@ -141,7 +141,7 @@ RESUME: Final = _Resume(
 )
 
 
-def pause_directly(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+def pause_directly(page: ExtraPagesAdmin, request: HttpRequest) -> HttpResponse:
     """Pause the queue that a script or a project's own form posts as ``queue_name``."""
     if not PAUSE.is_allowed(request):
         raise PermissionDenied
@@ -180,13 +180,13 @@ def _effects(running: int, pending: int, rate: float) -> Iterator[str]:
             "%(count)s running job will continue.",
             "%(count)s running jobs will continue.",
             running,
-        ) % {"count": counted(running)}
+        ) % {"count": format_job_count(running)}
     if pending:
         yield ngettext(
             "%(count)s pending job will wait.", "%(count)s pending jobs will wait.", pending
-        ) % {"count": counted(pending)}
+        ) % {"count": format_job_count(pending)}
     if rate >= 1:
         text = _("New jobs, about %(count)s per minute, will also wait.")
-        yield text % {"count": counted(round(rate))}
+        yield text % {"count": format_job_count(round(rate))}
     elif not (running or pending):
         yield _("The queue has no pending or running jobs. New jobs will wait.")

@@ -10,7 +10,7 @@ from typing import Any, Final
 from django.http import HttpRequest
 
 from ...administration import operations
-from ...administration.access.actors import may
+from ...administration.access.actors import has_permission
 from ...conf import get_connection, get_settings
 from ...models import QueueConfig
 from ...observability.status.problems import COUNT_AT_MOST
@@ -141,7 +141,7 @@ def queue_row(state: QueueState, figures: QueueFigures, request: HttpRequest) ->
 def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     """Return all queues that are declared, configured or in use, paused ones first."""
     configured = page.get_queryset(request).in_bulk()
-    sees_jobs = may(request.user, "django_pgjobs.view_activejob")
+    sees_jobs = has_permission(request.user, "django_pgjobs.view_activejob")
     rows = (with_timeout(lambda: read_rows(request)) if sees_jobs else None) or []
     used = {row.state.queue_name: row for row in rows}
     names = known_queues([*configured, *used])
@@ -151,5 +151,5 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
         "queues": [(queue, used.get(queue.pk)) for queue in queues],
         "has_counts": bool(used),
         "target": TARGET,
-        "may_pause": may(request.user, operations.PAUSE_QUEUE),
+        "may_pause": has_permission(request.user, operations.PAUSE_QUEUE),
     }

@@ -16,10 +16,10 @@ from django.core.exceptions import PermissionDenied, ValidationError
 from django.forms.fields import InvalidJSONInput
 
 from ...administration.access.actors import Actor
-from ...administration.access.tenants import find_foreign_tenant
+from ...administration.access.tenants import find_forbidden_tenant
 from ...administration.cron.schedule_columns import (
+    decrypted_payload,
     encrypted_columns,
-    readable_payload,
     route_schedule,
 )
 from ...administration.cron.upcoming import local_dates
@@ -50,8 +50,8 @@ from ...models import CronSchedule
 from ...parsing import ParseError, parse_time_zone
 from ...parsing.tenants import with_entered_key
 from ...policies import Overlap
-from ...producer.guards.secrets import warn_of_arguments
-from ...producer.options import as_stored
+from ...producer.guards.secrets import warn_if_arguments_look_secret
+from ...producer.options import to_model_datetime
 from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.fields import ShortDurationField
@@ -287,7 +287,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             changed.append("cron_expression")
         changed += [name for name in _DATES if dates[name] != stored[name]]
         self.changed_data[:] = dict.fromkeys(changed)
-        values |= {name: value and as_stored(value) for name, value in dates.items()}
+        values |= {name: value and to_model_datetime(value) for name, value in dates.items()}
 
     def _check_arguments(self, values: dict[str, Any]) -> None:
         """Validate the arguments against the job's signature, and set the payload to store.
@@ -305,7 +305,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             if names_to_encrypt := self._encrypted_names - encrypted_names(payload):
                 owner = {name: values[name] for name in ("job_name", "tenant_id")}
                 payload = encrypt_arguments(payload, names_to_encrypt, **owner)
-            warn_of_arguments(values["job_name"], payload)
+            warn_if_arguments_look_secret(values["job_name"], payload)
             self._set_payload(payload, values)
             return
         try:
@@ -351,7 +351,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             return
         if name in previous_arguments and previous_arguments[name] == arguments.get(name):
             return
-        if find_foreign_tenant(self.actor, definition, arguments) is not None:
+        if find_forbidden_tenant(self.actor, definition, arguments) is not None:
             raise PermissionDenied(_("You don't have access to this tenant."))
 
     def _choose_tenant(
@@ -401,7 +401,7 @@ def _current_payload(schedule: CronSchedule) -> tuple[Any, str | None]:
         limit = get_settings().max_payload_bytes
         return json.loads(encode_payload(upcast_arguments(schedule), max_bytes=limit)), None
     except (EncryptionKeyMissing, InvalidPayload, UndecodablePayload) as error:
-        return readable_payload(schedule), str(error)
+        return decrypted_payload(schedule), str(error)
 
 
 def _validate_name(name: str) -> str:

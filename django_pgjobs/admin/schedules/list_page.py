@@ -25,12 +25,12 @@ from ...conf import get_connection
 from ...exceptions import InvalidSchedule
 from ...models import AuditEntry, CronSchedule
 from ...observability.durations import local_time
-from ...observability.tenant_names import SEARCHED_AT_MOST, find_named, tenant_in
+from ...observability.tenant_names import SEARCHED_AT_MOST, find_tenant_id, search_tenants_by_name
 from ...states import JobStatus
 from ...store.monitoring.lists import RunRow, list_runs
 from ...translation import gettext as _
-from ..common.base import LinkedAdmin
-from ..common.charts import HEIGHT
+from ..common.base import ExtraPagesAdmin
+from ..common.charts import SPARKLINE_HEIGHT
 from ..common.pagers import Paged, Pager, search_text
 from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
@@ -109,8 +109,10 @@ def read_list(request: HttpRequest, rows: models.QuerySet[CronSchedule]) -> dict
 def _matching(rows: models.QuerySet[CronSchedule], text: str) -> Q:
     """Return a filter by the name of a schedule, or by the name or id of its tenant."""
     tenant_ids = rows.order_by("tenant_id").values_list("tenant_id", flat=True).distinct()
-    tenants = find_named(with_timeout(lambda: list(tenant_ids[:SEARCHED_AT_MOST])) or (), text)
-    if (tenant := tenant_in(text)) is not None:
+    tenants = search_tenants_by_name(
+        with_timeout(lambda: list(tenant_ids[:SEARCHED_AT_MOST])) or (), text
+    )
+    if (tenant := find_tenant_id(text)) is not None:
         tenants.append(tenant)
     return Q(name__icontains=text) | Q(tenant_id__in=tenants)
 
@@ -190,7 +192,7 @@ def _chart(name: str, runs: Sequence[RunRow]) -> RunChart:
     """Draw one bar per run: up in proportion to its run time, or down if it failed."""
     in_order = list(reversed(runs))
     failed = [run.status in _FAILED for run in in_order]
-    axis = HEIGHT - 8 if any(failed) else HEIGHT - 1
+    axis = SPARKLINE_HEIGHT - 8 if any(failed) else SPARKLINE_HEIGHT - 1
     longest = max((run.took for run in in_order if run.took), default=timedelta(0))
     # SVG path data. Each bar moves to its x on the axis, and draws a vertical line from there.
     up = ""
@@ -233,14 +235,14 @@ class _PauseConfirmation(RowConfirmation[CronSchedule]):
     """Also lists the waiting runs that the pause doesn't stop, before and after confirming."""
 
     def describe(
-        self, page: LinkedAdmin, request: HttpRequest, row: CronSchedule
+        self, page: ExtraPagesAdmin, request: HttpRequest, row: CronSchedule
     ) -> dict[str, Any]:
         context = super().describe(page, request, row)
         waiting = describe_waiting_runs(page, request, [row])
         return context | {"paragraphs": [*context["paragraphs"], *waiting]}
 
     def perform(
-        self, page: LinkedAdmin, request: HttpRequest, row: CronSchedule, form: forms.Form
+        self, page: ExtraPagesAdmin, request: HttpRequest, row: CronSchedule, form: forms.Form
     ) -> HttpResponse:
         response = super().perform(page, request, row, form)
         warn_of_waiting_runs(page, request, [row])

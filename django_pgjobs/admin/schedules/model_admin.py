@@ -17,7 +17,7 @@ from django.utils import timezone
 from django.utils.formats import date_format
 from django.utils.html import format_html, format_html_join
 
-from ...administration.access.actors import User, may
+from ...administration.access.actors import User, has_permission
 from ...administration.cron.schedule_warnings import list_schedule_warnings
 from ...administration.cron.upcoming import is_active, list_upcoming, local_dates
 from ...conf import get_connection
@@ -136,11 +136,11 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     def has_pause_permission(self, request: HttpRequest) -> bool:
         """Return whether the user may pause and resume schedules."""
-        return may(request.user, views.schedules.PAUSE_SCHEDULE)
+        return has_permission(request.user, views.schedules.PAUSE_SCHEDULE)
 
     def has_run_permission(self, request: HttpRequest) -> bool:
         """Return whether the user may run schedules manually."""
-        return may(request.user, views.schedules.RUN_SCHEDULE)
+        return has_permission(request.user, views.schedules.RUN_SCHEDULE)
 
     # Columns
 

@@ -21,7 +21,7 @@ from ...parsing import ParseError
 from ...states import FINAL, JobStatus
 from ...translation import gettext as _
 from ...translation import gettext_lazy
-from ..common.base import LinkedAdmin, reason_field
+from ..common.base import ExtraPagesAdmin, reason_field
 from ..jobs.actions import JobAction, Result, redrive_result
 from .states import STATES, steps_with_state
 
@@ -64,7 +64,7 @@ class StepAction(JobAction):
     step: str = ""
     is_step_action = True
 
-    def confirm(self, page: LinkedAdmin, request: HttpRequest, job: BaseJob) -> HttpResponse:
+    def confirm(self, page: ExtraPagesAdmin, request: HttpRequest, job: BaseJob) -> HttpResponse:
         # The actions are shared by all requests, so the step is set on a copy.
         action = replace(self, step=request.GET.get("step", ""))
         return JobAction.confirm(action, page, request, job)
@@ -77,7 +77,7 @@ class StepAction(JobAction):
 class RedriveFromStep(StepAction):
     """Lets the user choose a step, and then says what a redrive from it will do."""
 
-    def confirm(self, page: LinkedAdmin, request: HttpRequest, job: BaseJob) -> HttpResponse:
+    def confirm(self, page: ExtraPagesAdmin, request: HttpRequest, job: BaseJob) -> HttpResponse:
         name = request.POST.get("step") or request.GET.get("step")
         if not name and request.method != "POST":
             return self._offer_steps(page, request, job)
@@ -91,7 +91,9 @@ class RedriveFromStep(StepAction):
         action = replace(self, paragraphs=tuple(paragraphs))
         return StepAction.confirm(action, page, request, job)
 
-    def _offer_steps(self, page: LinkedAdmin, request: HttpRequest, job: BaseJob) -> HttpResponse:
+    def _offer_steps(
+        self, page: ExtraPagesAdmin, request: HttpRequest, job: BaseJob
+    ) -> HttpResponse:
         advice = _(
             "Choose the first step that was undone, by a later step or by an on_failure job. If "
             "none was, choose the failed step. The next page says what will run again."

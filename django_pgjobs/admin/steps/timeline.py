@@ -20,7 +20,7 @@ from ...definitions.steps.values import Owner
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models.jobs import BaseJob
 from ...models.steps import JobStep
-from ...observability.jobs.steps import topics_of, unread_messages
+from ...observability.jobs.steps import awaited_message_names, unread_messages
 from ...translation import gettext as _
 from ...translation import gettext_lazy
 from ..common.base import may_see_payloads
@@ -150,7 +150,7 @@ def action_url(request: HttpRequest, job: BaseJob, action: StepAction, step: str
 
 def send_url(request: HttpRequest, job: BaseJob, wait: JobStep | None) -> str:
     """Return the URL that sends a job a message, named after the one that it is waiting for."""
-    name = topics_of(wait)[0] if wait and wait.kind == "receive" else ""
+    name = awaited_message_names(wait)[0] if wait and wait.kind == "receive" else ""
     return action_url(request, job, SEND, name)
 
 

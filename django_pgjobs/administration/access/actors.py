@@ -48,7 +48,7 @@ _SYSTEM: Final = "the system"
 _SYSTEM_IN_MESSAGE: Final = re.compile(rf"^(Cancelled|Force stopped) by {_SYSTEM}(?=[.:])")
 
 
-def may(actor: Actor, permission: str) -> bool:
+def has_permission(actor: Actor, permission: str) -> bool:
     """Return whether the actor has a permission, such as ``django_pgjobs.cancel_job``.
 
     A user who is limited to some tenants can't view or change what all tenants share, such as a
@@ -73,7 +73,7 @@ def require(actor: Actor, permission: str) -> None:
     """
     if not (actor is None or hasattr(actor, "has_perm")):
         raise OperationError(f"The acting user must be a user object, not {actor!r}.")
-    if actor is None or may(actor, permission):
+    if actor is None or has_permission(actor, permission):
         return
     user = f"User {name!r}" if (name := actor_name(actor)) else "An anonymous user"
     if actor.has_perm(permission):

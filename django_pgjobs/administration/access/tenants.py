@@ -56,13 +56,13 @@ def tenant_scope(actor: Actor) -> frozenset[int] | None:
     return tenants
 
 
-def is_own(actor: Actor, tenant_id: int | None) -> bool:
+def may_access_tenant(actor: Actor, tenant_id: int | None) -> bool:
     """Return whether the actor may change a tenant's data. None means data shared by all."""
     tenants = tenant_scope(actor)
     return tenants is None or tenant_id in tenants
 
 
-def find_foreign_tenant(
+def find_forbidden_tenant(
     actor: Actor, definition: JobDefinition, arguments: Mapping[str, Any]
 ) -> int | None:
     """Return the tenant that the ``tenant_by`` argument names, if the actor can't access it.
@@ -76,9 +76,9 @@ def find_foreign_tenant(
     if tenant_scope(actor) is None:
         return None
     tenant = tenant_of_arguments(definition, arguments)
-    return None if tenant == 0 or is_own(actor, tenant) else tenant
+    return None if tenant == 0 or may_access_tenant(actor, tenant) else tenant
 
 
-def within(rows: Rows, tenants: frozenset[int] | None) -> Rows:
+def filter_by_tenants(rows: Rows, tenants: frozenset[int] | None) -> Rows:
     """Filter ``rows`` by ``tenants``, unless that is None."""
     return rows if tenants is None else rows.filter(tenant_id__in=sorted(tenants))

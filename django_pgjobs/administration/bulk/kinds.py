@@ -23,25 +23,25 @@ class Kind:
     Attributes:
         run: takes an actor, job ids, ``reason`` and the options, and returns a result.
         changed: returns the ids of the selected jobs that a result lists as changed.
-        foresee: takes batches of ids and the options. Returns the jobs that ``run`` would skip, or
+        dry_run: takes batches of ids and the options. Returns the jobs that ``run`` would skip, or
             a pair of those and the notes on other jobs.
         filter: the class of filter that selects its jobs; None for either.
         options: the names of its options.
-        is_watched: whether a bulk action tracks the outcomes of the jobs that it has changed, so
-            that it can stop if too many of them fail.
+        tracks_outcomes: whether a bulk action tracks the outcomes of the jobs that it has changed,
+            so that it can stop if too many of them fail.
     """
 
     permission: str
     run: Callable[..., Any]
     changed: Callable[[Any], list[JobId]]
-    foresee: Callable[..., forecasts.Skips | tuple[forecasts.Skips, forecasts.Skips]]
+    dry_run: Callable[..., forecasts.Skips | tuple[forecasts.Skips, forecasts.Skips]]
     filter: type[UnfinishedFilter | UnsuccessfulFilter] | None = UnfinishedFilter
     options: tuple[str, ...] = ()
-    is_watched: bool = False
+    tracks_outcomes: bool = False
 
     def forecast(self, batches: forecasts.Batches, **options: Any) -> tuple[forecasts.Skips, ...]:
         """Return the jobs that ``run`` would skip, and notes on the others."""
-        forecast = self.foresee(batches, **options)
+        forecast = self.dry_run(batches, **options)
         if isinstance(forecast, tuple):
             return forecast
         no_notes: forecasts.Skips = iter(())
@@ -53,35 +53,35 @@ KINDS: Final[Mapping[str, Kind]] = {
         permission=cancellations.CANCEL_JOB,
         run=cancellations.cancel,
         changed=lambda result: result.cancelled + result.requested,
-        foresee=forecasts.plan_cancel,
+        dry_run=forecasts.forecast_cancel,
     ),
     "redrive": Kind(
         permission=redrives.REDRIVE_JOB,
         run=redrives.redrive,
         changed=lambda result: result.redriven,
-        foresee=forecasts.plan_redrive,
+        dry_run=forecasts.forecast_redrive,
         filter=UnsuccessfulFilter,
-        is_watched=True,
+        tracks_outcomes=True,
     ),
     "reschedule": Kind(
         permission=rescheduling.RESCHEDULE_JOB,
         run=rescheduling.reschedule,
         changed=lambda result: result.rescheduled,
-        foresee=forecasts.foresee_reschedule,
+        dry_run=forecasts.forecast_reschedule,
         options=("at",),
     ),
     "move": Kind(
         permission=moves.MOVE_JOB,
         run=moves.move,
         changed=lambda result: result.moved,
-        foresee=forecasts.foresee_move,
+        dry_run=forecasts.forecast_move,
         options=("queue", "job"),
     ),
     "purge": Kind(
         permission=purges.PURGE_JOB,
         run=purges.purge,
         changed=lambda result: result.purged,
-        foresee=forecasts.foresee_purge,
+        dry_run=forecasts.forecast_purge,
         filter=None,
     ),
 }

@@ -13,7 +13,7 @@ from ...conf import get_connection
 from ...shards import ask_each
 from ...store.administer import count_unfinished_jobs
 from ...store.execute import JobId
-from ...store.monitoring.server import read_in_time
+from ...store.monitoring.server import read_with_timeout
 from ..access.actors import Actor
 from ..access.tenants import tenant_scope
 from ..filters import (
@@ -154,7 +154,7 @@ def count_jobs(actor: Actor, wanted: JobFilter) -> Preview:
     count_at_once = partial(
         count_unfinished_jobs, get_connection(), limit=COUNT_AT_MOST, samples=_SAMPLES, **values
     )
-    counts = read_in_time(get_connection(), count_at_once, timeout=_AT_ONCE, may_scan=True)
+    counts = read_with_timeout(get_connection(), count_at_once, timeout=_AT_ONCE, may_scan=True)
     if counts is None:
         return _count_in_batches(actor, wanted)
     return Preview(

@@ -20,7 +20,7 @@ from django.db.models.functions import Now
 from ...conf import get_connection
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
-from ...shards import on_shard, shards_in_reach
+from ...shards import on_shard, selected_shards
 from ...store.administer import list_bulk_actions, read_last_id
 from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
@@ -31,7 +31,7 @@ from ..filters import (
     JobFilter,
     UnfinishedFilter,
     UnsuccessfulFilter,
-    may_continue,
+    may_have_more,
     search,
 )
 from ..operations.reasons import check_reason
@@ -85,7 +85,7 @@ def ask(
     require(actor, kind.permission)
     check_reason(reason)
     check_pace(pace)
-    if len(shards_in_reach()) > 1:
+    if len(selected_shards()) > 1:
         raise OperationError(
             "Bulk actions run on one shard. Call this inside on_shard() or ask_each()."
         )
@@ -133,7 +133,7 @@ def _list_jobs_for_older_releases(
     if _NEWER_FIELDS.isdisjoint(_filter_values(wanted)):
         return None
     batches = list(islice(search(get_connection(), wanted, tenants=tenants), _LISTED_BATCHES))
-    if may_continue(batches[-1]):
+    if may_have_more(batches[-1]):
         return None
     return ChosenJobs(tuple(job_id for batch in batches for job_id in batch.ids))
 

@@ -21,7 +21,7 @@ from ...models import BulkAct
 from ...store.administer import FoundJobs
 from ...store.redrives import OutcomeCounts, count_redrive_outcomes
 from ..access.system_actors import SystemActor
-from ..filters import UnsuccessfulFilter, may_continue
+from ..filters import UnsuccessfulFilter, may_have_more
 from ..operations.selection import BATCH
 from .kinds import KINDS
 from .pace import Batch, Pace, next_batch
@@ -78,12 +78,12 @@ def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
         has_more = True
     else:
         after_id = found.last_id or act.until_id
-        has_more = may_continue(found)
+        has_more = may_have_more(found)
     BulkAct.objects.using(get_connection().alias).filter(pk=act.pk).update(
         after_id=after_id,
         done=act.done + len(changed_ids),
         skipped=act.skipped + len(ids) - len(changed_ids),
-        watched=[*act.watched, *changed_ids][-BATCH:] if kind.is_watched else [],
+        watched=[*act.watched, *changed_ids][-BATCH:] if kind.tracks_outcomes else [],
         # If nothing matched in this batch, the next one is due immediately.
         stepped_at=now - batch.credit if ids else act.stepped_at,
         ended_at=None if has_more else now,

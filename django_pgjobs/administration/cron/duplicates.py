@@ -34,7 +34,7 @@ _SAMPLE_STEP: Final = timedelta(hours=25, minutes=7, seconds=1)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Work:
+class ScheduledWork:
     """What a schedule that isn't declared in code enqueues, and when."""
 
     definition: JobDefinition

@@ -12,7 +12,7 @@ from ...definitions.registry import registry
 from ...schema.job_meta import EXCLUSIVE, SCHEDULE
 from ...store.monitoring.server import read_only
 from ...translation import gettext as _
-from ..filters import JobFilter, may_continue, search
+from ..filters import JobFilter, may_have_more, search
 
 #: The search for the selected jobs stops after it has examined, or found, this many.
 _MAX_EXAMINED: Final = 10_000
@@ -33,7 +33,7 @@ def describe_overlap(action: str, wanted: JobFilter, visible: QuerySet[Any]) -> 
             examined += batch.examined
             selected += batch.ids
             has_enough = examined >= _MAX_EXAMINED or len(selected) >= _MAX_SELECTED
-            if may_continue(batch) and has_enough:
+            if may_have_more(batch) and has_enough:
                 break
         jobs = visible.filter(pk__in=selected, meta__has_key=SCHEDULE)
         # EXCLUSIVE marks the runs of a schedule that already wait for each other.

@@ -28,7 +28,7 @@ from ...exceptions import (
     UndecodablePayload,
 )
 from ...models import CronSchedule
-from ...producer.guards.secrets import safeguard, warn_of_arguments
+from ...producer.guards.secrets import safeguard, warn_if_arguments_look_secret
 from ...shards import shard_for
 from ...store.schedules import has_one_at_a_time
 from ..all_shards import read_all_shards
@@ -42,7 +42,7 @@ def encrypted_columns(columns: Mapping[str, Any], tenant_id: int) -> dict[str, A
     """
     definition = registry.find(columns["job_name"])
     if definition is None:
-        warn_of_arguments(columns["job_name"], columns["payload"])
+        warn_if_arguments_look_secret(columns["job_name"], columns["payload"])
         return dict(columns)
     try:
         payload = safeguard(encode(columns["payload"]), definition, tenant_id=tenant_id)
@@ -51,7 +51,7 @@ def encrypted_columns(columns: Mapping[str, Any], tenant_id: int) -> dict[str, A
     return {**columns, "payload": json.loads(payload)}
 
 
-def migrated_columns(columns: Mapping[str, Any]) -> dict[str, Any]:
+def without_unmigrated_columns(columns: Mapping[str, Any]) -> dict[str, Any]:
     """Return ``columns`` with ``one_at_a_time`` unset if the table doesn't have that column yet.
 
     That is the case in a data migration that runs before ours.
@@ -61,7 +61,7 @@ def migrated_columns(columns: Mapping[str, Any]) -> dict[str, Any]:
     return dict(columns)
 
 
-def readable_payload(row: CronSchedule) -> Any:
+def decrypted_payload(row: CronSchedule) -> Any:
     """Return a schedule's payload, decrypted if this process has the key."""
     try:
         return decrypt_arguments(row.payload, job_name=row.job_name, tenant_id=row.tenant_id)
@@ -76,7 +76,7 @@ def changed_columns(row: CronSchedule, columns: Mapping[str, Any]) -> set[str]:
     """
     written_payload = encrypted_columns(columns, row.tenant_id)["payload"]
     encrypts_same_names = encrypted_names(row.payload) == encrypted_names(written_payload)
-    stored = {name: getattr(row, name) for name in columns} | {"payload": readable_payload(row)}
+    stored = {name: getattr(row, name) for name in columns} | {"payload": decrypted_payload(row)}
     start_at, end_at = row.dates
     zone = row.timezone
     stored |= {"start_at": in_utc(start_at, zone), "end_at": in_utc(end_at, zone)}

@@ -19,7 +19,7 @@ from ...exceptions import EncryptionKeyMissing, InvalidSchedule, UndecodablePayl
 from ...models import CronSchedule
 from ...parsing.suggestions import nearest
 from ...translation import gettext as _
-from .duplicates import Work, list_declared
+from .duplicates import ScheduledWork, list_declared
 
 #: The columns to read. Every release's table must have them, because migrate runs these checks
 #: before it updates the table.
@@ -137,7 +137,7 @@ def _find_duplicates(
             continue
         # Other warnings and the health check report a schedule that can't be read.
         with suppress(*_MISSING_KEY_ERRORS, InvalidSchedule, UndecodablePayload):
-            work = Work(
+            work = ScheduledWork(
                 definition=definition,
                 arguments=upcast_arguments(row, with_files=False),
                 tenant=row.tenant_id,

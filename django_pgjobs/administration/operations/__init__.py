@@ -16,7 +16,7 @@ from .redrives import (
     KeyLocked,
     Redrive,
     iter_redrives,
-    keys_unlocked,
+    key_lock_timeout,
     redrive,
     redrive_matching,
 )
@@ -41,7 +41,7 @@ __all__ = [
     "iter_cancellations",
     "iter_purges",
     "iter_redrives",
-    "keys_unlocked",
+    "key_lock_timeout",
     "open_breaker",
     "pause",
     "pause_job",

@@ -13,13 +13,13 @@ from ...exceptions import OperationError
 from ...store.breakers import BreakerChange, change_breaker, declare_breakers
 from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
-from ..all_shards import on_shards_that_know
-from .reasons import as_reason, attribution
+from ..all_shards import on_shards_that_accept
+from .reasons import as_reason, format_attribution
 
 MANAGE_BREAKER: Final = "django_pgjobs.manage_breaker"
 
 
-@on_shards_that_know
+@on_shards_that_accept
 def open_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
     """Open a circuit breaker. None of its jobs start until it is closed manually.
 
@@ -30,7 +30,7 @@ def open_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
     _change_breaker(actor, name, "open", reason)
 
 
-@on_shards_that_know
+@on_shards_that_accept
 def close_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
     """Close a circuit breaker. The maintenance process then unblocks its jobs.
 
@@ -41,7 +41,7 @@ def close_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
     _change_breaker(actor, name, "closed", reason)
 
 
-@on_shards_that_know
+@on_shards_that_accept
 def probe_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
     """Let some jobs of an open breaker through now, to see whether they succeed.
 
@@ -56,7 +56,7 @@ def probe_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
         name=name,
         from_states=["open"],
         state="half_open",
-        reason=attribution("Probed", actor, reason),
+        reason=format_attribution("Probed", actor, reason),
         changed_by=actor_name(actor),
         pause=timedelta(0),
     )
@@ -69,7 +69,7 @@ def probe_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
 def _change_breaker(actor: Actor, name: str, state: str, reason: str) -> None:
     require(actor, MANAGE_BREAKER)
     reason = as_reason(reason)
-    text = attribution("Opened" if state == "open" else "Closed", actor, reason)
+    text = format_attribution("Opened" if state == "open" else "Closed", actor, reason)
     # Store the declared breakers, because this one has no row yet if no worker has declared it.
     # Pass no ``known`` jobs, so that none is removed from its breaker: only workers do that,
     # because this process may be running older code.

@@ -41,15 +41,15 @@ from ..access.audit import record_jobs
 from ..access.tenants import tenant_scope
 from ..all_shards import on_shards_of_jobs
 from ..filters import UnfinishedFilter, require_selection
-from .reasons import as_reason, attribution
+from .reasons import as_reason, format_attribution
 from .results import IterableResult, Result
 from .selection import (
     LOCK_TIMEOUT,
     find_batches,
-    outlast_locks,
+    ids_in_tenant_scope,
     retry_locked,
+    retry_until_unlocked,
     wanted_ids,
-    within_reach,
 )
 
 CANCEL_JOB: Final = "django_pgjobs.cancel_job"
@@ -87,18 +87,20 @@ def cancel(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellatio
         PermissionRequired: the actor may not cancel jobs.
         OperationError: an id isn't a positive integer, or the reason is invalid.
     """
-    return cancel_because(actor, ids, Cause(), reason=reason)
+    return cancel_with_cause(actor, ids, Cause(), reason=reason)
 
 
 @on_shards_of_jobs
-def cancel_because(actor: Actor, ids: Iterable[int], cause: Cause, *, reason: str) -> Cancellation:
+def cancel_with_cause(
+    actor: Actor, ids: Iterable[int], cause: Cause, *, reason: str
+) -> Cancellation:
     """Like ``cancel``, with the end reason to store."""
     require(actor, CANCEL_JOB)
     job_ids = wanted_ids(ids)
     reason = as_reason(reason)
-    text = attribution("Cancelled", actor, reason)
-    jobs_by_id = outlast_locks(
-        within_reach(actor, job_ids),
+    text = format_attribution("Cancelled", actor, reason)
+    jobs_by_id = retry_until_unlocked(
+        ids_in_tenant_scope(actor, job_ids),
         lambda missing: _cancel_unlocked(actor, dict.fromkeys(missing, cause), text, reason),
         _find_timeouts,
     )
@@ -227,7 +229,7 @@ def cancel_with_children(actor: Actor, ids: Iterable[int], *, reason: str = "") 
     tenants = tenant_scope(actor)
     with on_shard(None):
         known_ids = ask_each(
-            lambda: find_known_ids(get_connection(), within_reach(actor, named_ids))
+            lambda: find_known_ids(get_connection(), ids_in_tenant_scope(actor, named_ids))
         )
         workflows = sorted(set(chain(*known_ids.values())))
 
@@ -238,7 +240,7 @@ def cancel_with_children(actor: Actor, ids: Iterable[int], *, reason: str = "") 
             request_cancellation(connection, workflows, token=token, tenants=tenants)
             schedule_sweeps(connection, delay=_LAST_SWEEP_AFTER)
             child_ids = sorted(set(list_children(connection, workflows)) - set(named_ids))
-            result = _cancel_children(actor, within_reach(actor, child_ids), reason)
+            result = _cancel_children(actor, ids_in_tenant_scope(actor, child_ids), reason)
             schedule_sweeps(connection, cancellation.requested + result.requested)
             return result
 
@@ -249,7 +251,7 @@ def _cancel_children(actor: Actor, ids: list[JobId], reason: str) -> Cancellatio
     """Cancel children, except one that another enqueue relies on, as after a debounce into it."""
     connection = get_connection()
     reason = as_reason(reason)
-    text = attribution("Cancelled", actor, reason)
+    text = format_attribution("Cancelled", actor, reason)
 
     def lock_and_cancel(missing: list[JobId]) -> list[CancelledJob]:
         with transaction.atomic(using=connection.alias):

@@ -30,7 +30,7 @@ from ...shards import ask_for, on_shard, shard_for
 from ...states import EVENT_JOBS, MAX_AGE
 from ..access.actors import Actor, require
 from ..access.audit import record
-from ..access.tenants import is_own
+from ..access.tenants import may_access_tenant
 from ..job_names import refuse_celery_task
 from .reasons import check_reason
 
@@ -58,7 +58,7 @@ def clone(
     require(actor, CLONE_JOB)
     check_reason(reason)
     job = ask_for(job_id, lambda: find_job(job_id))
-    if job is None or not is_own(actor, job.tenant_id):
+    if job is None or not may_access_tenant(actor, job.tenant_id):
         raise OperationError(f"Job {job_id} doesn't exist. Its history may have been deleted.")
     refuse_celery_task(registry.load(job.job_name))
     if arguments is None and is_erased(job.payload):
@@ -69,7 +69,7 @@ def clone(
         # job's schema has already converted those, and must not convert them again.
         converted = new_arguments if arguments is None else _converted_arguments(job)
         tenant = _tenant_of_copy(job, arguments)
-        if not is_own(actor, tenant):
+        if not may_access_tenant(actor, tenant):
             raise OperationError(f"You don't have access to tenant {tenant}.")
         options = options_of_copy(job) | {"tenant": tenant}
         shard = shard_for(tenant=tenant, queue=job.queue_name)

@@ -13,7 +13,7 @@ from ...adapters.task_objects import is_task, options_from_using
 from ...definitions.definition import JobDefinition
 from ...definitions.tenancy.arguments import tenant_of_arguments
 from ...exceptions import EnqueueError, OperationError
-from ...parsing.tenants import keyed_tenant
+from ...parsing.tenants import tenant_id_with_key
 from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import arguments_by_name, enqueue
 from ...producer.options import EnqueueOptions
@@ -21,7 +21,7 @@ from ...producer.tenants import default_tenant
 from ...shards import on_shard, shard_for
 from ..access.actors import Actor, require
 from ..access.audit import record
-from ..access.tenants import find_foreign_tenant, is_own
+from ..access.tenants import find_forbidden_tenant, may_access_tenant
 from ..job_names import JobOrName, load_job
 from .reasons import check_reason
 
@@ -53,11 +53,11 @@ def enqueue_job(
         options = options_from_using(name) | options
     try:
         tenant = _resolve_tenant(definition, tenant, arguments)
-        if not is_own(actor, tenant):
+        if not may_access_tenant(actor, tenant):
             raise OperationError(f"You don't have access to tenant {tenant}.")
         if definition.tenant_by is not None:
             bound = _bind(definition, arguments)
-            if (foreign := find_foreign_tenant(actor, definition, bound)) is not None:
+            if (foreign := find_forbidden_tenant(actor, definition, bound)) is not None:
                 raise OperationError(f"You don't have access to tenant {foreign}.")
         queue = EnqueueOptions().changed(tenant=tenant, **options).queue or definition.queue
         shard = shard_for(tenant=tenant, queue=queue)
@@ -90,7 +90,7 @@ def _resolve_tenant(
     Without either, None means the current tenant, and ``...`` (not given) means no tenant.
     """
     if tenant_option is not None and tenant_option is not ...:
-        tenant: int = keyed_tenant(tenant_option)
+        tenant: int = tenant_id_with_key(tenant_option)
         return tenant
     if definition.tenant_by is not None:
         return tenant_of_arguments(definition, _bind(definition, arguments))

@@ -20,7 +20,7 @@ from django.db import transaction
 from ...adapters.pickles import pickled_without_defaults, unpickled_with_defaults
 from ...conf import get_connection
 from ...definitions.arguments.attributes import ADDED_FIELD
-from ...definitions.arguments.files import delete_files, select_foreign
+from ...definitions.arguments.files import delete_files, select_files_of_others
 from ...definitions.arguments.payloads import ERASED, encode_value
 from ...exceptions import InvalidPayload, OperationError, StorageUnavailable
 from ...models import ActiveJob, CompletedJob, CronSchedule
@@ -43,8 +43,8 @@ from ..privacy.blanks import find_blanks, is_blank, is_blank_tag
 from ..privacy.erased_tasks import REASON, find_erasable_hooks, find_task_ids, keeping_outlines
 from ..privacy.erasure_search import Search
 from ..privacy.texts import Subject
-from ..privacy.unreached import find_unreached
-from .cancellations import cancel_because
+from ..privacy.unreached import list_unsearched_places
+from .cancellations import cancel_with_cause
 from .reasons import check_reason
 from .selection import BATCH, batched
 
@@ -209,7 +209,7 @@ def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files:
     erasure.undecoded = sorted(search.undecoded)
     erasure.uncertain = search.find_doubtful([*ids, *erasure.running])
     erasure.uncertain_records = search.find_doubtful_records([*ids, *erasure.running])
-    erasure.unreached = find_unreached()
+    erasure.unreached = list_unsearched_places()
     return erasure
 
 
@@ -231,7 +231,7 @@ def _erase_outside_jobs(actor: Actor, search: Search, reason: str, erasure: Eras
         for copy in search.find_encrypted_copies():
             copy.update(result=ERASED_RESULT)
     # These are Celery results whose job no longer exists.
-    results = search.find_other_results()
+    results = search.find_results_without_job()
     for start in range(0, len(results), BATCH):
         search.tasks.erase_results(results[start : start + BATCH])
     erasure.jobs += len(results)
@@ -251,7 +251,7 @@ def preview(*persons: Person) -> Erasure:
     search = Search(persons, None)
     jobs, schedules = search.find_all()
     ids = {*jobs, *find_erasable_hooks(jobs)}
-    total = len(ids) + len(schedules + search.find_other_results())
+    total = len(ids) + len(schedules + search.find_results_without_job())
     return Erasure(
         jobs=total,
         tenant_keys=search.tenant_keys.count_jobs(without=ids),
@@ -265,7 +265,7 @@ def find_matches(persons: list[Person]) -> list[set[Subject]]:
     require_all_rows()
     search = Search(tuple(persons), None)
     search.find_all()
-    search.find_other_results()
+    search.find_results_without_job()
     return [search.find_text(person.text) for person in persons]
 
 
@@ -286,7 +286,7 @@ def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId],
         erasable |= new_ids
         for part in batched(sorted(new_ids), BATCH):
             if unfinished := _unfinished(part):
-                cancel_because(actor, unfinished, Cause(EndReason.ERASED), reason=REASON)
+                cancel_with_cause(actor, unfinished, Cause(EndReason.ERASED), reason=REASON)
                 running.update(_unfinished(unfinished))
         # Look for hooks only after noting which jobs are still running. A job that finishes in
         # between is then reported as running, so its hook is never missed.
@@ -334,7 +334,7 @@ def _delete_files(ids: list[JobId], *, all_files: bool) -> list[str]:
     jobs = CompletedJob.objects.filter(pk__in=ids, payload={ERASED: True})
     metas: Any = dict(jobs.filter(meta__has_key=KEPT_FILES).values_list("pk", "meta"))
     names = {name for meta in metas.values() for name in meta[KEPT_FILES]}
-    foreign_files = set() if all_files else select_foreign(names)
+    foreign_files = set() if all_files else select_files_of_others(names)
 
     def delete() -> None:
         try:

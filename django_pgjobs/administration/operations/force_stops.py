@@ -35,12 +35,12 @@ from ...store.monitoring.jobs import find_locker
 from ...store.redrives import redrive_jobs
 from ..access.actors import Actor, require
 from ..access.audit import record
-from ..access.tenants import tenant_scope, within
+from ..access.tenants import filter_by_tenants, tenant_scope
 from ..all_shards import shard_of_row
 from .batches import resume_batches
 from .cancellations import CANCEL_JOB, cancel_next_runs, send_cancelled
-from .reasons import as_reason, attribution
-from .redrives import REDRIVE_JOB, KeyLocked, keys_unlocked
+from .reasons import as_reason, format_attribution
+from .redrives import REDRIVE_JOB, KeyLocked, key_lock_timeout
 from .selection import wanted_ids
 
 #: How many times to try to lock the job's row, and the seconds between tries.
@@ -73,7 +73,7 @@ def force_stop(actor: Actor, job_id: int, *, run_again: bool = False, reason: st
         require(actor, REDRIVE_JOB)
     wanted_ids([job_id])
     reason = as_reason(reason)
-    text = attribution("Force stopped", actor, reason)
+    text = format_attribution("Force stopped", actor, reason)
     with on_shard(shard_of_row(ActiveJob, job_id)):
         job = find_running(actor, job_id)
         if job is None:
@@ -102,7 +102,9 @@ def force_stop(actor: Actor, job_id: int, *, run_again: bool = False, reason: st
 def find_running(actor: Actor, job_id: int) -> ActiveJob | None:
     """Return a job if it is running and in the actor's tenant scope."""
     running = ActiveJob.objects.filter(pk=job_id, status=JobStatus.RUNNING)
-    job: ActiveJob | None = within(running, tenant_scope(actor)).defer("payload", "meta").first()
+    job: ActiveJob | None = (
+        filter_by_tenants(running, tenant_scope(actor)).defer("payload", "meta").first()
+    )
     return job
 
 
@@ -131,7 +133,7 @@ def _restart(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
 
     Return False if the job or its key is locked, or the job has finished or was superseded.
     """
-    with suppress(KeyLocked), keys_unlocked():
+    with suppress(KeyLocked), key_lock_timeout():
         job = ActiveJob.objects.select_for_update(skip_locked=True).filter(pk=job_id).first()
         # If its attempt has ended meanwhile, it is already waiting to run again.
         if job and job.status == JobStatus.RUNNING:

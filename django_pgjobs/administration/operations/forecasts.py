@@ -25,9 +25,9 @@ from ...models import ActiveJob, CompletedJob
 from ...models.celery import CeleryChord
 from ...models.internal import JobDependency, JobHook
 from ...models.steps import current_waits
-from ...producer.keys.former_names import all_aliases
+from ...producer.keys.former_names import job_aliases_json
 from ...schema.job_meta import TASK_ID
-from ...states import EXPIRED, SETTLE, JobStatus
+from ...states import EXPIRED_FINGERPRINT, SETTLE, JobStatus
 from ...store.execute import JobId
 from ...store.gates.dependencies import (
     find_busy_fallbacks,
@@ -37,7 +37,7 @@ from ...store.gates.dependencies import (
 )
 from ...store.maintenance.deleted_runs import list_deleted_fallbacks
 from ...store.redrives import check_redrives, find_expiring_jobs
-from ...store.restarts import Outgoing, read_outgoing
+from ...store.restarts import HolderState, read_outgoing
 from ..privacy.erased_tasks import task_outline
 from ..renaming import SUPERSEDED
 from .moves import check_destination, movable, plan_moves
@@ -89,7 +89,7 @@ INTERRUPTIONS: Final = frozenset(
 )
 
 
-def plan_cancel(batches: Batches) -> tuple[Skips, Skips]:
+def forecast_cancel(batches: Batches) -> tuple[Skips, Skips]:
     """Return the jobs that it is too late to cancel, and notes on those that start a hook."""
     too_late: list[JobId] = []
     with_hook: list[JobId] = []
@@ -104,7 +104,7 @@ def plan_cancel(batches: Batches) -> tuple[Skips, Skips]:
         outgoing = read_outgoing(get_connection(), hooked_ids)
         # A job is on standby while it waits for a job with its key that is being cancelled. If it
         # ends before that job, it runs no hook.
-        with_hook += sorted(pk for pk in hooked_ids if outgoing.get(pk) is not Outgoing.STANDBY)
+        with_hook += sorted(pk for pk in hooked_ids if outgoing.get(pk) is not HolderState.STANDBY)
     return ((pk, FINISHED) for pk in too_late), ((pk, STARTS_HOOK) for pk in with_hook)
 
 
@@ -114,14 +114,14 @@ def names_with_hooks() -> list[str]:
     return list(JobHook.objects.exclude(hook_name=SETTLE).values_list("pk", flat=True))
 
 
-def foresee_purge(batches: Batches) -> Skips:
+def forecast_purge(batches: Batches) -> Skips:
     """Yield the jobs that ``purge`` would skip."""
     return (
         (pk, why) for ids in batches for pk, why in _running_or_finished(ids) if why == RUNNING
     )
 
 
-def foresee_reschedule(batches: Batches, at: datetime | str | None = None) -> Skips:
+def forecast_reschedule(batches: Batches, at: datetime | str | None = None) -> Skips:
     """Yield the jobs that ``reschedule`` would skip. As text, ``at`` is in ISO 8601 format."""
     for ids in batches:
         reasons = dict.fromkeys(find_expiring_jobs(get_connection(), ids, at=at), EXPIRING)
@@ -131,7 +131,7 @@ def foresee_reschedule(batches: Batches, at: datetime | str | None = None) -> Sk
         yield from reasons.items()
 
 
-def foresee_move(batches: Batches, queue: str | None = None, job: str | None = None) -> Skips:
+def forecast_move(batches: Batches, queue: str | None = None, job: str | None = None) -> Skips:
     """Yield the jobs that ``move`` would skip or refuse.
 
     Without a destination, yield only those that can't be moved anywhere.
@@ -142,18 +142,18 @@ def foresee_move(batches: Batches, queue: str | None = None, job: str | None = N
         if queue or job:
             target = check_destination(queue, job)
             jobs = list(movable(ids, target))
-            moved, _, refused = plan_moves(jobs, queue, target, taken=taken_keys, is_trial=True)
+            moved, _, refused = plan_moves(jobs, queue, target, taken=taken_keys, is_dry_run=True)
             unmoved = (JobId(row.pk) for row in jobs if row.pk not in moved)
             yield from ((pk, refused.get(pk, ALREADY_THERE)) for pk in unmoved)
 
 
-def foresee_redrive(batches: Batches) -> Skips:
+def forecast_redrive_skips(batches: Batches) -> Skips:
     """Yield the jobs that ``redrive`` would not bring back, not even with a parent."""
-    skips, _notes = plan_redrive(batches)
+    skips, _notes = forecast_redrive(batches)
     return skips
 
 
-def plan_redrive(batches: Batches) -> tuple[Skips, Skips]:
+def forecast_redrive(batches: Batches) -> tuple[Skips, Skips]:
     """Return the jobs that ``redrive`` would skip, and notes on those that it would bring back."""
     selected: set[JobId] = set()
     # The jobs that would come back, with the idempotency key that each would take.
@@ -230,7 +230,7 @@ def find_lost_chord_members(ids: list[JobId]) -> list[JobId]:
 
 def was_interrupted(job: CompletedJob) -> bool:
     """Return whether a job's handler was cut short, perhaps after it had done its work."""
-    if job.fingerprint == EXPIRED:
+    if job.fingerprint == EXPIRED_FINGERPRINT:
         # Judge an expired job by its error alone. A Celery task is claimed before it turns out to
         # have expired, so a claim doesn't show that its handler ran.
         return job.error_class in INTERRUPTIONS
@@ -284,7 +284,7 @@ def _check_redrivable(
     refused = dict.fromkeys(ids, str(NOT_FAILED))
     taken_keys = set(returning.values())
     busy = find_busy_fallbacks(get_connection(), ids)
-    for job in check_redrives(get_connection(), ids, all_aliases()):
+    for job in check_redrives(get_connection(), ids, job_aliases_json()):
         if job.is_erased:
             refused[job.id] = ERASED
         elif job.id in busy:

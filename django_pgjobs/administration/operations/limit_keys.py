@@ -34,7 +34,7 @@ from ...store.gates.unblocking import list_blocked_gates
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..all_shards import on_all_shards
-from .limits import CHANGE_LIMIT, read_numbers, store_declared
+from .limits import CHANGE_LIMIT, read_numbers, store_declared_limit
 from .reasons import check_reason
 
 
@@ -112,7 +112,7 @@ def override_key(
     gate = LIMIT + subject
     details = {option: str(number) for option, number in numbers.items()}
     with transaction.atomic(using=connection.alias):
-        store_declared(name)
+        store_declared_limit(name)
         overrides = LimitOverride.objects.using(connection.alias)
         overrides.update_or_create(gate=gate, defaults=numbers)
         # If neither number is overridden anymore, the row isn't needed.

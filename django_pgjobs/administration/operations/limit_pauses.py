@@ -23,7 +23,7 @@ from ...schema.gate_names import LIMIT
 from ...store.gates.overrides import may_override_keys
 
 
-def find_lifted_pauses(jobs: QuerySet[ActiveJob], target: str) -> list[str]:
+def find_pauses_missing_on(jobs: QuerySet[ActiveJob], target: str) -> list[str]:
     """Return each ``name`` or ``name/key`` that pauses one of the jobs, but not on ``target``."""
     target_pauses = _read_pauses(target)
     missing = []

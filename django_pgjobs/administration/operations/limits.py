@@ -19,7 +19,7 @@ from ...schema.gate_names import EXHAUSTED
 from ...store.gates.admission import declare_limits
 from ..access.actors import Actor, require
 from ..access.audit import record
-from ..all_shards import on_shards_that_know
+from ..all_shards import on_shards_that_accept
 from .reasons import check_reason
 
 CHANGE_LIMIT: Final = "django_pgjobs.change_limit"
@@ -27,7 +27,7 @@ CHANGE_LIMIT: Final = "django_pgjobs.change_limit"
 COLUMNS: Final = {"concurrency": "at_a_time_override", "per_period": "per_period_override"}
 
 
-@on_shards_that_know
+@on_shards_that_accept
 def override_limit(
     actor: Actor, name: str, reason: str, *, resume: bool = False, **numbers: int | None
 ) -> None:
@@ -41,7 +41,7 @@ def override_limit(
     values = {COLUMNS[option]: number for option, number in numbers.items()}
     limits = Limit.objects.using(get_settings().database)
     with transaction.atomic(using=limits.db):
-        store_declared(name)
+        store_declared_limit(name)
         if not (is_text(name, 255) and limits.filter(pk=name).exists()):
             limit_names = {
                 *limits.values_list("pk", flat=True),
@@ -69,7 +69,7 @@ def read_numbers(numbers: dict[str, int | None]) -> dict[str, int | None]:
     return numbers
 
 
-def store_declared(name: str) -> None:
+def store_declared_limit(name: str) -> None:
     """Write a declared limit's row. Workers do so when they start, but none may have yet."""
     limits = Limit.objects.using(get_settings().database)
     declared = [limit for limit in registry.limits() if limit.name == name]

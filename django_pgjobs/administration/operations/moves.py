@@ -36,9 +36,15 @@ from ..job_names import JobOrName, load_job
 from ..privacy.reencryption import encrypt_steps
 from ..renaming import DUPLICATE, plan_renames
 from .reasons import check_reason
-from .redrives import KeyLocked, keys_unlocked
+from .redrives import KeyLocked, key_lock_timeout
 from .results import Result
-from .selection import find_batches, lock_timeouts, outlast_locks, wanted_ids, within_reach
+from .selection import (
+    find_batches,
+    ids_in_tenant_scope,
+    lock_timeouts,
+    retry_until_unlocked,
+    wanted_ids,
+)
 
 MOVE_JOB: Final = "django_pgjobs.move_job"
 
@@ -84,8 +90,8 @@ def move(
     check_reason(reason)
     target = check_destination(queue, job)
     wanted = wanted_ids(ids)
-    results = outlast_locks(
-        within_reach(actor, wanted),
+    results = retry_until_unlocked(
+        ids_in_tenant_scope(actor, wanted),
         lambda missing: _move(actor, missing, queue, target, reason),
         lambda missing: lock_timeouts(movable(missing, target)),
     )
@@ -141,14 +147,14 @@ def plan_moves(
     target: JobDefinition | None,
     *,
     taken: set[tuple[int, str]],
-    is_trial: bool = False,
+    is_dry_run: bool = False,
 ) -> tuple[set[JobId], list[RenamedJob], dict[JobId, str]]:
     """Return the ids of the jobs to move, the new rows of renamed ones, and the refusals."""
     refused = dict.fromkeys(_on_other_shard(jobs, queue), OTHER_SHARD)
     rows: list[RenamedJob] = []
     if target:
         renamed = [job for job in jobs if job.job_name != target.name and job.pk not in refused]
-        rows, misfits = plan_renames(renamed, target, taken=taken, is_trial=is_trial)
+        rows, misfits = plan_renames(renamed, target, taken=taken, is_dry_run=is_dry_run)
         refused |= misfits
     changing_queue = {JobId(job.pk) for job in jobs if queue and job.queue_name != queue}
     ids_to_move = (changing_queue - refused.keys()) | {row.id for row in rows}
@@ -228,7 +234,7 @@ def _rename(rows: Sequence[RenamedJob], target: JobDefinition) -> dict[JobId, st
 def _try_to_rename(rows: Sequence[RenamedJob], target: JobDefinition) -> bool:
     """Rename all of the jobs, or none and return False if another transaction holds a key."""
     try:
-        with keys_unlocked():
+        with key_lock_timeout():
             rename_jobs(
                 get_connection(),
                 rows,

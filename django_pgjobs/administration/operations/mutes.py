@@ -7,7 +7,7 @@ from typing import Final
 from django.db import connections, transaction
 
 from ...conf import get_connection, get_settings
-from ...definitions.attempts.errors import fingerprint_families
+from ...definitions.attempts.errors import fingerprint_and_older_forms
 from ...store.monitoring.errors import mute_error, unmute_error
 from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
@@ -53,6 +53,6 @@ def unmute(actor: Actor, fingerprint: str, *, reason: str = "") -> None:
     with transaction.atomic(using=alias):
         # Also remove the mutes of the broader fingerprints that older releases gave this error.
         # Any of them would keep it muted.
-        for muted in fingerprint_families(fingerprint):
+        for muted in fingerprint_and_older_forms(fingerprint):
             if unmute_error(connections[alias], muted):
                 record(actor, "unmute error", muted, reason=reason)

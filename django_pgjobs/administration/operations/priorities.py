@@ -19,7 +19,7 @@ from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
 from .reasons import check_reason
 from .rescheduling import RESCHEDULE_JOB
-from .selection import lock_timeouts, outlast_locks, wanted_ids, within_reach
+from .selection import ids_in_tenant_scope, lock_timeouts, retry_until_unlocked, wanted_ids
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +53,8 @@ def prioritize(
     if problems := priority_problems(priority):
         raise OperationError(problems[0])
     job_ids = wanted_ids(ids)
-    changed = outlast_locks(
-        within_reach(actor, job_ids),
+    changed = retry_until_unlocked(
+        ids_in_tenant_scope(actor, job_ids),
         lambda missing: _prioritize(actor, missing, priority, reason),
         lambda missing: lock_timeouts(ActiveJob.objects.filter(pk__in=missing)),
     )

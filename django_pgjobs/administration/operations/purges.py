@@ -22,7 +22,13 @@ from ..filters import JobFilter, require_selection
 from ..privacy.purged_tasks import prepare_purge
 from .reasons import check_reason
 from .results import Result
-from .selection import find_batches, lock_timeouts, outlast_locks, wanted_ids, within_reach
+from .selection import (
+    find_batches,
+    ids_in_tenant_scope,
+    lock_timeouts,
+    retry_until_unlocked,
+    wanted_ids,
+)
 
 PURGE_JOB: Final = "django_pgjobs.purge_job"
 
@@ -56,8 +62,8 @@ def purge(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Purge:
     require(actor, PURGE_JOB)
     check_reason(reason)
     job_ids = wanted_ids(ids)
-    purged = outlast_locks(
-        within_reach(actor, job_ids),
+    purged = retry_until_unlocked(
+        ids_in_tenant_scope(actor, job_ids),
         lambda missing: _purge_with_retries(actor, missing, reason),
         _find_timeouts,
     )

@@ -21,7 +21,7 @@ from ...store.pauses import read_job_pauses, release_resumed_jobs
 from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
 from ..all_shards import on_all_shards
-from ..job_names import JobOrName, names_of_job
+from ..job_names import JobOrName, current_and_former_names
 from .reasons import check_reason
 
 PAUSE_QUEUE: Final = "django_pgjobs.pause_queue"
@@ -167,7 +167,7 @@ def pause_job(
         OperationError: the name or the reason is invalid, or ``until`` is in the past.
     """
     require(actor, PAUSE_QUEUE)
-    names = names_of_job(name)
+    names = current_and_former_names(name)
     check_reason(reason)
     check_until(until)
     values = {
@@ -193,7 +193,7 @@ def resume_job(actor: Actor, name: JobOrName, *, reason: str = "") -> bool:
         OperationError: the name or the reason is invalid.
     """
     require(actor, PAUSE_QUEUE)
-    names = names_of_job(name)
+    names = current_and_former_names(name)
     check_reason(reason)
     with transaction.atomic(using=get_connection().alias):
         # The job may have been renamed since it was paused.

@@ -34,7 +34,7 @@ def check_reason(reason: str) -> None:
         )
 
 
-def attribution(verb: str, actor: Actor, reason: str) -> str:
+def format_attribution(verb: str, actor: Actor, reason: str) -> str:
     """Return who did something and why, as in "Cancelled by anna: duplicate order".
 
     Raises:

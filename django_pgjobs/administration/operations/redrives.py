@@ -22,7 +22,7 @@ from ...conf import get_connection
 from ...definitions.attempts.context import running_job
 from ...parsing import plain
 from ...producer.gates.after_commit import unblock_after_commit
-from ...producer.keys.former_names import all_aliases
+from ...producer.keys.former_names import job_aliases_json
 from ...producer.waking import wake_queues
 from ...store.administer import limit_lock_wait
 from ...store.execute import JobId
@@ -43,7 +43,7 @@ from ..filters import UnsuccessfulFilter, require_selection
 from .batches import resume_batches
 from .reasons import check_reason
 from .results import IterableResult, Result
-from .selection import BATCH, find_batches, throttled, wanted_ids, within_reach
+from .selection import BATCH, find_batches, ids_in_tenant_scope, throttled, wanted_ids
 
 REDRIVE_JOB: Final = "django_pgjobs.redrive_job"
 
@@ -130,7 +130,7 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
     with transaction.atomic(using=get_connection().alias):
         # Until the commit, keep other sessions from cancelling these jobs' dependents.
         hold_cancellations(get_connection())
-        chosen = within_reach(actor, job_ids)
+        chosen = ids_in_tenant_scope(actor, job_ids)
         # Skip the jobs that have a failed parent, because they would only be cancelled again. They
         # can still come back below, as dependents of a redriven job.
         with_failed_parent = find_unmet(get_connection(), chosen)
@@ -169,7 +169,7 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
 
 
 @contextmanager
-def keys_unlocked() -> Iterator[None]:
+def key_lock_timeout() -> Iterator[None]:
     """Write jobs under a lock timeout, in case an open transaction holds an idempotency key.
 
     That transaction may stay open for hours, and an operator shouldn't have to wait for it.
@@ -203,9 +203,9 @@ def _redrive_those_available(ids: list[JobId]) -> list[RedrivenJob]:
         get_connection(), ids, caller=caller.id if caller else None
     )
     try:
-        with keys_unlocked():
+        with key_lock_timeout():
             available = [job_id for job_id in ids if job_id not in with_busy_fallback]
-            return redrive_jobs(get_connection(), available, all_aliases())
+            return redrive_jobs(get_connection(), available, job_aliases_json())
     except KeyLocked:
         pass
     if len(ids) > 1:

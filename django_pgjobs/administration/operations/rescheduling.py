@@ -16,7 +16,7 @@ from ...models import ActiveJob
 from ...models.steps import current_waits, is_waiting
 from ...parsing import Duration
 from ...producer.gates.after_commit import unblock_after_commit
-from ...producer.options import EnqueueOptions, aware
+from ...producer.options import EnqueueOptions, to_aware_utc
 from ...producer.waking import wake_queues
 from ...shards import on_shard_of
 from ...store.administer import RescheduledJob, reschedule_jobs
@@ -27,7 +27,7 @@ from ..access.audit import record, record_jobs
 from ..all_shards import on_shards_of_jobs
 from .reasons import check_reason
 from .results import Result
-from .selection import lock_timeouts, outlast_locks, wanted_ids, within_reach
+from .selection import ids_in_tenant_scope, lock_timeouts, retry_until_unlocked, wanted_ids
 
 RESCHEDULE_JOB: Final = "django_pgjobs.reschedule_job"
 
@@ -74,9 +74,9 @@ def reschedule(
     check_reason(reason)
     job_ids = wanted_ids(ids)
     options = _options(at, delay)
-    instant = None if options.at is None else aware(options.at)
-    results = outlast_locks(
-        within_reach(actor, job_ids),
+    instant = None if options.at is None else to_aware_utc(options.at)
+    results = retry_until_unlocked(
+        ids_in_tenant_scope(actor, job_ids),
         lambda missing: _reschedule(actor, missing, instant, options.delay, reason),
         _find_timeouts,
     )
@@ -101,7 +101,7 @@ def replay_workflow(actor: Actor, job_id: int, *, reason: str = "") -> bool:
     check_reason(reason)
     (wanted,) = wanted_ids([job_id])
     with on_shard_of(wanted), transaction.atomic(using=get_connection().alias):
-        wait = current_waits(job_id__in=within_reach(actor, [wanted])).first()
+        wait = current_waits(job_id__in=ids_in_tenant_scope(actor, [wanted])).first()
         if wait is None:
             return False
         queues = resume_jobs(get_connection(), [(wanted, wait.name)])

@@ -16,13 +16,13 @@ from django.conf import settings as django_settings
 from django.db import transaction
 from django.db.models.functions import Now
 
-from ...adapters.task_objects import Task, definition_of, is_task
+from ...adapters.task_objects import Task, get_task_definition, is_task
 from ...conf import get_connection, get_settings, get_shards
 from ...definitions.arguments.payloads import encode
 from ...definitions.declarations import apply_declaration
 from ...definitions.definition import JobDefinition, is_text
 from ...definitions.registry import registry
-from ...definitions.schedules.declaration import Schedule, ScheduleOptions, declared
+from ...definitions.schedules.declaration import Schedule, ScheduleOptions, build_schedule
 from ...definitions.schedules.slots import Defaults, build_firing
 from ...definitions.schedules.tasks import schedule_options_of
 from ...definitions.tenancy.schedule_keys import keep_schedule_key
@@ -38,7 +38,7 @@ from ...parsing import plain
 from ...parsing.tenants import Tenant, plain_tenant, tenant_problems
 from ...policies import Overlap
 from ...producer.jobs import Job
-from ...producer.keys.former_names import all_aliases
+from ...producer.keys.former_names import job_aliases_json
 from ...producer.waking import wake_queues
 from ...shards import ask_each, on_shard
 from ...store.connections.hidden_values import bound_on_server
@@ -48,20 +48,25 @@ from ...store.schedules import find_held_slots, fire_slots, list_unfinished_jobs
 from ...store.shards.ids import list_held_tenants
 from ..access.actors import Actor, actor_name, require
 from ..access.audit import record
-from ..access.tenants import find_foreign_tenant, is_own, tenant_scope, within
+from ..access.tenants import (
+    filter_by_tenants,
+    find_forbidden_tenant,
+    may_access_tenant,
+    tenant_scope,
+)
 from ..all_shards import read_all_shards, shard_of_row
 from ..cron.saving_mistakes import check_current_tenant, warn_of_passed_start
 from ..cron.schedule_columns import (
     changed_columns,
     columns_to_update,
     encrypted_columns,
-    migrated_columns,
     refuse_second_schedule,
     route_schedule,
     shard_of_schedule,
+    without_unmigrated_columns,
 )
 from .reasons import as_reason
-from .redrives import KeyLocked, keys_unlocked
+from .redrives import KeyLocked, key_lock_timeout
 
 CHANGE_SCHEDULE: Final = "django_pgjobs.change_cronschedule"
 DELETE_SCHEDULE: Final = "django_pgjobs.delete_cronschedule"
@@ -144,7 +149,9 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
                 firing, stored, encode(schedule.payload), schedule.tenant_id
             )
         duplicates = (
-            find_held_slots(connection, [firing], all_aliases()) if firing.idempotency_key else []
+            find_held_slots(connection, [firing], job_aliases_json())
+            if firing.idempotency_key
+            else []
         )
         if duplicates:
             raise OperationError(
@@ -152,7 +159,7 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
                 "Wait for that job or cancel it."
             )
         try:
-            with keys_unlocked():
+            with key_lock_timeout():
                 (fired,) = fire_slots(connection, [firing])
         except KeyLocked:
             raise OperationError(
@@ -214,14 +221,13 @@ def put_schedule(
     definition, defaults = _find_job(job, arguments)
     options = defaults | options
     given_options = ScheduleOptions(**options)
-    # Despite its name, ``declared`` only validates and builds a ``Schedule``. It registers none.
-    schedule = declared(
+    schedule = build_schedule(
         definition,
         given_options,
         name=name,
         arguments={} if arguments is None else arguments,
         max_payload_bytes=get_settings().max_payload_bytes,
-        names_tenant="tenant" in options,
+        has_explicit_tenant="tenant" in options,
     )
     _require_tenant_access(actor, schedule.options.tenant, CHANGE_SCHEDULE)
     _require_tenant_argument_access(actor, definition, arguments or {})
@@ -269,7 +275,7 @@ def _find_job(
 ) -> tuple[JobDefinition, dict[str, Any]]:
     """Return the definition of a schedule's job, and the options that a task brings along."""
     if is_task(job):
-        definition = definition_of(job, InvalidSchedule)
+        definition = get_task_definition(job, InvalidSchedule)
         return definition, schedule_options_of(job, definition, arguments)
     name = job if isinstance(job, str) else job.name
     return registry.load(name) or registry.get(name), {}
@@ -277,7 +283,9 @@ def _find_job(
 
 def _schedule_columns(schedule: Schedule, given_options: ScheduleOptions) -> dict[str, Any]:
     """Return the column values to store for a schedule, with its payload in plain text."""
-    columns = migrated_columns(schedule.columns(default_timezone=django_settings.TIME_ZONE))
+    columns = without_unmigrated_columns(
+        schedule.columns(default_timezone=django_settings.TIME_ZONE)
+    )
     if get_settings().sql_declared_options:
         # Store only the options that were passed. Copies of the job's own would go stale, and a
         # scheduler without the job's code reads those from its stored declaration.
@@ -329,7 +337,7 @@ def _refuse_if_tenant_has_name(actor: Actor, name: str) -> None:
 
     def is_in_use() -> bool:
         rows = CronSchedule.objects.using(get_settings().database).exclude(tenant_id=0)
-        return within(rows, tenants).filter(name=name, removed_at=None).exists()
+        return filter_by_tenants(rows, tenants).filter(name=name, removed_at=None).exists()
 
     if any(read_all_shards(is_in_use).values()):
         raise OperationError(
@@ -355,7 +363,7 @@ def _delete_on_shard(actor: Actor, name: str, tenant_id: int, reason: str) -> bo
 
 
 def _require_tenant_access(actor: Actor, tenant_id: int, permission: str) -> None:
-    if not is_own(actor, tenant_id):
+    if not may_access_tenant(actor, tenant_id):
         raise PermissionRequired(
             f"{actor_name(actor)} doesn't have access to tenant {tenant_id}.",
             permission=permission,
@@ -369,7 +377,7 @@ def _require_tenant_argument_access(
     if definition.tenant_by is None:
         return
     try:
-        foreign = find_foreign_tenant(actor, definition, definition.bind((), dict(arguments)))
+        foreign = find_forbidden_tenant(actor, definition, definition.bind((), dict(arguments)))
     except InvalidPayload as error:
         raise InvalidSchedule(str(error)) from error
     if foreign is not None:
@@ -383,7 +391,7 @@ def _locked(actor: Actor, schedule_id: int) -> Iterator[CronSchedule]:
         on_shard(shard_of_row(CronSchedule, schedule_id)),
         transaction.atomic(using=get_settings().database),
     ):
-        rows = within(CronSchedule.objects.all(), tenant_scope(actor))
+        rows = filter_by_tenants(CronSchedule.objects.all(), tenant_scope(actor))
         row = rows.select_for_update().filter(pk=schedule_id).first()
         if row is None:
             raise ScheduleNotFound(f"Schedule {schedule_id!r} doesn't exist.")

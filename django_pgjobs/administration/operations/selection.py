@@ -2,7 +2,7 @@
 
 An operation's statement skips the jobs whose rows another session has locked, such as a worker
 that is renewing their leases. ``retry_locked`` tries those jobs again at once, and
-``outlast_locks`` keeps trying for a short time.
+``retry_until_unlocked`` keeps trying for a short time.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from django.db.models import QuerySet
 from ...conf import get_connection
 from ...exceptions import OperationError, ShardUnavailable
 from ...parsing import from_numpy
-from ...shards import noting_outage, shards_in_reach
+from ...shards import noting_outage, selected_shards
 from ...store.administer import (
     AffectedJob,
     CancelledJob,
@@ -63,7 +63,7 @@ def wanted_ids(ids: Iterable[int]) -> list[JobId]:
     return [JobId(job_id) for job_id in unique_ids]
 
 
-def within_reach(actor: Actor, ids: list[JobId]) -> list[JobId]:
+def ids_in_tenant_scope(actor: Actor, ids: list[JobId]) -> list[JobId]:
     """Return the ids of the jobs that are in the actor's tenant scope.
 
     The result can't go stale, because a job's tenant never changes.
@@ -77,7 +77,7 @@ def within_reach(actor: Actor, ids: list[JobId]) -> list[JobId]:
 
 def find_batches(actor: Actor, wanted: JobFilter, *, size: int = BATCH) -> Iterator[list[JobId]]:
     """Yield the ids of the matching jobs in the actor's tenant scope, up to ``size`` per batch."""
-    aliases = shards_in_reach()
+    aliases = selected_shards()
     errors: dict[str, Exception] = {}
     for alias in aliases:
         # If one of several shards is down, process the others before raising.
@@ -136,7 +136,7 @@ def retry_locked(
     return results
 
 
-def outlast_locks(
+def retry_until_unlocked(
     ids: Sequence[JobId],
     change: Callable[[list[JobId]], Sequence[JobResult]],
     find_timeouts: Callable[[list[JobId]], Mapping[JobId, float]],
@@ -164,7 +164,7 @@ def outlast_locks(
 
 
 def lock_timeouts(jobs: QuerySet[Any]) -> dict[JobId, float]:
-    """Return the usual timeout of ``outlast_locks`` for each of the jobs."""
+    """Return the usual timeout of ``retry_until_unlocked`` for each of the jobs."""
     return dict.fromkeys(jobs.values_list("pk", flat=True), LOCK_TIMEOUT)
 
 

@@ -16,7 +16,7 @@ from ...store.execute import JobId
 from ...store.steps import find_recipient, rewind_steps
 from ..access.actors import Actor, require
 from ..access.audit import record
-from ..access.tenants import is_own
+from ..access.tenants import may_access_tenant
 from .reasons import check_reason
 from .redrives import REDRIVE_JOB, Redrive, redrive
 from .selection import wanted_ids
@@ -57,7 +57,7 @@ def send_message(
 def _send(actor: Actor, job_id: JobId, message: EncodedMessage, reason: str) -> bool | None:
     with transaction.atomic(using=get_connection().alias):
         job = find_recipient(get_connection(), job_id)
-        if job is None or not is_own(actor, job.tenant_id):
+        if job is None or not may_access_tenant(actor, job.tenant_id):
             return None
         if is_accepted := write_message(job_id, message):
             record(

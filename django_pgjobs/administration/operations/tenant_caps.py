@@ -12,7 +12,7 @@ from ...models import TenantConfig
 from ...store.shards.ids import list_held_tenants
 from ..access.actors import Actor, require
 from ..access.audit import record
-from ..access.tenants import is_own
+from ..access.tenants import may_access_tenant
 from .reasons import check_reason
 
 CHANGE_TENANT: Final = "django_pgjobs.change_tenantconfig"
@@ -27,7 +27,7 @@ def set_cap(actor: Actor, tenant_id: int, most: int | None, reason: str) -> None
     """
     require(actor, CHANGE_TENANT)
     check_reason(reason)
-    if not is_own(actor, tenant_id):
+    if not may_access_tenant(actor, tenant_id):
         raise OperationError(f"You don't have access to tenant {tenant_id}.")
     connection = get_connection()
     with transaction.atomic(using=connection.alias):

@@ -43,11 +43,11 @@ from ...store.shards import moves
 from ...store.shards.ids import find_known_ids
 from ..access.actors import Actor, require
 from ..access.audit import record
-from ..access.tenants import is_own
+from ..access.tenants import may_access_tenant
 from ..access.visibility import require_all_rows
 from ..cron.schedule_columns import shard_of_schedule
 from .limit_keys import copy_overrides
-from .limit_pauses import find_lifted_pauses
+from .limit_pauses import find_pauses_missing_on
 from .reasons import check_reason
 from .selection import BATCH, batched
 
@@ -114,7 +114,7 @@ class TenantMove:
         if problems := convert_durations(self, "patience"):
             raise OperationError(problems[0])
         object.__setattr__(self, "tenant", plain_tenant(self.tenant))
-        if tenant_problems(self.tenant) or not is_own(self.actor, self.tenant):
+        if tenant_problems(self.tenant) or not may_access_tenant(self.actor, self.tenant):
             raise OperationError(f"Tenant {self.tenant!r} is invalid, or you can't access it.")
         are_shards = self.source in get_shards() and self.target in get_shards()
         if self.source == self.target or not are_shards:
@@ -209,7 +209,7 @@ class TenantMove:
             for name in sorted(_paused_jobs(self.source) - _paused_jobs(self.target))
             if jobs.filter(job_name=name).exists()
         ]
-        stops += [f"limit {name!r} is at 0" for name in find_lifted_pauses(jobs, self.target)]
+        stops += [f"limit {name!r} is at 0" for name in find_pauses_missing_on(jobs, self.target)]
         opened_there = _opened_manually(self.target)
         stops += [
             f"circuit breaker {name!r} was opened manually"
@@ -355,7 +355,7 @@ def _finish_prepared(name: str, source: str, target: str) -> None:
         moves.lock_arrivals(connections[target])
         has_arrived = AuditEntry.objects.using(target).filter(subject=name).exists()
         if moves.list_prepared(connections[source], name):
-            moves.decide(connections[source], name, commits=has_arrived)
+            moves.finish_prepared(connections[source], name, commits=has_arrived)
 
 
 def _find_anchored(links: list[moves.Link]) -> set[int]:

@@ -13,13 +13,13 @@ from ...store.administer import expire_leases
 from ...store.execute import JobId
 from ..access.actors import Actor, require
 from ..access.audit import record
-from ..all_shards import on_shards_that_know
+from ..all_shards import on_shards_that_accept
 from .reasons import as_reason
 
 MANAGE_WORKER: Final = "django_pgjobs.manage_worker"
 
 
-@on_shards_that_know
+@on_shards_that_accept
 def drain_worker(actor: Actor, worker_id: str, *, reason: str = "") -> bool:
     """Drain a worker: it finishes its in-flight jobs and claims no more.
 
@@ -36,7 +36,7 @@ def drain_worker(actor: Actor, worker_id: str, *, reason: str = "") -> bool:
     return _set_draining(actor, worker_id, True, "drain worker", reason)
 
 
-@on_shards_that_know
+@on_shards_that_accept
 def resume_worker(actor: Actor, worker_id: str, *, reason: str = "") -> bool:
     """Let a draining worker claim jobs again. Return False if it wasn't draining.
 
@@ -47,7 +47,7 @@ def resume_worker(actor: Actor, worker_id: str, *, reason: str = "") -> bool:
     return _set_draining(actor, worker_id, False, "resume worker", reason)
 
 
-@on_shards_that_know
+@on_shards_that_accept
 def run_jobs_of(actor: Actor, worker_id: str, *, reason: str = "") -> list[JobId]:
     """Expire the leases of an unresponsive worker, so that its jobs run again without waiting.
 

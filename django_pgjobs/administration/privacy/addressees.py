@@ -14,11 +14,11 @@ from django.conf import settings
 
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, CronSchedule
-from ...schema.job_data import place_for_table
+from ...schema.job_data import location_for_table
 from ...schema.job_meta import TASK_ID, TENANT_KEY
 from .erasure_search import read_payload
 from .task_formats import read_message, walk
-from .task_search import PAGE
+from .task_search import PAGE_SIZE
 from .texts import Subject
 
 #: The lookbehind keeps the search linear in a long value, such as an attachment.
@@ -42,7 +42,7 @@ def find_addressees(subjects: Collection[Subject]) -> Iterator[str]:
             # than a person's.
             if isinstance(meta := getattr(row, "meta", None), dict):
                 meta.pop(TENANT_KEY, None)
-            columns = place_for_table(row._meta.db_table).columns
+            columns = location_for_table(row._meta.db_table).columns
             values = [getattr(row, name) for name in columns if name != "payload"]
             addresses = _addresses_in(walk([arguments, values])) - site_addresses
         yield from addresses
@@ -52,8 +52,8 @@ def _read_rows(subjects: Collection[Subject]) -> Iterator[Any]:
     tables: dict[Any, str] = {ActiveJob: "job", CompletedJob: "job", CronSchedule: "schedule"}
     for model, model_kind in tables.items():
         ids = sorted(key for kind, key in subjects if kind == model_kind)
-        for start in range(0, len(ids), PAGE):
-            yield from model.objects.filter(pk__in=ids[start : start + PAGE])
+        for start in range(0, len(ids), PAGE_SIZE):
+            yield from model.objects.filter(pk__in=ids[start : start + PAGE_SIZE])
 
 
 def _read_arguments(row: Any) -> Any:
@@ -63,7 +63,7 @@ def _read_arguments(row: Any) -> Any:
     except (EncryptionKeyMissing, UndecodablePayload):
         return row.payload
     meta = getattr(row, "meta", None) or {}
-    message = read_message(payload, with_custom=True) if TASK_ID in meta else None
+    message = read_message(payload, allows_custom_serializers=True) if TASK_ID in meta else None
     return message.body if message else payload
 
 

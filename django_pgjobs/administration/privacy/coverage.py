@@ -19,7 +19,11 @@ from typing import Any, Final
 from django.db.models import Exists, OuterRef, QuerySet
 
 from ...conf import get_settings
-from ...definitions.arguments.protection import explain_readable, names_in_keys, names_to_encrypt
+from ...definitions.arguments.protection import (
+    explain_unencrypted,
+    names_in_keys,
+    names_to_encrypt,
+)
 from ...definitions.definition import JobDefinition
 from ...definitions.django_tasks import DjangoTaskDefinition
 from ...definitions.registry import registry
@@ -27,7 +31,7 @@ from ...models import CompletedJob
 from ...models.internal import JobDependency
 from ...schema.job_meta import EXPIRED_KEY, FORMER_KEY, SHARED_KEY, TENANT_KEY
 
-#: The columns of a job that ``Coverage`` reads, besides its payload.
+#: The columns of a job that ``EncryptionPolicy`` reads, besides its payload.
 KEY_COLUMNS: Final = ("idempotency_key", "group_key", "meta")
 
 
@@ -41,7 +45,7 @@ class ReadableArgument:
     rows: int
 
 
-class Coverage:
+class EncryptionPolicy:
     """Decides by today's declarations which arguments to encrypt in the rows of one job name."""
 
     def __init__(self, job_name: str) -> None:
@@ -80,7 +84,7 @@ class Coverage:
     def _explain_plain(self, name: str) -> str:
         if self._job is None:
             return "the job isn't registered in this process"
-        return explain_readable(self._job, name, by_default=get_settings().encrypt)
+        return explain_unencrypted(self._job, name, by_default=get_settings().encrypt)
 
 
 def mark_hooks(jobs: QuerySet[Any]) -> QuerySet[Any]:

@@ -1,10 +1,10 @@
 """Find the results, cursors, output and logs in stored rows, for key rotation and erasure.
 
-Each table stores these values in its own way. A ``Holder`` describes one table. Its ``rewrite``
-is one of the ``_visit_…`` functions, and knows the table's format. That function passes each value
-in a row to a ``visit`` callback, and returns the columns with the callback's return values in
-their place. Key rotation passes a callback that re-encrypts the value. Erasure passes one that
-only collects it, and ignores the returned columns.
+Each table stores these values in its own way. A ``ValueTable`` describes one table. Its
+``rewrite`` is one of the ``_visit_…`` functions, and knows the table's format. That function
+passes each value in a row to a ``visit`` callback, and returns the columns with the callback's
+return values in their place. Key rotation passes a callback that re-encrypts the value. Erasure
+passes one that only collects it, and ignores the returned columns.
 
 A *cursor* is the checkpoint that a handler has saved. A *typed result* is one that a handler
 returned as an object, such as a dataclass.
@@ -21,7 +21,7 @@ from django.db.models import Q, QuerySet, TextField
 from django.db.models.functions import Cast
 
 from ...definitions.arguments.codec import UNKEPT
-from ...definitions.arguments.encryption import MARK
+from ...definitions.arguments.encryption import ENCRYPTED_MARK
 from ...definitions.arguments.old_workers import unguard_value
 from ...definitions.attempts.encryption import (
     CURSOR,
@@ -37,14 +37,14 @@ from ...definitions.attempts.typed_results import is_typed
 from ...definitions.steps.values import Owner
 from ...models import CompletedJob, JobAttempt, JobCursor
 from ...models.internal import BatchOutcome, JobDependency, OutputPiece
-from ...models.jobs import completed_by
+from ...models.jobs import id_of_completing_job
 from ...models.steps import JobStep
 from .paging import page_rows
 
 _PAGE: Final = 100
 
 
-class Value(NamedTuple):
+class StoredValue(NamedTuple):
     """A stored value as parsed JSON, encrypted or not.
 
     ``job_name`` is set for a copy of a result that is stored with the name of its job.
@@ -59,16 +59,16 @@ class Value(NamedTuple):
 
 
 #: Takes a value, and returns what to store instead.
-Visit = Callable[[Value], Any]
+Visit = Callable[[StoredValue], Any]
 
 
 def _visit_log(job_id: int, stored: str | None, visit: Visit) -> Any:
-    log = visit(Value(LOG, job_id, parse_log(stored)))
+    log = visit(StoredValue(LOG, job_id, parse_log(stored)))
     return json.dumps(log) if is_ciphertext(log) else log
 
 
 def _visit_job(row: Any, visit: Visit) -> dict[str, Any]:
-    result = visit(Value(RESULT, row.pk, row.result))
+    result = visit(StoredValue(RESULT, row.pk, row.result))
     return {"result": result, "log": _visit_log(row.pk, row.log, visit)}
 
 
@@ -83,16 +83,16 @@ def _visit_cursor(row: Any, visit: Visit) -> dict[str, Any]:
     """
     match row.cursor:
         case {"$receipt": [text, log], **others} if not others:
-            result = visit(Value(RESULT, row.pk, json.loads(text or "null")))
+            result = visit(StoredValue(RESULT, row.pk, json.loads(text or "null")))
             text = json.dumps(result) if is_ciphertext(result) else text
             return {"cursor": {"$receipt": [text, _visit_log(row.pk, log, visit)]}}
-    return {"cursor": visit(Value(CURSOR, row.pk, row.cursor))}
+    return {"cursor": visit(StoredValue(CURSOR, row.pk, row.cursor))}
 
 
 def _visit_output(row: Any, visit: Visit) -> dict[str, Any]:
     """Visit one piece of a job's output. Only an encrypted piece has a ``plain_length``."""
     stored = json.loads(row.text) if row.plain_length else row.text
-    text = visit(Value(OUTPUT, row.job_id, stored))
+    text = visit(StoredValue(OUTPUT, row.job_id, stored))
     if not is_ciphertext(text):
         return {}
     return {"text": json.dumps(text), "plain_length": row.plain_length or len(row.text)}
@@ -107,7 +107,7 @@ def _visit_wait(row: Any, visit: Visit) -> dict[str, Any]:
     owner = Owner(row.job_id, row.tenant_id)
     before = owner.decrypt(row.name, row.result) or []
     after = [
-        [job_id, name, status, visit(Value(RESULT, job_id, result, name)), error]
+        [job_id, name, status, visit(StoredValue(RESULT, job_id, result, name)), error]
         for job_id, name, status, result, error in before
     ]
     if after == before:
@@ -118,14 +118,14 @@ def _visit_wait(row: Any, visit: Visit) -> dict[str, Any]:
 
 
 def _visit_dependency(row: Any, visit: Visit) -> dict[str, Any]:
-    return {"result": visit(Value(RESULT, row.parent_id, row.result))}
+    return {"result": visit(StoredValue(RESULT, row.parent_id, row.result))}
 
 
 def _visit_batch(row: Any, visit: Visit) -> dict[str, Any]:
-    return {"result": visit(Value(RESULT, row.job_id, row.result, row.job_name))}
+    return {"result": visit(StoredValue(RESULT, row.job_id, row.result, row.job_name))}
 
 
-class Holder(NamedTuple):
+class ValueTable(NamedTuple):
     """A table that holds results, cursors, output or logs.
 
     Attributes:
@@ -162,18 +162,18 @@ _HAS_LOG: Final = Q(log__isnull=False)
 _IS_WAIT_FOR_JOBS: Final = _HAS_RESULT & Q(kind__in=["job", "batch"])
 #: The tables with the values of a job itself.
 _OWN_VALUES: Final = (
-    Holder(JobCursor, "job_id", Q(cursor__isnull=False), _visit_cursor),
-    Holder(CompletedJob, "id", _HAS_RESULT | _HAS_LOG, _visit_job),
-    Holder(JobAttempt, "job_id", _HAS_LOG, _visit_attempt),
-    Holder(OutputPiece, "job_id", ~Q(text=""), _visit_output),
-    Holder(JobStep, "job_id", _IS_WAIT_FOR_JOBS, _visit_wait, ("tenant_id", "result")),
+    ValueTable(JobCursor, "job_id", Q(cursor__isnull=False), _visit_cursor),
+    ValueTable(CompletedJob, "id", _HAS_RESULT | _HAS_LOG, _visit_job),
+    ValueTable(JobAttempt, "job_id", _HAS_LOG, _visit_attempt),
+    ValueTable(OutputPiece, "job_id", ~Q(text=""), _visit_output),
+    ValueTable(JobStep, "job_id", _IS_WAIT_FOR_JOBS, _visit_wait, ("tenant_id", "result")),
 )
 #: The tables that keep a copy of a job's result for its batch or its dependents.
 _COPIES: Final = (
-    Holder(BatchOutcome, "batch_id", _HAS_RESULT, _visit_batch, ("job_name", "result")),
-    Holder(JobDependency, "job_id", _HAS_RESULT, _visit_dependency),
+    ValueTable(BatchOutcome, "batch_id", _HAS_RESULT, _visit_batch, ("job_name", "result")),
+    ValueTable(JobDependency, "job_id", _HAS_RESULT, _visit_dependency),
 )
-HOLDERS: Final = (*_OWN_VALUES, *_COPIES)
+VALUE_TABLES: Final = (*_OWN_VALUES, *_COPIES)
 
 
 def read_encrypted(jobs: QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]]:
@@ -184,7 +184,7 @@ def read_encrypted(jobs: QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]
             yield from _read_table(holder, ids[start : start + _PAGE])
 
 
-def _read_table(holder: Holder, ids: list[int]) -> Iterator[tuple[int, list[Any] | None]]:
+def _read_table(holder: ValueTable, ids: list[int]) -> Iterator[tuple[int, list[Any] | None]]:
     """Like ``read_encrypted``, for one table and one page of jobs."""
     rows = holder.select(holder.model.objects.filter(**{f"{holder.key}__in": ids}))
     if holder.model is not OutputPiece:
@@ -215,22 +215,23 @@ def read_typed_results(rows: QuerySet[Any]) -> Iterator[tuple[int, dict[int, Any
     The results are still encoded, and keyed by the id of the job that returned them. None means
     that the row is unreadable.
     """
-    holder = next(holder for holder in HOLDERS if holder.model is rows.model)
+    holder = next(holder for holder in VALUE_TABLES if holder.model is rows.model)
     column = "cursor" if rows.model is JobCursor else "result"
     rows = holder.select(rows).alias(_stored=Cast(column, TextField()))
-    # A typed result is stored under the tag UNKEPT. An encrypted value (MARK) may hide one.
-    candidates = rows.filter(Q(_stored__contains=UNKEPT) | Q(_stored__contains=MARK))
+    # A typed result is stored under the tag UNKEPT. An encrypted value (ENCRYPTED_MARK) may hide
+    # one.
+    candidates = rows.filter(Q(_stored__contains=UNKEPT) | Q(_stored__contains=ENCRYPTED_MARK))
     for row in page_rows(candidates, _PAGE, holder.key):
         yield getattr(row, holder.key), _read_typed(holder, row)
 
 
-def _read_typed(holder: Holder, row: Any) -> dict[int, Any] | None:
+def _read_typed(holder: ValueTable, row: Any) -> dict[int, Any] | None:
     """Return the typed results in one row by job id, or None if the row is unreadable."""
     results: dict[Any, Any] = {}
     # A job that completed without running has the result of the job that did its work.
-    predecessor_id = completed_by(row)
+    predecessor_id = id_of_completing_job(row)
 
-    def collect(value: Value) -> Any:
+    def collect(value: StoredValue) -> Any:
         if value.encrypt is RESULT:
             result = RESULT.decrypt(value.job_id, value.stored)
             if is_typed(result):
@@ -244,11 +245,11 @@ def _read_typed(holder: Holder, row: Any) -> dict[int, Any] | None:
     return results
 
 
-def _decrypt_values(holder: Holder, row: Any) -> list[Any] | None:
+def _decrypt_values(holder: ValueTable, row: Any) -> list[Any] | None:
     """Return the plaintext of a row's encrypted values, or None if one is unreadable."""
     values = []
 
-    def collect(value: Value) -> Any:
+    def collect(value: StoredValue) -> Any:
         if is_ciphertext(value.stored):
             values.append(value.encrypt.decrypt(value.job_id, value.stored))
         return value.stored

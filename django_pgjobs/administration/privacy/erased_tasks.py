@@ -62,7 +62,7 @@ def find_task_ids(ids: list[JobId]) -> list[str]:
     task_ids = [str(meta[TASK_ID]) for meta in tasks.values_list("meta", flat=True)]
     # Celery copies an error to the rest of the task's chain, and to the body of its chord.
     for job in tasks.filter(status=JobStatus.DEAD):
-        outline = task_outline(job, with_custom=True) or {}
+        outline = task_outline(job, allows_custom_serializers=True) or {}
         parts = walk([outline.get("chain"), outline.get("chord")])
         task_ids += [
             str(part["task_id"]) for part in parts if isinstance(part, dict) and "task_id" in part
@@ -81,11 +81,11 @@ def keeping_outlines(ids: list[JobId], texts: Texts) -> Iterator[None]:
     waiting = ActiveJob.objects.filter(pk__in=list(hooks), job_name=SETTLE)
     parents = [hooks[hook_id] for hook_id in waiting.values_list("pk", flat=True)]
     jobs = CompletedJob.objects.filter(pk__in=parents)
-    outlines = {job.pk: task_outline(job, with_custom=True) for job in jobs}
+    outlines = {job.pk: task_outline(job, allows_custom_serializers=True) for job in jobs}
     yield
     for job_id, outline in outlines.items():
         stored = json.dumps(outline, ensure_ascii=False, default=str)
-        if outline and not texts.find_parts(stored):
+        if outline and not texts.find_contained_spellings(stored):
             job = CompletedJob.objects.filter(pk=job_id)
             job.update(meta=(job.get().meta or {}) | {OUTLINE: json.loads(stored)})
 
@@ -93,24 +93,27 @@ def keeping_outlines(ids: list[JobId], texts: Texts) -> Iterator[None]:
 def task_outline(
     job: ActiveJob | CompletedJob,
     *,
-    with_custom: bool = False,
+    allows_custom_serializers: bool = False,
     with_errback_arguments: bool = False,
 ) -> dict[str, Any] | None:
     """Return what Celery needs of a task's request to end it; only the id if it can't be read.
 
     Args:
-        with_custom: also read a message that needs one of the project's own serializers.
+        allows_custom_serializers: also read a message that needs one of the project's own
+            serializers.
         with_errback_arguments: keep the errbacks unchanged, including their arguments.
     """
     meta = job.meta or {}
     if TASK_ID not in meta:
         return meta.get(OUTLINE)
     outline = {"id": meta[TASK_ID], "task": job.job_name}
-    if with_custom:
+    if allows_custom_serializers:
         # The project's Celery app may register serializers.
         registry.discover()
     with suppress(PgJobsError, AttributeError, LookupError, TypeError, ValueError):
-        headers, body = read_message(stored_arguments(job), with_custom=with_custom)
+        headers, body = read_message(
+            stored_arguments(job), allows_custom_serializers=allows_custom_serializers
+        )
         _args, _kwargs, embed = body
         outline |= {name: headers.get(name) for name in ("group", "group_index")}
         for name in ("chord", "chain"):

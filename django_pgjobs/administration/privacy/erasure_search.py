@@ -23,7 +23,7 @@ from django.db.models.functions import Cast
 
 from ...conf import get_connection, get_shards
 from ...definitions.arguments.codec import TYPED, split_tag
-from ...definitions.arguments.encryption import MARK, decrypt_for_search
+from ...definitions.arguments.encryption import ENCRYPTED_MARK, decrypt_for_search
 from ...definitions.arguments.files import FILE_MARK, read_remaining_files
 from ...definitions.arguments.task_arguments import ARGS, KWARGS
 from ...definitions.django_tasks import positional_values
@@ -38,18 +38,25 @@ from ...exceptions import (
 from ...models import ActiveJob, CompletedJob, CronSchedule, JobCursor
 from ...models.internal import BatchOutcome, JobDependency, OutputPiece
 from ...models.steps import VALUE_COLUMNS, JobStep
-from ...schema.job_data import ATTEMPT, PART, TRACE, Place, place_for_table, places_by_kind
+from ...schema.job_data import (
+    ATTEMPT,
+    PART,
+    TRACE,
+    DataLocation,
+    location_for_table,
+    locations_by_kind,
+)
 from ...schema.job_meta import KEPT_FILES, PARENT_TAGS, TAGS, TASK_ID, TENANT_KEY
 from ...states import EVENT_JOBS
 from ...store.connections.hidden_values import bound_on_server
 from ...store.output import search_output
-from ..access.tenants import within
+from ..access.tenants import filter_by_tenants
 from .blanks import is_blank, is_blank_tag
 from .encrypted_values import read_encrypted, read_encrypted_copies, read_typed_results
 from .paging import page_keys, page_window
 from .spellings import Spellings, spell_uuids
 from .task_formats import read_message, walk
-from .task_search import PAGE, RESULT, TaskSearch
+from .task_search import CELERY_RESULT, PAGE_SIZE, TaskSearch
 from .tenant_keys import TenantKeys
 from .texts import Subject, Texts
 
@@ -118,7 +125,7 @@ class Search:
         # Cached, because each lookup of a missing task would try to import it again.
         self._load = cache(registry.load)
 
-    def find_other_results(self) -> list[str]:
+    def find_results_without_job(self) -> list[str]:
         """Return the ids of the tasks with a matching result, but no job in the tables so far.
 
         Such results have no tenant. Only the last shard returns them, because all shards share the
@@ -177,14 +184,14 @@ class Search:
         known_jobs = doubtful_jobs.union(jobs)
         with bound_on_server(get_connection()):
             # Each place is a table of records, with its columns that may hold personal data.
-            for place in places_by_kind(TRACE):
+            for place in locations_by_kind(TRACE):
                 if place.table not in _SHORT_LIVED_TABLES:
                     self._search_records(place, known_jobs)
         remaining = self.texts.find_doubtful().difference(self.texts.matches)
         records = (key for kind, key in remaining if kind == _RECORD)
         return sorted({name for name, _ in records})
 
-    def _search_records(self, place: Place, known_jobs: set[int]) -> None:
+    def _search_records(self, place: DataLocation, known_jobs: set[int]) -> None:
         """Search one table of records for the texts, except rows copied from ``known_jobs``."""
         rows = _with_text(place.model.objects.all()).filter(self._may_have_text)
         # Read only the needed columns, because a newer one is missing before ``migrate``.
@@ -205,7 +212,9 @@ class Search:
 
     def _scan(self, model: type[Any]) -> None:
         """Search the rows that exist now, and that no earlier call has searched."""
-        table = within(model.objects.filter(pk__gt=self._last_ids.get(model, 0)), self.tenants)
+        table = filter_by_tenants(
+            model.objects.filter(pk__gt=self._last_ids.get(model, 0)), self.tenants
+        )
         step = f"Searching {model._meta.verbose_name_plural}"
         kind = "schedule" if model is CronSchedule else "job"
         with bound_on_server(get_connection()):
@@ -273,7 +282,7 @@ class Search:
 
     def _read_related_rows(self, jobs: models.QuerySet[Any]) -> Iterator[tuple[int, Any]]:
         """Yield a job's id and values, for the candidates among its attempts, steps and so on."""
-        for model in {place.model for place in places_by_kind(ATTEMPT, PART)} - {OutputPiece}:
+        for model in {place.model for place in locations_by_kind(ATTEMPT, PART)} - {OutputPiece}:
             parts = _with_text(model.objects.filter(job_id__in=_ids(jobs)))
             candidates = parts.filter(self._may_have_text)
             for row in candidates.values_list("job_id", *_searched_columns(model)):
@@ -306,14 +315,16 @@ class Search:
         They may contain one of the texts, or their payload must be decoded first: it is encrypted,
         in a file or a Celery message, or has typed or positional arguments.
         """
-        # MARK occurs in every encrypted payload, and FILE_MARK in each that refers to a file. Only
-        # a Celery task has a TASK_ID.
-        is_candidate = self._may_have_text | Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK)
+        # ENCRYPTED_MARK occurs in every encrypted payload, and FILE_MARK in each that refers to a
+        # file. Only a Celery task has a TASK_ID.
+        is_candidate = (
+            self._may_have_text | Q(_text__contains=ENCRYPTED_MARK) | Q(_text__contains=FILE_MARK)
+        )
         if rows.model is not CronSchedule:
             is_candidate |= Q(meta__has_key=TASK_ID)
         if self.arguments:
             is_candidate |= Q(_text__contains=TYPED) | Q(_text__regex=_HAS_POSITIONAL)
-        for row in page_window(rows.filter(is_candidate), PAGE):
+        for row in page_window(rows.filter(is_candidate), PAGE_SIZE):
             values = {name: getattr(row, name) for name in _searched_columns(rows.model)}
             subject = (kind, row.pk)
             meta = values.get("meta") or {}
@@ -324,7 +335,7 @@ class Search:
                 self.tenant_keys.take_from(row.pk, meta)
             self.texts.search(walk([*values.values()]), subject, names=meta)
             if TASK_ID in meta:
-                self._jobs_of_results[RESULT, str(meta[TASK_ID])] = subject
+                self._jobs_of_results[CELERY_RESULT, str(meta[TASK_ID])] = subject
                 if str(meta[TASK_ID]) in self.tasks.results:
                     self._found.add(subject)
             if subject not in self._found:
@@ -341,7 +352,7 @@ class Search:
         except (EncryptionKeyMissing, UndecodablePayload):
             self.unreadable.add(label)
             return
-        message = read_message(payload, with_custom=True) if is_task else None
+        message = read_message(payload, allows_custom_serializers=True) if is_task else None
         argument_dicts = list(_arguments_in(payload, row.job_name))
         argument_dicts.append(self._name_positional(payload, row.job_name, subject))
         # ``is_in_message`` searches a readable Celery message for the texts itself.
@@ -440,7 +451,9 @@ def _read_encrypted(jobs: models.QuerySet[Any]) -> Iterator[tuple[int, list[Any]
     """Yield a job's id and some of its encrypted values, or None if they are unreadable."""
     yield from read_encrypted(jobs)
     for model, column in VALUE_COLUMNS:
-        rows = model.objects.filter(job_id__in=jobs.values("pk"), **{f"{column}__contains": MARK})
+        rows = model.objects.filter(
+            job_id__in=jobs.values("pk"), **{f"{column}__contains": ENCRYPTED_MARK}
+        )
         for job_id, tenant, name, value in rows.values_list("job_id", "tenant_id", "name", column):
             try:
                 yield job_id, [Owner(job_id, tenant).decrypt(name, value)]
@@ -459,7 +472,7 @@ def _ids(rows: models.QuerySet[Any]) -> Any:
 
 def _searched_columns(model: type[Any]) -> list[str]:
     return [
-        name for name in place_for_table(model._meta.db_table).columns if name != _NOT_SEARCHED
+        name for name in location_for_table(model._meta.db_table).columns if name != _NOT_SEARCHED
     ]
 
 

@@ -19,7 +19,7 @@ from ...conf import get_connection
 from ...definitions.definition import JobDefinition
 from ...exceptions import EnqueueError
 from ...models import ActiveJob, CompletedJob
-from ...parsing.tenants import without_key
+from ...parsing.tenants import mark_key_unknown
 from ...producer.enqueueing import new_job
 from ...producer.inserting import insert_jobs
 from ...producer.options import EnqueueOptions
@@ -80,7 +80,9 @@ def _enqueue_hooks(tasks: list[ActiveJob | CompletedJob]) -> None:
     hook = _HookDefinition(name=SETTLE, function=_never_called, queue=SETTLE_QUEUE)
     jobs = [
         new_job(
-            hook, EnqueueOptions(tenant=without_key(task.tenant_id)), {"outline": _encode(task)}
+            hook,
+            EnqueueOptions(tenant=mark_key_unknown(task.tenant_id)),
+            {"outline": _encode(task)},
         )
         for task in tasks
         if task.status != JobStatus.COMPLETED
@@ -92,6 +94,6 @@ def _enqueue_hooks(tasks: list[ActiveJob | CompletedJob]) -> None:
 def _encode(task: ActiveJob | CompletedJob) -> str:
     """Return a task's outline, with the arguments of its errbacks if JSON can hold them."""
     with suppress(ImportError, TypeError, ValueError):
-        outline = task_outline(task, with_custom=True, with_errback_arguments=True)
+        outline = task_outline(task, allows_custom_serializers=True, with_errback_arguments=True)
         return str(import_module("kombu.utils.json").dumps(outline))
-    return json.dumps(task_outline(task, with_custom=True), default=str)
+    return json.dumps(task_outline(task, allows_custom_serializers=True), default=str)

@@ -18,7 +18,11 @@ from typing import Any, Final, NamedTuple
 
 from django.db import models
 
-from ...definitions.arguments.dict_order import describe_key_order, order_in, with_order
+from ...definitions.arguments.dict_order import (
+    describe_key_order,
+    meta_with_key_order,
+    read_key_order,
+)
 from ...definitions.arguments.encryption import (
     decrypt_for_search,
     encrypted_names,
@@ -30,18 +34,18 @@ from ...definitions.arguments.encryption import (
 )
 from ...definitions.arguments.files import read_remaining_files, referenced_files, write_files
 from ...definitions.arguments.old_workers import unguard_payload, unguard_value
-from ...definitions.arguments.payloads import encode, is_erased, unkept_reason
+from ...definitions.arguments.payloads import encode, is_erased, not_stored_reason
 from ...definitions.attempts.encryption import (
     RESULT,
     UNREADABLE,
     dump_bytes,
     encrypt_bytes,
     encrypts_results,
-    has_first_key,
     is_ciphertext,
+    is_encrypted_with_current_key,
     parse_bytes,
 )
-from ...definitions.steps.values import FAILED, Owner, is_encrypted
+from ...definitions.steps.values import FAILED, Owner, job_may_have_secrets
 from ...exceptions import (
     OperationError,
     StorageUnavailable,
@@ -49,11 +53,11 @@ from ...exceptions import (
 from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...models.celery import CeleryChordPart, CeleryResult
 from ...models.steps import VALUE_COLUMNS, JobMessage
-from ...schema.job_data import PLACES
+from ...schema.job_data import DATA_LOCATIONS
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
-from .coverage import KEY_COLUMNS, Coverage, ReadableArgument, mark_hooks
-from .encrypted_values import HOLDERS, Holder, Value, Visit
+from .coverage import KEY_COLUMNS, EncryptionPolicy, ReadableArgument, mark_hooks
+from .encrypted_values import VALUE_TABLES, StoredValue, ValueTable, Visit
 from .paging import page_keys
 from .rewriting import Change, in_batches, write_changes
 
@@ -159,7 +163,7 @@ def survey_encryption() -> EncryptionSurvey:
 def encrypt_steps(ids: list[int]) -> None:
     """Encrypt the step results and messages of unfinished jobs, if their job names require it."""
     jobs = ActiveJob.objects.filter(pk__in=ids).values_list("pk", "job_name")
-    jobs_to_encrypt = {pk for pk, name in jobs if is_encrypted(name)}
+    jobs_to_encrypt = {pk for pk, name in jobs if job_may_have_secrets(name)}
     _reencrypt_steps(ids, _Pass(jobs_to_encrypt=jobs_to_encrypt))
 
 
@@ -195,7 +199,9 @@ class _Pass:
     newly_encrypted: Counter[str] = field(default_factory=Counter)
     left_unencrypted: Counter[tuple[str, str, str]] = field(default_factory=Counter)
     key_ids: set[str] = field(default_factory=set)
-    get_policy: Callable[[str], Coverage] = field(default_factory=lambda: cache(Coverage))
+    get_policy: Callable[[str], EncryptionPolicy] = field(
+        default_factory=lambda: cache(EncryptionPolicy)
+    )
 
     def write(self, changes: Iterable[Change], index_column: str) -> None:
         """Store the changes of one table. Each is prepared before any row is locked."""
@@ -227,8 +233,9 @@ def _visit_tables(current_pass: _Pass) -> None:
         counted_once = current_pass.left_unencrypted.copy()
         _visit_jobs(ActiveJob, current_pass)
         current_pass.left_unencrypted = counted_once
-    # Of the tables that may hold personal data (PLACES), visit those with other encrypted values.
-    for model in (table.model for table in PLACES if table.encrypted):
+    # Of the tables that may hold personal data (DATA_LOCATIONS), visit those with other encrypted
+    # values.
+    for model in (table.model for table in DATA_LOCATIONS if table.encrypted):
         if model not in _ONLY_ARGUMENTS:
             table = _HOLDERS_BY_MODEL[model]
             current_pass.write(_result_and_log_changes(table, current_pass), table.key)
@@ -257,7 +264,7 @@ def _payload_changes(model: type[Any], ids: list[int], current_pass: _Pass) -> I
         # (KEY_COLUMNS): they may contain plaintext copies of arguments, which are reported.
         rows = mark_hooks(model.objects.filter(pk__in=ids).only(*columns, *KEY_COLUMNS))
     for row in rows:
-        if not is_schedule and is_encrypted(row.job_name):
+        if not is_schedule and job_may_have_secrets(row.job_name):
             current_pass.jobs_to_encrypt.add(row.pk)
         try:
             payload = _encrypted_payload(row, current_pass)
@@ -307,7 +314,7 @@ def _encrypted_step_value(row: Any, stored: str, current_pass: _Pass) -> str | N
     return owner.encrypt(row.name, encode(owner.decrypt(row.name, stored)))
 
 
-def _result_and_log_changes(table: Holder, current_pass: _Pass) -> Iterator[Change]:
+def _result_and_log_changes(table: ValueTable, current_pass: _Pass) -> Iterator[Change]:
     """Yield the changes to a table's results, saved cursors, output or logs.
 
     ``table.key`` is the name of the indexed column by which its rows are found.
@@ -323,17 +330,21 @@ def _result_and_log_changes(table: Holder, current_pass: _Pass) -> Iterator[Chan
             yield Change(row, changed)
 
 
-def _reencrypted_result_or_log(current_pass: _Pass, value: Value) -> Any:
+def _reencrypted_result_or_log(current_pass: _Pass, value: StoredValue) -> Any:
     """Return a value as it should be stored."""
     cipher, job_id, stored, job_name = value
     current_pass.key_ids |= key_ids_in({cipher.name: stored})
     # Skip an empty value, a note on why a result wasn't stored, and a value that is up to date.
-    if stored is None or unkept_reason(stored) is not None or has_first_key(stored):
+    if (
+        stored is None
+        or not_stored_reason(stored) is not None
+        or is_encrypted_with_current_key(stored)
+    ):
         return stored
     # A copy of a result may outlive its job, and then only the job's name tells.
     encrypts_arguments = job_id in current_pass.jobs_to_encrypt
     if job_name and not encrypts_arguments:
-        encrypts_arguments = is_encrypted(job_name)
+        encrypts_arguments = job_may_have_secrets(job_name)
     if is_ciphertext(stored) or (encrypts_arguments and encrypts_results()):
         return cipher.encrypt(job_id, cipher.decrypt(job_id, stored))
     return stored
@@ -345,17 +356,17 @@ def _reencrypt_for_celery(row: Any, visit: Visit) -> dict[str, Any]:
     ciphertext = parse_bytes(stored)
     if ciphertext is None:
         return {"result": encrypt_bytes(stored)} if encrypts_results() else {}
-    reencrypted = visit(Value(RESULT, None, ciphertext))
+    reencrypted = visit(StoredValue(RESULT, None, ciphertext))
     return {} if reencrypted == ciphertext else {"result": dump_bytes(reencrypted)}
 
 
 # A Holder describes a table with encrypted values: its model, an indexed column, which rows have a
 # value, and how to rewrite a row.
 _CELERY_HOLDERS: Final = (
-    Holder(CeleryResult, "key", ~models.Q(result=b""), _reencrypt_for_celery),
-    Holder(CeleryChordPart, "group_id", ~models.Q(result=b""), _reencrypt_for_celery),
+    ValueTable(CeleryResult, "key", ~models.Q(result=b""), _reencrypt_for_celery),
+    ValueTable(CeleryChordPart, "group_id", ~models.Q(result=b""), _reencrypt_for_celery),
 )
-_HOLDERS_BY_MODEL: Final = {table.model: table for table in (*HOLDERS, *_CELERY_HOLDERS)}
+_HOLDERS_BY_MODEL: Final = {table.model: table for table in (*VALUE_TABLES, *_CELERY_HOLDERS)}
 
 #: The tables that have no encrypted values besides arguments and messages.
 _ONLY_ARGUMENTS: Final = (CronSchedule, ActiveJob, JobMessage)
@@ -369,10 +380,10 @@ def _columns_for_payload(
     ``meta`` may record the order of the dict keys in the payload, which jsonb doesn't keep. That
     record describes the payload's plaintext, so it changes too.
     """
-    if isinstance(row, CronSchedule) or order_in(row.meta) is None:
+    if isinstance(row, CronSchedule) or read_key_order(row.meta) is None:
         return {"payload": payload}
     order = describe_key_order(encode(payload), has_kwargs=True)
-    return {"payload": payload, "meta": with_order(row.meta, order)}
+    return {"payload": payload, "meta": meta_with_key_order(row.meta, order)}
 
 
 def _encrypted_payload(

@@ -14,7 +14,7 @@ from typing import Final
 from django.db import Error, connections
 
 from ...conf import get_shards
-from ...definitions.arguments.files import delete_files, list_files, select_own
+from ...definitions.arguments.files import delete_files, list_files, select_own_files
 from ...exceptions import OperationError, StorageUnavailable
 from ...models import ActiveJob
 from ...store.erasure import list_payload_files
@@ -61,7 +61,7 @@ def sweep(*, dry_run: bool = False, all_files: bool = False) -> Sweep:
             if unused:
                 note_progress(f"Reading the jobs in {alias}")
                 unused.difference_update(_files_in(alias))
-        deletable = unused if all_files else select_own(unused)
+        deletable = unused if all_files else select_own_files(unused)
         if not dry_run:
             for count, name in enumerate(deletable, 1):
                 delete_files([name])

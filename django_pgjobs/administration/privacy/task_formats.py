@@ -64,10 +64,11 @@ class _InertUnpickler(pickle.Unpickler):
         return _HARMLESS.get(f"{module}.{name}", _Inert)
 
 
-def read_message(arguments: Mapping[str, Any], *, with_custom: bool) -> Message:
+def read_message(arguments: Mapping[str, Any], *, allows_custom_serializers: bool) -> Message:
     """Decode the arguments of a task's job, as far as possible.
 
-    ``with_custom`` allows serializers other than JSON and pickle, which may be the project's code.
+    ``allows_custom_serializers`` allows serializers other than JSON and pickle, which may be the
+    project's code.
     """
     headers: dict[str, Any] = {}
     data = b""
@@ -80,7 +81,7 @@ def read_message(arguments: Mapping[str, Any], *, with_custom: bool) -> Message:
         data = text.encode() if envelope["is_text"] else base64.b64decode(text)
         if compression := headers.get("compression"):
             data = _decompress(data, compression)
-        if with_custom or content_type in {_JSON, _PICKLE}:
+        if allows_custom_serializers or content_type in {_JSON, _PICKLE}:
             match _decode(data, content_type, envelope["content-encoding"]):
                 case [args, kwargs, embed]:
                     return Message(headers, (args, kwargs, embed or {}))

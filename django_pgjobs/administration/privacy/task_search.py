@@ -28,10 +28,10 @@ from .texts import Subject, Texts
 _TASK_KEY: Final = "celery-task-meta-"
 
 #: The number of messages or results that one query reads. Each may have megabytes.
-PAGE: Final = 200
+PAGE_SIZE: Final = 200
 
 #: The kind of subject for a row of the result backend.
-RESULT: Final = "Celery result"
+CELERY_RESULT: Final = "Celery result"
 
 
 @dataclass
@@ -63,7 +63,7 @@ class TaskSearch:
         return {
             key
             for key, value in self._read_results()
-            if self._has_person_data(value, (RESULT, key))
+            if self._has_person_data(value, (CELERY_RESULT, key))
         }
 
     def erase_results(self, task_ids: Collection[str]) -> None:
@@ -102,14 +102,14 @@ class TaskSearch:
 
     def _scan(self, rows: QuerySet[Any], column: str) -> Iterator[tuple[str, Any]]:
         """Yield a column and the decoded result of each row, or None if it can't be decrypted."""
-        for row in page_rows(rows, PAGE):
+        for row in page_rows(rows, PAGE_SIZE):
             key = getattr(row, column)
             result = None
             try:
                 result = read_result(decrypt_bytes(bytes(row.result)))
             except UNREADABLE:
                 if self.texts or self.arguments:
-                    self.unreadable.add(f"{RESULT} {key}")
+                    self.unreadable.add(f"{CELERY_RESULT} {key}")
             yield key, result
 
     def _has_person_data(self, value: Any, subject: Subject) -> bool:

@@ -19,7 +19,7 @@ from ...models import ActiveJob, CompletedJob
 from ...schema.job_meta import TENANT_KEY
 from ...store.connections.hidden_values import bound_on_server
 from ...store.schedules import erase_tenant_keys, may_set_tenant_key
-from .task_search import PAGE
+from .task_search import PAGE_SIZE
 
 
 class TenantKeys:
@@ -59,8 +59,8 @@ class TenantKeys:
             output_field=JSONField(),
         )
         ids = sorted(self._job_ids)
-        for start in range(0, len(ids), PAGE):
-            page = ids[start : start + PAGE]
+        for start in range(0, len(ids), PAGE_SIZE):
+            page = ids[start : start + PAGE_SIZE]
             # Update unfinished jobs one at a time. A worker locks several jobs in its own order,
             # so one statement for all of them could deadlock with it.
             for job_id in ActiveJob.objects.filter(pk__in=page).values_list("pk", flat=True):

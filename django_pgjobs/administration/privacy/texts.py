@@ -32,7 +32,7 @@ from ...schema.job_data import FIELD_NAME
 from .spellings import locate_uuids, spell_uuids
 from .task_formats import walk
 
-ADDRESS: Final = re.compile(r"\w[\w.+'%&=-]*@[\w-]+(?:\.[\w-]+)+")
+EMAIL_ADDRESS: Final = re.compile(r"\w[\w.+'%&=-]*@[\w-]+(?:\.[\w-]+)+")
 
 #: The characters that continue a word: digits, and Latin, Greek and Cyrillic letters. We don't use
 #: \w, which depends on the server's locale, and includes scripts without spaces between words.
@@ -120,7 +120,7 @@ class Texts:
         if not self:
             return
         for value, is_field in _read_values(parts, names):
-            for spelling in self.find_parts(value):
+            for spelling in self.find_contained_spellings(value):
                 pattern = self.patterns[spelling]
                 # A dict key that looks like a field name must equal the text as a whole. It is
                 # still searched because it can be data, such as a username.
@@ -133,7 +133,7 @@ class Texts:
                 elif not (is_field or _is_in_other_number(spelling, value)):
                     self._doubtful.add(subject)
 
-    def find_parts(self, stored: str) -> list[str]:
+    def find_contained_spellings(self, stored: str) -> list[str]:
         """Return the spellings that occur at all, even as part of something else."""
         folded = stored.upper()
         return [spelling for spelling in self.patterns if spelling.upper() in folded]
@@ -170,7 +170,7 @@ def _in_any_case(text: str) -> str:
 
 def _boundary_patterns(text: str) -> tuple[str, str]:
     """Return the patterns for what may come before and after a text."""
-    if ADDRESS.fullmatch(text):
+    if EMAIL_ADDRESS.fullmatch(text):
         return _ADDRESS_START, _ADDRESS_END
     is_name = re.fullmatch(r"\w.* .*\w", text)
     before = _NAME_START if is_name else ""
@@ -226,7 +226,7 @@ def _parse(text: str) -> Any:
 
 def _spell(text: str) -> set[str]:
     """Return a text as it appears in a text column, in JSON and, for an address, in a URL."""
-    texts = spell_uuids(text) | ({quote(text)} if ADDRESS.fullmatch(text) else set())
+    texts = spell_uuids(text) | ({quote(text)} if EMAIL_ADDRESS.fullmatch(text) else set())
     # A Celery message is JSON in a string, and escapes letters such as "ë" in either case.
     cases = {case for spelling in texts for case in (spelling, spelling.lower(), spelling.upper())}
     texts |= {json.dumps(case)[1:-1] for case in cases if not case.isascii()}

@@ -15,7 +15,7 @@ RESULT_BACKEND: Final = "result_backend"
 _ARCHIVE: Final = re.compile(r"(jobs_completed|job_attempts)_\w+_archived\d*")
 
 
-def find_unreached() -> list[str]:
+def list_unsearched_places() -> list[str]:
     """Return this shard's archived partitions, and Celery's result backend unless it is ours."""
     tables = filter(_ARCHIVE.fullmatch, get_connection().introspection.table_names())
     registry.discover()

@@ -36,7 +36,7 @@ from ...definitions.arguments.encryption import decrypt_arguments, encrypt_argum
 from ...store.celery_bus import CHANNEL, BusMessage, read_bus, write_bus
 from ...store.connections.bounded import wait_for_notifications
 from ...store.connections.lending import borrow_instead_of
-from ...store.connections.sessions import Session, SessionOptions, connect_beside
+from ...store.connections.sessions import Session, SessionOptions, connect_separately
 from ...store.connections.stateless import may_listen
 from ...store.outages import is_unavailable
 
@@ -50,7 +50,7 @@ _POLL_EVERY: Final = 1.0
 _POLL_WITHOUT_LISTEN_EVERY: Final = 0.2
 
 #: Seconds between polls for urgent messages with LISTEN, which detect a dropped connection.
-_POLL_URGENT: Final = 10.0
+_POLL_URGENT_EVERY: Final = 10.0
 
 #: Seconds for which an idle thread and its connection are kept. Celery's heartbeat, which is sent
 #: every 2 seconds, keeps them alive.
@@ -81,7 +81,7 @@ def pack(message: Any, exchange: str, routing_key: str, *, is_urgent: bool = Tru
 @contextmanager
 def _connect() -> Iterator[psycopg.Connection[Any]]:
     alias = bus_settings().database
-    with connections[alias].wrap_database_errors, closing(connect_beside(alias)) as connection:
+    with connections[alias].wrap_database_errors, closing(connect_separately(alias)) as connection:
         yield connection
 
 
@@ -228,7 +228,7 @@ class _Reader(_OnDemandThread):
         # poll. The other subscriptions are read in every step.
         if not is_quiet or monotonic() >= self._poll_at:
             self._up_to_date.clear()
-            self._poll_at = monotonic() + _POLL_URGENT
+            self._poll_at = monotonic() + _POLL_URGENT_EVERY
         for subscription in self.subscriptions - self._up_to_date:
             subscription.read(connection)
             if subscription.is_urgent:

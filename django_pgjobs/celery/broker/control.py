@@ -24,12 +24,12 @@ from ...exceptions import OperationError, PgJobsError
 from ...models import ActiveJob, JobWorker
 from ...models.celery import CeleryRevocation
 from ...models.workers import is_unresponsive
-from ...producer.options import aware
+from ...producer.options import to_aware_utc
 from ...shards import ask_each
 from ...states import JobStatus
 from ...store.celery_tasks import REVOCATION_LIFETIME
 from ..loading import find_app, load_app
-from ..messages import STAMP_PREFIX, read_call, task_id_of
+from ..messages import STAMP_PREFIX, find_task_id, read_call
 from . import revoking
 
 #: The most tasks that a reply lists from each shard.
@@ -87,7 +87,7 @@ def carry_out(command: dict[str, Any]) -> Answer:
     method = command["method"]
     arguments = command.get("arguments") or {}
     # Whether this database role may send commands to Celery's own workers.
-    may_send_to_celery = revoking.may_broadcast()
+    may_send_to_celery = revoking.may_send_commands()
     wants_replies = "reply_to" in command
     # The workers are needed to decide whether to send the command on, and to reply in their names.
     workers = _on_all_shards(_read_workers) if may_send_to_celery or wants_replies else []
@@ -191,13 +191,13 @@ def _describe(job: ActiveJob, node: _Node, safe: bool | None) -> dict[str, Any]:
         args, kwargs = call.args, call.kwargs
     started: datetime | None = job.locked_at
     return {
-        "id": task_id_of(job.meta),
+        "id": find_task_id(job.meta),
         "name": job.job_name,
         "type": job.job_name,
         "args": args,
         "kwargs": kwargs,
         "hostname": node.name,
-        "time_start": aware(started).timestamp() if started else None,
+        "time_start": to_aware_utc(started).timestamp() if started else None,
         "acknowledged": started is not None and job.max_attempts == 1,
         "delivery_info": {
             "exchange": "",
@@ -229,7 +229,7 @@ def _scheduled(node: _Node, safe: bool | None = False, **ignored: Any) -> list[d
     )
     return [
         {
-            "eta": aware(job.scheduled_at).isoformat(),
+            "eta": to_aware_utc(job.scheduled_at).isoformat(),
             # Celery reports the priority of the entry in its timer, which is 6 for every task.
             "priority": 6,
             "request": _describe(job, node, safe),
@@ -246,7 +246,7 @@ def _query_task(node: _Node, ids: Any, **ignored: Any) -> dict[str | None, Any]:
         belongs_to_node = job.locked_by in worker_ids if job.locked_by else node.is_first
         if belongs_to_node:
             state = "active" if job.status == JobStatus.RUNNING else "reserved"
-            tasks[task_id_of(job.meta)] = [state, _describe(job, node, safe=False)]
+            tasks[find_task_id(job.meta)] = [state, _describe(job, node, safe=False)]
     return tasks
 
 

@@ -27,7 +27,7 @@ from ...store.roles import may_cancel
 from .. import internals
 from ..bookkeeping import joined_connection, joins_transaction
 from ..connections import is_in_test
-from ..messages import hash_stamps, task_id_of
+from ..messages import find_task_id, hash_stamps
 from ..result_storage import ResultStorage
 from . import waiting
 from .bus import bus_settings
@@ -44,7 +44,7 @@ def is_celery_worker(worker_id: str | None) -> bool:
     return (worker_id or "").endswith(CELERY_WORKER_SUFFIX)
 
 
-def may_broadcast() -> bool:
+def may_send_commands() -> bool:
     """Return whether this database role may send commands to Celery's own workers."""
     return may_command(connections[bus_settings().database])
 
@@ -155,7 +155,7 @@ def _stop_jobs(jobs: QuerySet[ActiveJob], *, terminate: bool) -> list[str]:
     running = list(jobs.filter(status=JobStatus.RUNNING).values_list("id", "meta"))
     if terminate:
         ids_to_kill = [job_id for job_id, _ in running]
-        if ids_to_kill and may_broadcast():
+        if ids_to_kill and may_send_commands():
             # Leave out the jobs that a celery worker runs. It gets the command itself, and sends
             # the signal that the caller has chosen.
             holders = jobs.filter(pk__in=ids_to_kill).values_list("id", "locked_by")
@@ -167,7 +167,7 @@ def _stop_jobs(jobs: QuerySet[ActiveJob], *, terminate: bool) -> list[str]:
             )
         for job_id in ids_to_kill:
             operations.force_stop(job_id, reason="The task was revoked with terminate=True.")
-    return [task_id for _, meta in running if (task_id := task_id_of(meta))]
+    return [task_id for _, meta in running if (task_id := find_task_id(meta))]
 
 
 def purge(queue: str) -> int:

@@ -79,7 +79,7 @@ class TaskDefinition(JobDefinition):
 
 
 @dataclass(frozen=True, slots=True)
-class Outgoing:
+class OutgoingMessage:
     """A message as kombu has prepared it, on its way to a queue."""
 
     queue: str

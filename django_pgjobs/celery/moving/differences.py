@@ -21,7 +21,7 @@ from ..running.definitions import build_definition, choose_pool
 from . import traps
 
 #: The kinds of difference that don't apply to ``celery worker``.
-OF_PGJOBS_WORKER: Final = {
+PGJOBS_WORKER_EXPLANATIONS: Final = {
     "worker": "This applies only to pgjobs_worker. Run celery worker to keep today's behavior.",
     "rate_limit": "With pgjobs_worker, it applies to all workers together. To keep today's rate, "
     "multiply it by the number of your Celery workers.",
@@ -51,7 +51,7 @@ EXPLANATIONS: Final = {
     "priority": f"Higher priorities run first. {PRIORITY_ADVICE}",
     "opaque_arguments": "The admin shows only Celery's summary of the arguments, and can't "
     "search them. Use the JSON serializer without compression.",
-    **OF_PGJOBS_WORKER,
+    **PGJOBS_WORKER_EXPLANATIONS,
 }
 
 

@@ -19,7 +19,7 @@ from django.db import transaction
 from django.db.models.functions import Now
 from django.utils.module_loading import import_string
 
-from ...administration.cron.duplicates import Work, list_declared
+from ...administration.cron.duplicates import ScheduledWork, list_declared
 from ...administration.cron.schedule_columns import find_schedule
 from ...administration.operations.schedules import pause_schedule, put_schedule
 from ...conf import get_settings, get_shards
@@ -193,7 +193,7 @@ def _schedule(
     starts_later = start is not None and start > datetime.now(UTC) and row.interval_id is None
     tenant = tenant_of_arguments(definition, arguments)
     expression, zone = _read_expression_and_zone(row)
-    work = Work(
+    work = ScheduledWork(
         definition=definition,
         arguments=_as_stored(definition, arguments),
         tenant=tenant,
@@ -239,7 +239,7 @@ def _leave_to_code(row: Any, declared: Schedule) -> str:
 
 
 def _store_schedule(
-    row: Any, work: Work, arguments: Mapping[str, Any], options: dict[str, Any]
+    row: Any, work: ScheduledWork, arguments: Mapping[str, Any], options: dict[str, Any]
 ) -> str:
     """Store the schedule, and describe it. It is paused if the task was disabled."""
     definition = work.definition

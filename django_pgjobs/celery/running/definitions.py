@@ -25,7 +25,7 @@ from ...definitions.attempts.context import JobContext
 from ...definitions.attempts.lifecycle import TIME_LIMIT
 from ...definitions.definition import queue_problems
 from ...definitions.gates.limits import Limit
-from ...definitions.integrations import brings_stages
+from ...definitions.integrations import with_worker_stages
 from ...definitions.pools import PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...exceptions import DuplicateJobName, InvalidHandler, JobTimeout, ProcessDied
@@ -104,7 +104,7 @@ def build_definition(
     """Return the definition of a task's job. Raises InvalidHandler."""
 
     # The decorator adds the steps in that class to the workers that run this job.
-    @brings_stages("django_pgjobs.celery.running.queues.CeleryStages")
+    @with_worker_stages("django_pgjobs.celery.running.queues.CeleryStages")
     def run(context: JobContext, *, envelope: str, body: str) -> None:
         run_task(task, context, envelope, body)
 

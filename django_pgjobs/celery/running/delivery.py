@@ -33,8 +33,8 @@ from ...definitions.attempts.context import JobContext, claimed_meta
 from ...observers import observing
 from .. import internals
 from ..bookkeeping import note_body_ended
-from ..messages import read_call, task_id_of
-from ..runs import TaskRun, current_run, raise_reported, revocation
+from ..messages import find_task_id, read_call
+from ..runs import TaskRun, current_run, raise_reported, revocation_outcome
 
 _celery_logger: Final = logging.getLogger("celery.worker.strategy")
 
@@ -172,7 +172,7 @@ def run_task(task: Any, context: JobContext, envelope: str, body: str) -> None:
     try:
         delivery = Delivery(task, context, context.queue, envelope, body)
     except Exception as error:
-        if (task_id := task_id_of(claimed_meta(context))) is not None:
+        if (task_id := find_task_id(claimed_meta(context))) is not None:
             report_undecodable(task.backend, task_id, context.arguments, error)
         raise_reported(context, error)
     request = delivery.request
@@ -193,7 +193,7 @@ def run_task(task: Any, context: JobContext, envelope: str, body: str) -> None:
             # This calls delivery.apply_async(), or raises if the task is revoked or has expired.
             request.execute_using_pool(delivery)
     except TaskRevokedError:
-        raise_reported(context, revocation(has_expired=not state.is_revoked))
+        raise_reported(context, revocation_outcome(has_expired=not state.is_revoked))
     delivery.finish()
 
 

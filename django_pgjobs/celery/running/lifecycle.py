@@ -21,10 +21,10 @@ from ...definitions.pools import PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...worker.extensions import LimitTime, installed
 from ...worker.options import WorkerOptions
-from ...worker.process_changes import undo_with
+from ...worker.process_changes import register_undo
 from ...worker.run.connections.cleanup import close_connections
 from .. import internals
-from ..connections import keep_connections
+from ..connections import start_keeping_connections
 from ..moving.checks import list_worker_problems, log_problems
 from .definitions import choose_pool, register
 from .delivery import HOSTNAME, process
@@ -136,7 +136,7 @@ class CeleryExtension:
         """Prepare a child for tasks. It inherits nothing from ``worker_starting``."""
         self._start()
         internals.forbid_waiting()
-        keep_connections()
+        start_keeping_connections()
         process.time_limits = _TimeLimits(limit_time).enforce
         self._app.loader.init_worker_process()
         signals.worker_process_init.send(HOSTNAME)
@@ -149,7 +149,7 @@ class CeleryExtension:
         """Make this process act as a Celery worker, and send the signals of its initialization."""
         app = self._app
         internals.become_worker(app, HOSTNAME)
-        undo_with(internals.stop_being_worker, app)
+        register_undo(internals.stop_being_worker, app)
         app.loader.init_worker()
         signals.celeryd_init.send(HOSTNAME, instance=self._worker, conf=app.conf, options={})
         signals.worker_init.send(self._worker)

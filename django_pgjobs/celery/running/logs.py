@@ -14,7 +14,7 @@ from celery import signals
 from celery.app.log import TaskFormatter
 
 from ...terminal import stop_logging_to_stderr
-from ...worker.process_changes import changing_logger, once
+from ...worker.process_changes import once, tracking_logger_changes
 from ...worker.run.log_capture import LogCapture
 from .. import internals
 
@@ -23,8 +23,8 @@ _OPTIONS: Final = {"loglevel": logging.INFO, "logfile": None, "colorize": False}
 
 
 @once
-@changing_logger()
-@changing_logger("celery.task")
+@tracking_logger_changes()
+@tracking_logger_changes("celery.task")
 def set_up_logging(app: Any) -> None:
     """Send Celery's logging signals. Only once, because receivers add handlers."""
     root = logging.getLogger()

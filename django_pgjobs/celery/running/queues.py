@@ -44,7 +44,7 @@ class CeleryQueues:
     #: When a Celery task was found in each undeclared queue.
     _found: dict[str, float] = field(default_factory=dict)
 
-    def exclude(self, connection: Executor, queues: Iterable[str]) -> list[str]:
+    def drop_excluded(self, connection: Executor, queues: Iterable[str]) -> list[str]:
         """Return those of the newly discovered ``queues`` that the worker may serve.
 
         That leaves out Celery's queues, and those that have no next job to judge by.

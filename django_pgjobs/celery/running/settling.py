@@ -35,8 +35,8 @@ from ...store.celery_tasks import was_cancelled_by_erasure
 from ...store.execute import JobId
 from .. import internals
 from ..loading import uses_transport
-from ..messages import task_id_of
-from ..results import end_steps
+from ..messages import find_task_id
+from ..results import fail_remaining_steps
 from .delivery import Delivery, report_undecodable
 
 __all__ = ["SETTLE_QUEUE", "settle_purged", "settle_task"]
@@ -53,9 +53,10 @@ def settle_task(app: Any, context: JobContext) -> None:
     must_hide_arguments = is_erased or was_cancelled_by_erasure(
         connections[context.database], JobId(job.pk)
     )
-    # with_custom lets it read a message that has one of the project's own serializers.
-    outline = task_outline(job, with_custom=True) if must_hide_arguments else None
-    task_id = outline["id"] if outline else task_id_of(job.meta)
+    # allows_custom_serializers lets it read a message that has one of the project's own
+    # serializers.
+    outline = task_outline(job, allows_custom_serializers=True) if must_hide_arguments else None
+    task_id = outline["id"] if outline else find_task_id(job.meta)
     if task_id is None:
         return
     task = app.tasks.get(job.job_name)
@@ -69,7 +70,7 @@ def settle_task(app: Any, context: JobContext) -> None:
         _revoke(backend, outline, "erased")
     elif task is None and job.status == JobStatus.CANCELLED:
         # This app lacks the task, so it can't build the Request that _report() needs.
-        _revoke(backend, task_outline(job, with_custom=True), "revoked")
+        _revoke(backend, task_outline(job, allows_custom_serializers=True), "revoked")
     else:
         _report(app, backend, context, job, task_id)
 
@@ -160,7 +161,7 @@ def _end_chain_of_revoked(
     sender.backend.mark_as_failure(
         request.id, error, request=rest, store_result=False, state=states.REVOKED
     )
-    end_steps(sender.backend, request.chain, error, states.REVOKED)
+    fail_remaining_steps(sender.backend, request.chain, error, states.REVOKED)
 
 
 # Both workers send it, whether the task was cancelled, force stopped, revoked or had expired.

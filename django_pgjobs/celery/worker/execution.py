@@ -1,9 +1,9 @@
 """What runs around a task in Celery's pool: in a child process, a thread or a greenlet.
 
-The main process sends an ``Assignment`` into the pool, and gets a ``Report`` back. In between runs
-the *tracer*, Celery's function that calls the task, stores its result and sends its signals. It
-returns ``(has_failed, failure or result, seconds)``. The ``envelope`` is all of the task's message
-except its body.
+The main process sends an ``Assignment`` into the pool, and gets a ``RunReport`` back. In between
+runs the *tracer*, Celery's function that calls the task, stores its result and sends its signals.
+It returns ``(has_failed, failure or result, seconds)``. The ``envelope`` is all of the task's
+message except its body.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from ...worker.process_hooks import prepare_process
 from ...worker.run.outcomes.failures import classify, requeued
 from .. import internals
 from ..bookkeeping import note_body_ended
-from ..connections import keep_connections
+from ..connections import start_keeping_connections
 from ..running.definitions import build_definition
 from ..runs import TaskRun, patch_tasks
 from .sessions import reuse_sessions
@@ -43,7 +43,7 @@ _UNPREPARED_DELAY: Final = timedelta(seconds=10)
 _definition_of: Final = cache(build_definition)
 
 
-class Report(NamedTuple):
+class RunReport(NamedTuple):
     """How a run has ended.
 
     Attributes:
@@ -64,16 +64,16 @@ class Assignment(NamedTuple):
     trace: Callable[..., Any]
     is_encrypted: bool
 
-    def run_in_child(self, *args: Any) -> Report:
+    def run_in_child(self, *args: Any) -> RunReport:
         """Run the task in a process of its own, which keeps a connection for our statements."""
-        keep_connections()
+        start_keeping_connections()
         reuse_sessions(current_app)
         patch_tasks()
         if self.is_encrypted:
             protect_process()
         return self.run(current_app, TaskRun.start, *args)
 
-    def run(self, app: Any, start: Callable[[TaskRun], TaskState], *args: Any) -> Report:
+    def run(self, app: Any, start: Callable[[TaskRun], TaskState], *args: Any) -> RunReport:
         """Record the start, call the tracer with ``args``, and decide the outcome.
 
         Celery acknowledges a task only after it has started, so a crash could run it twice.
@@ -82,14 +82,14 @@ class Assignment(NamedTuple):
         # If an on_process_start hook hasn't succeeded, requeue the job without running it.
         if not prepare_process():
             ending = requeued(attempt, delay=_UNPREPARED_DELAY)
-            return Report(None, replace(ending, has_started=False))
+            return RunReport(None, replace(ending, has_started=False))
         run = TaskRun(app.tasks[self.job.job_name], attempt.context, self.envelope)
         run.is_encrypted = self.is_encrypted
         result = None
         set_running_job(attempt.context)
         try:
             if start(run).is_revoked:
-                return Report(None, None)
+                return RunReport(None, None)
             internals.call_after_body(internals.tracer_of(run.task), note_body_ended)
             # From here on, no error may requeue the task as one that hasn't started.
             attempt.advance(Phase.RUNNING)
@@ -111,10 +111,10 @@ class Assignment(NamedTuple):
             if result and error is run.error:
                 traceback = with_stderr(result[1].traceback, error, attempt.context)
                 ending = replace(ending, traceback=traceback)
-            return Report(result, ending)
+            return RunReport(result, ending)
         finally:
             set_running_job(None)
-        return Report(result, Success(*attempt.key, None))
+        return RunReport(result, Success(*attempt.key, None))
 
     def _call_tracer(self, args: tuple[Any, ...]) -> Any:
         try:

@@ -32,8 +32,8 @@ from ...worker.attempts import Attempt
 from ...worker.run.outcomes.failures import classify, process_died, requeued
 from ...worker.run.outcomes.uncounted_attempts import uncounted_after_shutdown
 from .. import internals
-from ..runs import revocation
-from .execution import Report
+from ..runs import revocation_outcome
+from .execution import RunReport
 
 
 @dataclass(slots=True, eq=False)
@@ -102,7 +102,7 @@ class Handover:
         ``returned`` normally comes from our wrapper around the task. It has the job's
         ``outcome``, and the ``result`` that Celery's callback expects, if the task produced one.
         """
-        if not isinstance(returned, Report):
+        if not isinstance(returned, RunReport):
             # The thread or greenlet has ended with an exception such as SystemExit.
             self._on_interruption(ProcessDied("The task exited its thread.", exit_code=1))
         elif returned.outcome is None:
@@ -177,7 +177,7 @@ class Handover:
         elif internals.is_terminated(self.request):
             # After revoke(terminate=True), a greenlet dies while Celery is still storing the
             # revocation.
-            self.fail(revocation(has_expired=False), is_final=True)
+            self.fail(revocation_outcome(has_expired=False), is_final=True)
         else:
             self.fail(death, is_final=False)
         internals.forget_request(self.request)

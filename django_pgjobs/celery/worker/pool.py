@@ -31,7 +31,7 @@ from celery import signals
 from celery.concurrency import prefork
 from celery.utils.functional import noop
 
-from ...definitions.arguments.encryption import MARK
+from ...definitions.arguments.encryption import ENCRYPTED_MARK
 from ...exceptions import UndecodablePayload
 from ...sentry import protect_process
 from ...store.celery_tasks import TaskState
@@ -41,17 +41,17 @@ from ...worker.attempts import Attempt, Phase
 from ...worker.capacity import MAX_IN_FLIGHT, PoolLoad
 from ...worker.pools.factory import PoolDependencies
 from ...worker.run.execution import decode
-from ...worker.run.outcomes.end_attempt import end
+from ...worker.run.outcomes.end_attempt import end_from_outside
 from ...worker.run.outcomes.failures import classify, requeued
 from ...worker.run.stacks import Snapshot
 from .. import internals
 from ..broker.sending import read_time_header
-from ..connections import close_kept_connections, keep_connections
+from ..connections import close_kept_connections, start_keeping_connections
 from ..running.delivery import open_message
-from ..runs import TaskRun, revocation
+from ..runs import TaskRun, revocation_outcome
 from .execution import Assignment
 from .handover import Handover
-from .rate_limits import RateLine
+from .rate_limits import RateLimitLine
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
 
@@ -88,11 +88,13 @@ class CeleryPool:
         #: When an attempt was last submitted or delivered.
         self._moved_at = 0.0
         #: For each task name, the order of the tasks that were postponed for its ``rate_limit``.
-        self._rate_lines = defaultdict[str, RateLine](RateLine)
+        self._rate_lines = defaultdict[str, RateLimitLine](RateLimitLine)
         # Runs the query that precedes each task: it checks for a revocation, and may acknowledge
         # the task. One thread does it, so that the whole process needs only one connection,
         # although it may have a thousand greenlets.
-        self._start_query_thread = ThreadPoolExecutor(1, "pgjobs-starter", keep_connections)
+        self._start_query_thread = ThreadPoolExecutor(
+            1, "pgjobs-starter", start_keeping_connections
+        )
         self._original_apply_async = consumer.pool.apply_async
         consumer.pool.apply_async = self._apply_async
         signals.task_received.connect(self._on_received)
@@ -162,7 +164,7 @@ class CeleryPool:
     def requeue(self, is_dropped: Callable[[Handover], bool]) -> None:
         """Requeue the jobs that haven't been delivered, and those that Celery has dropped."""
         # Without an outcome, end() requeues the attempts.
-        end(self.begin_drain())
+        end_from_outside(self.begin_drain())
         for handover in filter(is_dropped, list(self._delivered.values())):
             handover.end(requeued(handover.attempt))
 
@@ -186,9 +188,9 @@ class CeleryPool:
         definition = self._dependencies.registry.get(attempt.job.job_name)
         attempt.definition = definition
         task = self._consumer.app.tasks[definition.name]
-        # MARK shows that the arguments are encrypted. Keep them out of this process's Sentry
-        # events.
-        if MARK in attempt.job.payload:
+        # ENCRYPTED_MARK shows that the arguments are encrypted. Keep them out of this process's
+        # Sentry events.
+        if ENCRYPTED_MARK in attempt.job.payload:
             protect_process()
         try:
             decode(definition, attempt)
@@ -294,7 +296,7 @@ class CeleryPool:
         if handover and handover.started_at:
             attempt.seconds = monotonic() - handover.started_at
             self._load.run_time.note(attempt.seconds)
-        end([attempt], lambda _: outcome)
+        end_from_outside([attempt], lambda _: outcome)
         self.wake()
 
     def _start(self, run: TaskRun, *, is_dry_run: bool = False) -> TaskState:
@@ -309,7 +311,7 @@ class CeleryPool:
 
     def _on_revoked(self, request: Any, expired: bool, **kwargs: Any) -> None:
         if handover := self._delivered.get((request.properties or {}).get("delivery_tag", "")):
-            handover.fail(revocation(has_expired=expired), is_final=True)
+            handover.fail(revocation_outcome(has_expired=expired), is_final=True)
 
     def _apply_async(self, target: Any, args: Any = (), kwargs: Any = None, **options: Any) -> Any:
         """Replace ``apply_async`` of Celery's pool, to run our code around each job's task.
@@ -332,7 +334,7 @@ class CeleryPool:
             self._dependencies.worker_id,
             handover.envelope,
             target,
-            is_encrypted=MARK in handover.attempt.job.payload,
+            is_encrypted=ENCRYPTED_MARK in handover.attempt.job.payload,
         )
         if isinstance(self._consumer.pool, prefork.TaskPool):
             target = assignment.run_in_child

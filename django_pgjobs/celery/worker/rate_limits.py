@@ -53,7 +53,7 @@ def _find_finished(database: str, ids: Sequence[JobId]) -> set[JobId]:
         return set()
 
 
-class RateLine:
+class RateLimitLine:
     """The tasks of one name that this worker has postponed, in the order of their arrival."""
 
     def __init__(

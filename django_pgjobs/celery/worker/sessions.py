@@ -18,10 +18,10 @@ from ...conf.defaults import is_at_least
 from ...worker.run.connections.reuse import (
     forbid_reuse,
     install_driver,
-    outlasts_reset,
     recycle_session,
-    start_reusing,
-    stop_reusing,
+    sets_custom_parameter,
+    start_reusing_sessions,
+    stop_reusing_sessions,
 )
 from ...worker.run.stopping.deadlines import DeadlineWatch
 from .. import internals
@@ -31,9 +31,9 @@ from .. import internals
 def reuse_sessions(app: Any) -> None:
     """Start reusing sessions in this child process, unless Celery keeps connections open."""
     if _has_opted_in() and not app.conf.get("CELERY_DB_REUSE_MAX"):
-        start_reusing(DeadlineWatch())
+        start_reusing_sessions(DeadlineWatch())
         internals.call_before_closing(app, _keep_sessions)
-        signals.worker_process_shutdown.connect(lambda **_: stop_reusing(), weak=False)
+        signals.worker_process_shutdown.connect(lambda **_: stop_reusing_sessions(), weak=False)
 
 
 def _has_opted_in() -> bool:
@@ -65,7 +65,7 @@ def _check_query(
 ) -> Any:
     """Execute a query, and give up its session if a reset may not make that as good as new."""
     connection = context["connection"]
-    if not isinstance(sql, str) or outlasts_reset(sql):
+    if not isinstance(sql, str) or sets_custom_parameter(sql):
         forbid_reuse(connection)
     try:
         return execute(sql, params, many, context)

@@ -170,7 +170,7 @@ def to_data(value: Any, leaf: Callable[[Any], Any] = lambda value: value) -> Any
         return to_data(value.value)
     if has_fields(kind):
         # Not model_dump(): it is meant for output, and may rename, mask or drop fields.
-        leaf = data_of_field if is_model(kind) else leaf
+        leaf = storable_field_value if is_model(kind) else leaf
         inputs = constructor_inputs(value).items()
         data = {stored_name(kind, name): to_data(part, leaf) for name, part in inputs}
         return data["root"] if is_root_model(kind) else data
@@ -187,7 +187,7 @@ def to_data(value: Any, leaf: Callable[[Any], Any] = lambda value: value) -> Any
         return Unhashables(sorted(items, key=repr))
 
 
-def data_of_field(value: Any) -> Any:
+def storable_field_value(value: Any) -> Any:
     """Return the value of a model's field in a form that we can store.
 
     A plain value stays as it is, and so does a secret, which pydantic would mask. Any other value,
@@ -204,7 +204,7 @@ def data_of_field(value: Any) -> Any:
     return value
 
 
-def members_in(value: Any) -> Iterator[Enum]:
+def enum_members_in(value: Any) -> Iterator[Enum]:
     """Yield the enum members in a value that can be stored as it is."""
     if isinstance(value, Enum):
         yield value
@@ -212,7 +212,7 @@ def members_in(value: Any) -> Iterator[Enum]:
         parts = (*value, *value.values()) if isinstance(value, dict) else value
         for part in parts:
             if type(part) is not str and type(part) is not int:
-                yield from members_in(part)
+                yield from enum_members_in(part)
 
 
 def is_equal(first: Any, second: Any) -> bool:
@@ -222,7 +222,9 @@ def is_equal(first: Any, second: Any) -> bool:
     return False
 
 
-def find_change(sent: Any, arrived: Any, seen: set[tuple[int, int]] | None = None) -> str | None:
+def find_difference_path(
+    sent: Any, arrived: Any, seen: set[tuple[int, int]] | None = None
+) -> str | None:
     """Return the path of the first attribute in which two values differ, such as ``.lines.key``.
 
     Return None if they have the same types and state. Return "" if they differ, but not inside an
@@ -239,7 +241,7 @@ def find_change(sent: Any, arrived: Any, seen: set[tuple[int, int]] | None = Non
     if (id(sent), id(arrived)) not in seen:
         seen.add((id(sent), id(arrived)))
         for label, first, second in _corresponding_parts(sent, arrived):
-            if (change := find_change(first, second, seen)) is not None:
+            if (change := find_difference_path(first, second, seen)) is not None:
                 return label + change
     return None
 

@@ -39,7 +39,7 @@ from .catalogs import (
     is_typed_dict,
     is_union,
     item_types,
-    unwrapped,
+    underlying_type,
 )
 from .former_fields import FormerFields
 from .signatures import read_signature
@@ -88,12 +88,14 @@ class Builder:
         failures: list[tuple[Any, Exception]] = []
         # After a change to the code, the data may also fit an alternative that it didn't come
         # from. So if we know that the result had no instance of a class, try that class last.
-        likely_first = sorted(alternatives, key=lambda kind: former.is_ruled_out(unwrapped(kind)))
+        likely_first = sorted(
+            alternatives, key=lambda kind: former.is_ruled_out(underlying_type(kind))
+        )
         for alternative in likely_first:
             try:
                 return self.build(data, alternative)
             except (TypeError, ValueError) as error:
-                failures.append((unwrapped(alternative), error))
+                failures.append((underlying_type(alternative), error))
         _alternative, closest_error = max(
             failures, key=lambda failure: former.similarity(failure[0], data)
         )
@@ -187,7 +189,7 @@ class LenientBuilder(Builder):
         self._read = read
 
     def build(self, data: Any, annotation: Any) -> Any:  # noqa: PLR0911
-        annotation = unwrapped(annotation)
+        annotation = underlying_type(annotation)
         kind = get_origin(annotation) or annotation
         parts = get_args(annotation)
         if data is None:

@@ -70,17 +70,17 @@ def classes_in(annotation: Any) -> list[Any]:
     return [named_class for part in get_args(annotation) for named_class in classes_in(part)]
 
 
-def unwrapped(annotation: Any) -> Any:
+def underlying_type(annotation: Any) -> Any:
     """Return the type behind Annotated, a NewType or the alias of a type statement."""
     if get_origin(annotation) in (Annotated, Final, typing.Required, typing.NotRequired):
-        return unwrapped(get_args(annotation)[0])
+        return underlying_type(get_args(annotation)[0])
     if isinstance(annotation, type):
         return annotation
     if hasattr(annotation, "__supertype__"):
-        return unwrapped(annotation.__supertype__)
+        return underlying_type(annotation.__supertype__)
     # By name, because typing_extensions has its own class.
     if type(get_origin(annotation) or annotation).__name__ == "TypeAliasType":
-        return unwrapped(_expand_alias(annotation))
+        return underlying_type(_expand_alias(annotation))
     return annotation
 
 
@@ -184,7 +184,7 @@ _cached_catalog: Final = lru_cache(1024)(_read_catalog)
 
 def _parts_in(annotation: Any, enclosing: list[Any]) -> Iterator[Any]:
     """Yield an annotation and all that it is made of, but not the fields of its classes."""
-    annotation = unwrapped(annotation)
+    annotation = underlying_type(annotation)
     # An alias may refer to itself.
     if annotation in enclosing:
         return
@@ -203,7 +203,7 @@ def _types_in(annotation: Any) -> Iterator[Any]:
             yield kind
 
 
-def has_alternatives(annotation: Any) -> bool:
+def has_union_with_objects(annotation: Any) -> bool:
     """Return whether an annotation leads to a union of an object and anything but None."""
     annotations = [annotation]
     for kind in get_catalog(annotation).classes.values():
@@ -271,7 +271,7 @@ def get_type_adapter(kind: Any) -> Any:
     return None
 
 
-def lacks_objects(value: Any, annotation: Any) -> bool:
+def is_data_in_place_of_object(value: Any, annotation: Any) -> bool:
     """Return whether a value has plain data where its annotation allows only an object."""
     needs_object = value is not None and get_catalog(annotation).has_objects
     return needs_object and not has_type(value, annotation)
@@ -279,7 +279,7 @@ def lacks_objects(value: Any, annotation: Any) -> bool:
 
 def has_type(value: Any, annotation: Any) -> bool:  # noqa: PLR0911
     """Like ``isinstance``, for an annotation. The fields of objects aren't checked."""
-    annotation = unwrapped(annotation)
+    annotation = underlying_type(annotation)
     kind = get_origin(annotation) or annotation
     parts = get_args(annotation)
     if is_union(annotation):

@@ -22,7 +22,7 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import Any, Final
 
-from ...schema.job_meta import KEY_ORDER, read_entry
+from ...schema.job_meta import KEY_ORDER, read_meta_entry
 
 #: The start of an object, unless it is a tagged string such as a UUID.
 _OBJECT: Final = re.compile(r'\{"(?!\$\w+":"[^"\\]*"\})')
@@ -49,14 +49,14 @@ def describe_key_order(payload: str, *, has_kwargs: bool) -> str | None:
     return " ".join(text if count == 1 else f"{text}*{count}" for text, count in runs)
 
 
-def order_in(meta: Any) -> Any:
+def read_key_order(meta: Any) -> Any:
     """Return the entry of a job's meta, which is JSON text or already parsed, or None."""
     if isinstance(meta, str):
-        return read_entry(meta, KEY_ORDER)
+        return read_meta_entry(meta, KEY_ORDER)
     return meta.get(KEY_ORDER) if isinstance(meta, dict) else None
 
 
-def with_order(meta: dict[str, Any] | None, order: str | None) -> dict[str, Any] | None:
+def meta_with_key_order(meta: dict[str, Any] | None, order: str | None) -> dict[str, Any] | None:
     """Return a copy of a job's meta that has this entry, or no entry. An empty meta is None."""
     others = {name: value for name, value in (meta or {}).items() if name != KEY_ORDER}
     if order is not None:

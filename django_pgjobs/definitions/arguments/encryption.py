@@ -27,7 +27,7 @@ from django.core.exceptions import ImproperlyConfigured
 from ...conf import get_settings
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ..registry import registry
-from .dict_order import order_in, restore_order
+from .dict_order import read_key_order, restore_order
 from .files import FILE_MARK, read_files, referenced_files
 from .old_workers import unguard_payload
 from .payloads import decode_payload, decode_stored, encode
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 ENCRYPTED: Final = "$encrypted"
 
 #: Occurs in every payload with an encrypted argument, and rarely in any other.
-MARK: Final = f'"{ENCRYPTED}"'
+ENCRYPTED_MARK: Final = f'"{ENCRYPTED}"'
 
 #: Matches a key id and a token as PostgreSQL prints them.
 CIPHERTEXT: Final = '"[0-9a-f]{8}", "gAAAA[^"]*"'
@@ -150,8 +150,8 @@ def read_arguments(
         EncryptionKeyMissing, UndecodablePayload: see ``decrypt_arguments`` and ``decode_payload``.
         StorageUnavailable: a file cannot be read right now.
     """
-    order = None if meta is None else order_in(meta)
-    if MARK not in payload and FILE_MARK not in payload:
+    order = None if meta is None else read_key_order(meta)
+    if ENCRYPTED_MARK not in payload and FILE_MARK not in payload:
         return decode_payload(payload, key_order=order)
     arguments = read_files(restore_order(json.loads(payload), order))
     decrypted = decrypt_arguments(arguments, job_name=job_name, tenant_id=tenant_id)
@@ -160,7 +160,7 @@ def read_arguments(
 
 def ordered_payload(row: PayloadRow) -> Any:
     """Return a row's payload with its keys in their original order. A schedule has no meta."""
-    return restore_order(row.payload, order_in(getattr(row, "meta", None)))
+    return restore_order(row.payload, read_key_order(getattr(row, "meta", None)))
 
 
 def stored_arguments(row: PayloadRow, *, with_files: bool = True) -> dict[str, Any]:
@@ -222,7 +222,7 @@ def encrypted_names(arguments: Mapping[str, Any]) -> set[str]:
 
 def has_encrypted(payload: str) -> bool:
     """Return whether a JSON payload contains a token."""
-    return MARK in payload and '"gAAAA' in payload
+    return ENCRYPTED_MARK in payload and '"gAAAA' in payload
 
 
 def new_key() -> str:

@@ -151,13 +151,13 @@ def list_files(*, before: date = date.max, since: date = date.min) -> set[str]:
     return set(filter(_FILE_NAME.fullmatch, names))
 
 
-def select_own(names: Iterable[str]) -> set[str]:
+def select_own_files(names: Iterable[str]) -> set[str]:
     """Return the files that this installation is known to have written."""
     routes = {route for installation in _installations() for route in installation.routes}
     return {name for name in names if _route_id(name) in routes}
 
 
-def select_foreign(names: set[str]) -> set[str]:
+def select_files_of_others(names: set[str]) -> set[str]:
     """Return the files that exist, and that another installation may have written.
 
     A name starts with the id of the route to the database, and then that of the server. An unknown
@@ -166,7 +166,7 @@ def select_foreign(names: set[str]) -> set[str]:
     """
     if not names:
         return set()
-    others = names - select_own(names)
+    others = names - select_own_files(names)
     if not others:
         return set()
     servers = tuple(installation.server for installation in _installations(fresh=True))

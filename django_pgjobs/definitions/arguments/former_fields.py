@@ -31,7 +31,7 @@ from .attributes import (
     is_model,
     stored_name,
 )
-from .catalogs import get_catalog, has_alternatives
+from .catalogs import get_catalog, has_union_with_objects
 
 
 class FormerFields:
@@ -136,13 +136,13 @@ class FormerFields:
     @cached_property
     def _has_alternatives(self) -> bool:
         """Whether the annotation has a union of a model or a dataclass and anything but None."""
-        return has_alternatives(self._annotation)
+        return has_union_with_objects(self._annotation)
 
 
 def fields_to_note(value: Any, annotation: Any) -> dict[str, list[str]]:
     """Return the fields of a result's classes by their names, or nothing if its data shows all."""
     kinds: dict[Any, None] = {}
-    is_ambiguous = has_alternatives(annotation)
+    is_ambiguous = has_union_with_objects(annotation)
     for instance, inputs in _objects_in(value):
         kind = type(instance)
         kinds[kind] = None

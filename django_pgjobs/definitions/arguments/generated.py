@@ -27,7 +27,7 @@ from ...conf import get_settings
 from ...exceptions import InvalidPayload
 from .attributes import (
     COLLECTIONS,
-    find_change,
+    find_difference_path,
     has_fields,
     is_model,
     is_root_model,
@@ -35,11 +35,11 @@ from .attributes import (
     to_data,
 )
 from .builders import by_name_option, input_fields
-from .catalogs import SCALARS, field_aliases, get_catalog, lacks_objects
+from .catalogs import SCALARS, field_aliases, get_catalog, is_data_in_place_of_object
 from .codec import Typed, untagged
 from .inputs import Arguments, Receiver
-from .objects import edited, rebuild, report_inexact
-from .signatures import annotation_of
+from .objects import rebuild, report_inexact, tag_edited_data
+from .signatures import parameter_annotation
 
 #: As factories, these always give the same empty value.
 _CONSTANT_FACTORIES: Final = (dict, *COLLECTIONS, *SCALARS)
@@ -80,7 +80,7 @@ def check_attempt(
     # First find the arguments that may have generated values. Without EXACT_TYPES, only warn.
     suspects = []
     for name, value in arguments.items():
-        annotation = annotation_of(receiver, name)
+        annotation = parameter_annotation(receiver, name)
         field = None
         if isinstance(value, Typed) and _has_factories(annotation):
             field = next(_find_generated_fields(built[name], value, set()), None)
@@ -92,7 +92,7 @@ def check_attempt(
     # Refuse a waiting job only if two builds differ, because a factory may just read a setting.
     copies = build_again() if suspects else {}
     for name in suspects:
-        if changed_path := find_change(built[name], copies.get(name)):
+        if changed_path := find_difference_path(built[name], copies.get(name)):
             report_inexact(receiver, name, _ATTEMPT_PROBLEM.format(field=name + changed_path))
 
 
@@ -113,7 +113,7 @@ def _find_in_schema(schema: Any, arguments: Arguments) -> str | None:
 
 def _find_in_argument(receiver: Receiver, name: str, passed: Any) -> str | None:
     """Return the first generated field in one of a schedule's arguments, if any."""
-    annotation = annotation_of(receiver, name)
+    annotation = parameter_annotation(receiver, name)
     if not get_catalog(annotation).has_objects:
         return None
     field = next(_find_generated_fields(passed, passed, set()), None)
@@ -122,13 +122,13 @@ def _find_in_argument(receiver: Receiver, name: str, passed: Any) -> str | None:
     # Storing the argument reports what is invalid.
     with suppress(InvalidPayload, RecursionError):
         data = to_data(untagged(passed))
-        if data == passed and not lacks_objects(passed, annotation):
+        if data == passed and not is_data_in_place_of_object(passed, annotation):
             # The annotation allows plain data, so nothing is built.
             return None
         # Build the object twice, as two runs would. Whatever differs was generated.
-        typed = edited(receiver, name, data)
+        typed = tag_edited_data(receiver, name, data)
         first = rebuild(receiver, name, deepcopy(typed))
-        if changed_path := find_change(first, rebuild(receiver, name, deepcopy(typed))):
+        if changed_path := find_difference_path(first, rebuild(receiver, name, deepcopy(typed))):
             return name + changed_path
         return next(_find_generated_fields(first, passed, set()), None)
     return None

@@ -7,8 +7,8 @@ build the annotated class from it. Untagged data reaches the handler as it is.
 
 This module has one function for each source: ``encode_call``, ``from_person``, ``from_schedule``
 and ``from_upcast``. They rely on two functions of objects.py. ``to_storable`` turns an object into
-tagged data. ``edited`` tags data that a person or ``upcast`` has made from a stored argument, and
-carries over those of the argument's extra attributes that still apply.
+tagged data. ``tag_edited_data`` tags data that a person or ``upcast`` has made from a stored
+argument, and carries over those of the argument's extra attributes that still apply.
 """
 
 from __future__ import annotations
@@ -20,21 +20,21 @@ from typing import Any
 
 from ...conf import get_settings
 from ...exceptions import InvalidPayload, PayloadTooLarge
-from .attributes import is_model, is_plain, members_in, to_data
-from .catalogs import classes_in, get_catalog, lacks_objects
+from .attributes import enum_members_in, is_model, is_plain, to_data
+from .catalogs import classes_in, get_catalog, is_data_in_place_of_object
 from .codec import Typed, untagged
 from .objects import (
-    edited,
-    for_many_runs,
     has_hidden_state,
+    prepare_for_schedule,
     rebuild,
     rebuild_input,
+    tag_edited_data,
     to_storable,
     warn_of_inexact,
     without_patches,
 )
 from .payloads import encode_payload
-from .signatures import annotation_of
+from .signatures import parameter_annotation
 
 #: The handler, or its schema if it has one.
 Receiver = Callable[..., Any]
@@ -46,7 +46,7 @@ def encode_call(receiver: Receiver, arguments: Arguments, *, max_bytes: int, set
     # Most calls have only plain values, so try that first. Enum members need a closer look.
     try:
         payload = encode_payload(arguments, max_bytes=max_bytes, setting=setting)
-        if next(members_in(arguments), None) is None:
+        if next(enum_members_in(arguments), None) is None:
             return payload
     except PayloadTooLarge:
         raise
@@ -73,7 +73,7 @@ def from_person(receiver: Receiver, arguments: Arguments, stored: Arguments) -> 
         if isinstance(entered, Typed):
             # Take only the data. The notes in a Typed set attributes without running validators,
             # so they may come only from the stored argument.
-            value = edited(receiver, name, entered.data, previous)
+            value = tag_edited_data(receiver, name, entered.data, previous)
         else:
             # A pydantic schema converts its own input.
             value = entered if is_model(receiver) else _tag_plain_data(receiver, name, entered)
@@ -86,7 +86,7 @@ def from_person(receiver: Receiver, arguments: Arguments, stored: Arguments) -> 
     return converted
 
 
-def reject_blind_edits(arguments: Arguments, stored: Arguments) -> None:
+def reject_edits_of_hidden_state(arguments: Arguments, stored: Arguments) -> None:
     """Raise InvalidPayload if a person has edited an object of which they saw only a part.
 
     The hidden part may be a generated idempotency key. If the edit kept it, a new payment would be
@@ -109,7 +109,7 @@ def from_schedule(receiver: Receiver, arguments: Arguments) -> dict[str, Any]:
         value = to_storable(receiver, name, passed)
         if isinstance(value, Typed):
             # Drop the attributes that each run should compute itself, such as today's date.
-            value = for_many_runs(receiver, name, value)
+            value = prepare_for_schedule(receiver, name, value)
         elif not is_model(receiver):
             value = _tag_plain_data(receiver, name, value)
             # Build the object only to validate the data.
@@ -131,7 +131,7 @@ def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> d
     removed_objects = [value for name, value in stored_objects.items() if name not in upcasted]
     converted = {}
     for name, value in upcasted.items():
-        annotation = annotation_of(receiver, name)
+        annotation = parameter_annotation(receiver, name)
         # The stored object that this argument was made from, if there is one.
         if name in stored:
             previous = stored_objects.get(name)
@@ -141,7 +141,7 @@ def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> d
         if not get_catalog(annotation).has_objects:
             # The annotation has no class to build.
             converted[name] = value
-        elif not is_plain(Typed(value)) and not lacks_objects(value, annotation):
+        elif not is_plain(Typed(value)) and not is_data_in_place_of_object(value, annotation):
             # The value isn't data, and has the annotated type: upcast has returned the object.
             converted[name] = value
             if previous or is_added_beside_objects:
@@ -149,7 +149,7 @@ def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> d
                     converted[name] = to_storable(receiver, name, value)
         elif previous or (is_added_beside_objects and classes_in(annotation)):
             # Data that replaces a stored object, or that upcast has added beside one, is tagged.
-            converted[name] = edited(receiver, name, to_data(value), previous)
+            converted[name] = tag_edited_data(receiver, name, to_data(value), previous)
         else:
             converted[name] = _tag_plain_data(receiver, name, value)
     return converted
@@ -171,9 +171,11 @@ def _copy_if_typed(value: Any) -> Any:
 
 def _tag_plain_data(receiver: Receiver, name: str, value: Any) -> Any:
     """With ``EXACT_TYPES``, tag plain data that stands where the annotation needs an object."""
-    if isinstance(value, Typed) or not lacks_objects(value, annotation_of(receiver, name)):
+    if isinstance(value, Typed) or not is_data_in_place_of_object(
+        value, parameter_annotation(receiver, name)
+    ):
         return value
     if get_settings().exact_types:
-        return edited(receiver, name, to_data(value))
+        return tag_edited_data(receiver, name, to_data(value))
     warn_of_inexact(receiver, name, "arrives as plain data, not as its annotated class.")
     return value

@@ -34,9 +34,9 @@ from typing import Any, Final
 
 from ...conf import get_settings
 from ...exceptions import InvalidPayload
-from .attributes import ABSENT, find_change, is_equal, is_plain, members_in, to_data
+from .attributes import ABSENT, enum_members_in, find_difference_path, is_equal, is_plain, to_data
 from .builders import Builder, LenientBuilder, Misfit, unknown_field
-from .catalogs import Catalog, classes_in, get_catalog, lacks_objects, qualified_name
+from .catalogs import Catalog, classes_in, get_catalog, is_data_in_place_of_object, qualified_name
 from .codec import FINGERPRINT, MAX_DEPTH, Typed, from_json, to_json
 from .former_fields import FormerFields, fields_to_note
 from .patches import (
@@ -47,26 +47,26 @@ from .patches import (
     without_derived,
 )
 from .payloads import encode_result, reject_huge
-from .signatures import annotation_of
+from .signatures import parameter_annotation
 from .snapshots import Snapshots, fingerprint
 from .typed_text import read_value
 
 __all__ = [
+    "add_fields_note",
     "classes_in",
-    "edited",
-    "for_many_runs",
+    "distinguishing_state",
     "has_hidden_state",
-    "own_state",
+    "message_without_input",
+    "prepare_for_schedule",
     "rebuild",
+    "rebuild_enum_members",
     "rebuild_input",
-    "rebuild_members",
     "report_inexact",
+    "tag_edited_data",
     "to_data",
     "to_storable",
     "warn_of_inexact",
-    "with_fields",
     "without_patches",
-    "without_values",
 ]
 
 logger: Final = logging.getLogger("django_pgjobs")
@@ -92,9 +92,9 @@ def to_storable(
     conf = get_settings()
     reject_huge({name: value}, conf.max_stored_payload_bytes, "MAX_STORED_PAYLOAD_BYTES")
     # A member of TextChoices passes for a plain value, so look for enum members too.
-    if is_plain(value) and next(members_in(value), None) is None:
+    if is_plain(value) and next(enum_members_in(value), None) is None:
         return value
-    catalog = get_catalog(annotation_of(function, name))
+    catalog = get_catalog(parameter_annotation(function, name))
     if not catalog.has_objects or _stays_plain(function, name, value, catalog):
         return value
     # One of the classes has a field whose type can't be stored.
@@ -114,7 +114,9 @@ def _stays_plain(function: Callable[..., Any], name: str, value: Any, catalog: C
     """
     if not is_plain(value):
         return False
-    if not any(qualified_name(type(member)) in catalog.classes for member in members_in(value)):
+    if not any(
+        qualified_name(type(member)) in catalog.classes for member in enum_members_in(value)
+    ):
         return True
     if get_settings().exact_types:
         return False
@@ -130,7 +132,7 @@ def _to_typed(
     If no notes achieve that, raise InvalidPayload. But without ``EXACT_TYPES``, only warn if the
     data gives an object that is equal by ``==``.
     """
-    annotation = annotation_of(function, name)
+    annotation = parameter_annotation(function, name)
     # Build a copy from the data alone, as a worker would, and see how it differs.
     encoded = _encode_data(name, value, is_result=is_result)
     built, notes = _build_copy(name, value, encoded, annotation)
@@ -188,7 +190,7 @@ def _encode_data(name: str, value: Any, *, is_result: bool) -> Any:
 def _locate_change(sent: Any, arrived: Any) -> str | None:
     """Return the path of a difference, "" if it has no name, or None if there is none."""
     try:
-        return find_change(sent, arrived)
+        return find_difference_path(sent, arrived)
     except RecursionError:
         # What a constructor derives, such as a graph, may be far deeper than the data.
         return ""
@@ -205,7 +207,7 @@ def _build_copy(name: str, value: Any, stored: Any, annotation: Any) -> tuple[An
     try:
         return LenientBuilder().build(from_json(stored).data, annotation), {_LENIENT: True}
     except Exception as error:
-        if lacks_objects(value, annotation):
+        if is_data_in_place_of_object(value, annotation):
             # The caller has passed the wrong type.
             problem = _describe_without_data(error, get_catalog(annotation))
             raise _invalid(name, f"cannot be rebuilt: {problem}") from None
@@ -234,11 +236,11 @@ def _candidate_notes(
     yield {_SNAPSHOT: snapshots.take(value)}
 
 
-def with_fields(function: Callable[..., Any], name: str, value: Any, typed: Typed) -> Typed:
+def add_fields_note(function: Callable[..., Any], name: str, value: Any, typed: Typed) -> Typed:
     """Note the fields of a result's classes, unless its data or its snapshot shows them."""
     if _SNAPSHOT in typed.notes:
         return typed
-    noted = fields_to_note(value, annotation_of(function, name))
+    noted = fields_to_note(value, parameter_annotation(function, name))
     return Typed(typed.data, typed.notes | {_FIELDS: noted}) if noted else typed
 
 
@@ -261,7 +263,7 @@ def has_hidden_state(value: Any) -> bool:
     return any(map(has_hidden_attributes, value.notes.get(_PATCHES, ())))
 
 
-def own_state(value: Any) -> list[Any]:
+def distinguishing_state(value: Any) -> list[Any]:
     """Return what tells a stored argument apart from others with the same data."""
     notes = value.notes if isinstance(value, Typed) else {}
     # The attributes that the constructor computes from the data tell nothing apart.
@@ -269,7 +271,7 @@ def own_state(value: Any) -> list[Any]:
     return [notes.get(FINGERPRINT), notes.get(_SNAPSHOT), *filter(has_hidden_attributes, patches)]
 
 
-def for_many_runs(function: Callable[..., Any], name: str, typed: Typed) -> Any:
+def prepare_for_schedule(function: Callable[..., Any], name: str, typed: Typed) -> Any:
     """Let each run of a schedule derive an object's attributes, such as today's date, itself."""
     notes = dict(typed.notes)
     if patches := without_derived(notes.pop(_PATCHES, [])):
@@ -277,7 +279,9 @@ def for_many_runs(function: Callable[..., Any], name: str, typed: Typed) -> Any:
     return without_patches(function, name, Typed(typed.data, notes), "it is in a schedule")
 
 
-def edited(function: Callable[..., Any], name: str, data: Any, former: Any = None) -> Typed:
+def tag_edited_data(
+    function: Callable[..., Any], name: str, data: Any, former: Any = None
+) -> Typed:
     """Tag data from a person or from ``upcast``. ``former`` is what it was made from."""
     notes = former.notes if isinstance(former, Typed) else {}
     if isinstance(former, Typed) and former.data == data:
@@ -310,16 +314,18 @@ def rebuild(
     return _rebuild_or_explain(function, name, value, _describe_without_data, is_result=is_result)
 
 
-def rebuild_members(function: Callable[..., Any], name: str, plain: Any) -> Any:
+def rebuild_enum_members(function: Callable[..., Any], name: str, plain: Any) -> Any:
     """Like ``rebuild``, for a value whose enum members were stored as their plain values."""
     # Only the LenientBuilder looks into an alias or a TypedDict.
-    notes = {} if classes_in(annotation_of(function, name)) else {_LENIENT: True}
+    notes = {} if classes_in(parameter_annotation(function, name)) else {_LENIENT: True}
     return rebuild(function, name, Typed(plain, notes))
 
 
 def rebuild_input(function: Callable[..., Any], name: str, value: Any) -> Any:
     """Like ``rebuild``, with validators' messages, for the person who has entered the data."""
-    return _rebuild_or_explain(function, name, value, lambda error, _: without_values(error))
+    return _rebuild_or_explain(
+        function, name, value, lambda error, _: message_without_input(error)
+    )
 
 
 def _rebuild_or_explain(
@@ -334,7 +340,7 @@ def _rebuild_or_explain(
     if not isinstance(value, Typed):
         return value
     problem = "the parameter is missing, or its class is not imported at run time."
-    if (annotation := annotation_of(function, name)) is not None:
+    if (annotation := parameter_annotation(function, name)) is not None:
         try:
             return _rebuild(value, annotation, is_result=is_result)
         except Exception as error:
@@ -388,7 +394,7 @@ def _describe_without_data(error: Exception, catalog: Catalog) -> str:
     return "; ".join(dict.fromkeys(problems))
 
 
-def without_values(error: Exception) -> str:
+def message_without_input(error: Exception) -> str:
     """Return an error's message without the input that pydantic quotes, for the input's author.
 
     It still has dict keys, and whatever a validator says.

@@ -21,7 +21,7 @@ import re
 from typing import Any, Final
 
 from .codec import COLLECTION_TAGS, NOTED, PAIRS, TYPED, UNKEPT, split_tag
-from .payloads import encode, unkept_reason
+from .payloads import encode, not_stored_reason
 
 _KEY_ID: Final = "needs django-pgjobs 0.4"
 
@@ -89,7 +89,7 @@ def guard_result(text: str) -> str:
 def unguard_result(stored: Any) -> Any:
     """Return a parsed result without its guard."""
     tag, content = split_tag(stored)
-    return content if tag == UNKEPT and unkept_reason(stored) is None else stored
+    return content if tag == UNKEPT and not_stored_reason(stored) is None else stored
 
 
 def guard_value(stored: str, plain: str) -> str:

@@ -26,14 +26,14 @@ from ...conf import get_settings
 from .attributes import (
     ABSENT,
     constructor_inputs,
+    enum_members_in,
     field_names,
-    find_change,
+    find_difference_path,
     forget_caches,
     has_fields,
     is_equal,
     is_model,
     is_plain,
-    members_in,
     read_attributes,
     set_attribute,
     stored_name,
@@ -92,9 +92,9 @@ class Comparison:
         """Return whether the copy of a value that can't be patched is good enough as it is."""
         is_equal_enough = self._equal_is_enough and is_plain(sent) and is_equal(sent, built)
         # An enum member must not arrive as its value, even if the two are equal.
-        if is_equal_enough and next(members_in(sent), None) is None:
+        if is_equal_enough and next(enum_members_in(sent), None) is None:
             return True
-        return find_change(sent, built) is None
+        return find_difference_path(sent, built) is None
 
     def _compare_items(self, sent: Any, built: Any, path: list[Any]) -> bool:
         """Like ``compare``, for two dicts, lists or tuples of the same length."""
@@ -141,7 +141,7 @@ class Comparison:
         if id(value) in self._visited:
             return
         # If the copy has the same value, the constructor has computed it from the data.
-        is_derived = find_change(value, copy) is None
+        is_derived = find_difference_path(value, copy) is None
         if is_derived and not self._should_store_derived(kind, name, value):
             return
         snapshot = self._snapshots.take(value, shared=self._visited)
@@ -225,7 +225,7 @@ def _restore_derived(
         # The class may have lost the attribute, or its enum the member.
         with suppress(Misfit, ValueError):
             value = snapshots.restore(snapshot)
-            if name in state and find_change(value, state[name]) is not None:
+            if name in state and find_difference_path(value, state[name]) is not None:
                 set_attribute(instance, name, value)
 
 

@@ -155,7 +155,7 @@ def encode_unkept(reason: str) -> str:
     return encode({UNKEPT: reason})
 
 
-def unkept_reason(stored: Any) -> str | None:
+def not_stored_reason(stored: Any) -> str | None:
     """Return why a result was not stored, or None if ``stored`` is a real result."""
     tag, content = split_tag(stored)
     return content if tag == UNKEPT and isinstance(content, str) else None

@@ -44,7 +44,7 @@ def names_to_encrypt(job: JobDefinition, names: Iterable[str], *, by_default: bo
     return [name for name in candidates if name in choice]
 
 
-def explain_readable(job: JobDefinition, name: str, *, by_default: bool) -> str:
+def explain_unencrypted(job: JobDefinition, name: str, *, by_default: bool) -> str:
     """Return why ``names_to_encrypt`` leaves an argument out."""
     if job.encrypt is None and not by_default:
         return "neither encrypt nor ENCRYPT is set"

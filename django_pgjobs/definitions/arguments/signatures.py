@@ -27,7 +27,7 @@ def read_signature(function: Callable[..., Any]) -> inspect.Signature:
     return inspect.signature(function, **options)
 
 
-def annotation_of(function: Callable[..., Any], name: str) -> Any:
+def parameter_annotation(function: Callable[..., Any], name: str) -> Any:
     """Return the annotation of an argument, or None if it is unknown or can't be resolved."""
     try:
         return _resolve(function, name)

@@ -23,7 +23,6 @@ from typing import Any, Final
 
 from ...exceptions import InvalidPayload
 from .attributes import (
-    data_of_field,
     field_names,
     has_fields,
     is_model,
@@ -31,6 +30,7 @@ from .attributes import (
     is_root_model,
     read_attributes,
     set_attribute,
+    storable_field_value,
     to_data,
 )
 from .builders import Misfit, unknown_field
@@ -124,7 +124,7 @@ class Snapshots:
             if base in (*SCALARS, dict, list):
                 break
             is_known = qualified_name(base) in self._classes and get_type_adapter(base) is not None
-            if is_known and is_plain(data := data_of_field(value)):
+            if is_known and is_plain(data := storable_field_value(value)):
                 return {_CLASS: qualified_name(base), _CONTENT: data}
         if not is_plain(value):
             raise Misfit(f"its {type(value).__name__} cannot be stored.")
@@ -238,5 +238,5 @@ def fingerprint(value: Any) -> str:
         parts = list(map(fingerprint, value))
     else:
         with suppress(InvalidPayload):
-            parts = [to_json(data_of_field(value), ("value",))]
+            parts = [to_json(storable_field_value(value), ("value",))]
     return sha256(json.dumps(parts).encode()).hexdigest()[:32]

@@ -20,7 +20,7 @@ from django.db.models.sql.compiler import SQLCompiler
 from ..django_tasks import DjangoTaskDefinition
 from ..registry import registry
 from .codec import TUPLE
-from .encryption import MARK
+from .encryption import ENCRYPTED_MARK
 from .files import FILE_MARK
 from .task_arguments import ARGS, KWARGS, WRAPPER
 
@@ -37,7 +37,7 @@ _BY_NAME: Final = (
 )
 
 #: What is stored in place of encrypted arguments, and of those in a file.
-_PLACEHOLDERS: Final = [f"{{{mark}: []}}" for mark in (MARK, FILE_MARK)]
+_PLACEHOLDERS: Final = [f"{{{mark}: []}}" for mark in (ENCRYPTED_MARK, FILE_MARK)]
 
 
 class _ByName(Func):

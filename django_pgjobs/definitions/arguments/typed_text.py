@@ -30,11 +30,11 @@ from ... import parsing
 from ...exceptions import InvalidPayload, UndecodablePayload
 from ...parsing import ParseError
 from ...parsing.errors import clean_text, gettext_noop
-from .catalogs import unwrapped
+from .catalogs import underlying_type
 from .codec import TYPED, EnteredFloat, Typed, untagged
 from .old_workers import needs_guard
 from .payloads import decode_stored, encode_value
-from .signatures import annotation_of, read_signature
+from .signatures import parameter_annotation, read_signature
 
 _LISTS: Final = (list, Sequence, Collection, Iterable)
 _NULLS: Final = ("null", "None")
@@ -133,7 +133,7 @@ def read_alternatives(function: Callable[..., Any], name: str, text: str) -> lis
 
 def _argument_types(function: Callable[..., Any], name: str, current: Any = None) -> list[Any]:
     """Return an argument's types: from its annotation, or else its current value or default."""
-    if allowed_types := _supported_types(annotation_of(function, name)):
+    if allowed_types := _supported_types(parameter_annotation(function, name)):
         return allowed_types
     parameter = read_signature(function).parameters.get(name)
     example = parameter.default if parameter and current is None else current
@@ -145,7 +145,7 @@ def read_arguments(function: Callable[..., Any], values: Mapping[str, Any]) -> d
     arguments = {}
     for name, value in values.items():
         try:
-            arguments[name] = read_value(value, annotation_of(function, name))
+            arguments[name] = read_value(value, parameter_annotation(function, name))
         except ParseError as error:
             raise ParseError("%(value)s: %(cause)s", name, cause=error) from None
     return arguments
@@ -153,7 +153,7 @@ def read_arguments(function: Callable[..., Any], values: Mapping[str, Any]) -> d
 
 def _supported_types(annotation: Any) -> list[Any]:
     """Return the members of a union, or the one type. Empty unless all are supported."""
-    annotation = unwrapped(annotation)
+    annotation = underlying_type(annotation)
     origin = get_origin(annotation)
     members = get_args(annotation)
     if origin in {Union, types.UnionType}:

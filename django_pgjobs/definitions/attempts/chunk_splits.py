@@ -16,7 +16,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import asdict, dataclass
 from enum import StrEnum
 
-from ...schema.job_meta import SPLIT, read_entry
+from ...schema.job_meta import SPLIT, read_meta_entry
 from ...store.execute import JobId
 
 
@@ -49,7 +49,7 @@ class Split:
 
 def read_split(meta: str | None) -> Split | None:
     """Return the split that a job's meta records, if any."""
-    stored = read_entry(meta, SPLIT)
+    stored = read_meta_entry(meta, SPLIT)
     return Split(stored["part"], stored["samples"], stored.get("verdict")) if stored else None
 
 

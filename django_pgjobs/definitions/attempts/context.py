@@ -20,7 +20,7 @@ from asgiref.sync import sync_to_async
 from ...conf import get_settings
 from ...exceptions import StepError
 from ...parsing.tenants import TenantKey
-from ...schema.job_meta import BATCH, DATA, PREDECESSOR, parse_meta, read_entry, read_meta
+from ...schema.job_meta import BATCH, DATA, PREDECESSOR, parse_meta, read_meta, read_meta_entry
 from ...shards import on_shard
 from ...store.gates.dependencies import EndedParent
 from ..arguments.payloads import decode_stored
@@ -28,12 +28,12 @@ from ..schedules.slots import ScheduledSlot, read_scheduled_slot
 from ..steps.journal import Journal
 from ..steps.methods import BaseJobContext
 from ..steps.values import name_problem
-from ..tenancy.keys import key_in, key_of_tenant
-from .cursors import load_cursor, move_cursor
-from .encryption import LOG, encrypts
+from ..tenancy.keys import key_of_tenant, read_stored_tenant_key
+from .cursors import load_cursor, store_cursor
+from .encryption import LOG, should_encrypt_values
 from .logs import AttemptLog
 from .output import Output, OutputSink
-from .persistence import outlast_outage
+from .persistence import retry_through_outage
 from .progress import Progress
 from .reruns import RerunState
 from .results import load_parents
@@ -221,7 +221,7 @@ class JobContext(BaseWriter, BaseJobContext):
         Raises:
             TenantKeyUnknown: Only the hash of the key is known.
         """
-        return key_of_tenant(self.tenant_id, key_in(self._meta))
+        return key_of_tenant(self.tenant_id, read_stored_tenant_key(self._meta))
 
     @property
     def database(self) -> str:
@@ -238,7 +238,7 @@ class JobContext(BaseWriter, BaseJobContext):
             LeaseLost: This attempt lost its lease. Another attempt is running or has run the job.
         """
         with on_shard(self.database):
-            return outlast_outage(self, lambda: load_cursor(self.id, self._fence_token))
+            return retry_through_outage(self, lambda: load_cursor(self.id, self._fence_token))
 
     def save_cursor(self, value: Any) -> None:
         """Save a checkpoint from which a later attempt can resume.
@@ -256,7 +256,9 @@ class JobContext(BaseWriter, BaseJobContext):
         """
         key = self.id, self._fence_token
         with on_shard(self.database):
-            outlast_outage(self, lambda: move_cursor(*key, value, encrypts=encrypts_values(self)))
+            retry_through_outage(
+                self, lambda: store_cursor(*key, value, encrypts=encrypts_values(self))
+            )
         self._has_saved_cursor = True
         self._timeout_extension.note_progress()
 
@@ -278,7 +280,7 @@ class JobContext(BaseWriter, BaseJobContext):
     @property
     def batch(self) -> int | None:
         """The id of the job's batch, or None. Add jobs with ``using(batch=context.batch)``."""
-        batch: int | None = read_entry(self._meta, BATCH)
+        batch: int | None = read_meta_entry(self._meta, BATCH)
         return batch
 
     @property
@@ -291,7 +293,7 @@ class JobContext(BaseWriter, BaseJobContext):
             LookupError: One of the jobs was redriven and hasn't finished, or has been deleted.
         """
         with on_shard(self.database):
-            return load_parents(self.id, read_entry(self._meta, PREDECESSOR))
+            return load_parents(self.id, read_meta_entry(self._meta, PREDECESSOR))
 
     async def aparents(self) -> list[EndedParent]:
         """Async version of ``parents``."""
@@ -310,7 +312,7 @@ class JobContext(BaseWriter, BaseJobContext):
         if self._stop_reason:
             self._has_seen_stop = True
             if self._journal is not None:
-                self._journal.note_seen_stop(is_foreign=self._is_foreign_thread())
+                self._journal.note_cancellation_seen(is_foreign_thread=self._is_foreign_thread())
         return self._has_seen_stop
 
     @property
@@ -328,7 +330,7 @@ class JobContext(BaseWriter, BaseJobContext):
     @property
     def meta(self) -> dict[str, Any]:
         """Metadata attached to the job by ``using(meta=…)`` or by a meta processor."""
-        data: dict[str, Any] = decode_stored(read_entry(self._meta, DATA, {}))
+        data: dict[str, Any] = decode_stored(read_meta_entry(self._meta, DATA, {}))
         return data
 
 
@@ -411,7 +413,7 @@ def log_to_store(context: JobContext, *, has_failed: bool) -> str | None:
 
 def encrypts_values(context: JobContext) -> bool:
     """Return whether the attempt's result, cursor, output and log are encrypted."""
-    return encrypts(context.name, has_encrypted=context._has_encrypted)  # noqa: SLF001
+    return should_encrypt_values(context.name, has_encrypted=context._has_encrypted)  # noqa: SLF001
 
 
 def set_captured_log(context: JobContext, log: AttemptLog | None) -> None:

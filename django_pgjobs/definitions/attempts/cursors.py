@@ -13,7 +13,7 @@ from ...conf import get_connection, get_settings
 from ...exceptions import LeaseLost
 from ...store.cursors import save_cursor, take_cursor
 from ..arguments.payloads import decode_stored, encode_bounded
-from .encryption import CURSOR, has_first_key
+from .encryption import CURSOR, is_encrypted_with_current_key
 
 #: The size limit of a cursor, unless ``MAX_PAYLOAD_BYTES`` is higher.
 MAX_CURSOR_BYTES: Final = 1024 * 1024
@@ -36,7 +36,7 @@ def _take_over_and_read(job_id: int, fence_token: int) -> Any:
     return json.loads(rows[0] or "null")
 
 
-def move_cursor(job_id: int, fence_token: int, value: Any, *, encrypts: bool = False) -> None:
+def store_cursor(job_id: int, fence_token: int, value: Any, *, encrypts: bool = False) -> None:
     """Save a job's cursor in the current transaction.
 
     Raises:
@@ -61,7 +61,9 @@ def move_cursor(job_id: int, fence_token: int, value: Any, *, encrypts: bool = F
 def _encrypt(job_id: int, value: Any, stored: Any) -> str:
     # Encrypting gives a new ciphertext each time. Reuse the stored one for an unchanged cursor,
     # because saving the same cursor again must not count as progress.
-    is_same = has_first_key(stored) and repr(CURSOR.decrypt(job_id, stored)) == repr(value)
+    is_same = is_encrypted_with_current_key(stored) and repr(
+        CURSOR.decrypt(job_id, stored)
+    ) == repr(value)
     return json.dumps(stored) if is_same else CURSOR.dumps(job_id, value)
 
 

@@ -24,7 +24,7 @@ from ..arguments.encryption import (
     encrypted_names,
     needs_new_key,
 )
-from ..steps.values import is_encrypted
+from ..steps.values import job_may_have_secrets
 
 #: What reading an encrypted value may raise.
 UNREADABLE: Final = (EncryptionKeyMissing, UndecodablePayload)
@@ -41,9 +41,9 @@ def encrypts_results() -> bool:
     return settings.encrypt_results and bool(settings.encryption_keys)
 
 
-def encrypts(job_name: str, *, has_encrypted: bool = False) -> bool:
+def should_encrypt_values(job_name: str, *, has_encrypted: bool = False) -> bool:
     """Return whether to encrypt a job's values. An on_failure job inherits ``has_encrypted``."""
-    return encrypts_results() and (has_encrypted or is_encrypted(job_name))
+    return encrypts_results() and (has_encrypted or job_may_have_secrets(job_name))
 
 
 def is_ciphertext(stored: Any) -> bool:
@@ -51,7 +51,7 @@ def is_ciphertext(stored: Any) -> bool:
     return bool(encrypted_names({"value": stored}))
 
 
-def has_first_key(stored: Any) -> bool:
+def is_encrypted_with_current_key(stored: Any) -> bool:
     """Return whether parsed JSON is encrypted with the first key, which new values get."""
     return is_ciphertext(stored) and not needs_new_key({"value": stored})
 

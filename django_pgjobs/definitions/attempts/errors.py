@@ -45,7 +45,7 @@ WORKER_FRAME_PATHS: Final = tuple(
 _STEM_DIGITS: Final = 16
 _VARIANT_DIGITS: Final = 6
 
-#: The attribute in which ``group_under`` stores a chosen stem on an exception.
+#: The attribute in which ``set_fingerprint_stem`` stores a chosen stem on an exception.
 _STEM_ATTRIBUTE: Final = "_pgjobs_fingerprint_stem"
 
 #: A fingerprint that ends in an HTTP status code.
@@ -140,7 +140,7 @@ def fingerprint_error(error: BaseException, job_name: str = "") -> str:
     return stem + class_digits + job_digits + _find_http_status(error)
 
 
-def group_under(error: BaseException, stem: str) -> None:
+def set_fingerprint_stem(error: BaseException, stem: str) -> None:
     """Choose the first 16 digits of an error's fingerprint, if its class has several causes."""
     vars(error)[_STEM_ATTRIBUTE] = stem
 
@@ -171,7 +171,7 @@ def http_status_in(fingerprint: str) -> str:
     return match[1] if match else ""
 
 
-def fingerprint_families(fingerprint: str) -> list[str]:
+def fingerprint_and_older_forms(fingerprint: str) -> list[str]:
     """Return a fingerprint, and then the broader ones that older releases gave its error."""
     status = http_status_in(fingerprint)
     stem = fingerprint[:_STEM_DIGITS]

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
-from ...schema.job_meta import OUTAGES, read_entry
+from ...schema.job_meta import OUTAGES, read_meta_entry
 from ...states import FREE_SHUTDOWNS
 
 if TYPE_CHECKING:
@@ -52,18 +52,18 @@ class FreeRetry:
         number: Its number among those with the same cause, starting at 1.
         counts: The job's updated counts by cause, as JSON, to store with the attempt's outcome.
         is_allowed: Whether it is within the limit for its cause.
-        is_first_excess: Whether it is the first one beyond that limit.
+        is_first_over_limit: Whether it is the first one beyond that limit.
     """
 
     number: int
     counts: str
     is_allowed: bool
-    is_first_excess: bool = False
+    is_first_over_limit: bool = False
 
 
-def count_retry(context: JobContext, cause: str) -> FreeRetry:
+def next_free_retry(context: JobContext, cause: str) -> FreeRetry:
     """Return the job's next free retry. Progress restarts the count of a cause without a limit."""
-    counts = dict(read_entry(context._meta, OUTAGES, {}))
+    counts = dict(read_meta_entry(context._meta, OUTAGES, {}))
     journal = context._journal
     # The job has made progress if this attempt has saved a cursor or finished a step.
     has_advanced = context._has_saved_cursor or (journal and journal.finished_steps)  # noqa: SLF001
@@ -78,11 +78,11 @@ def count_retry(context: JobContext, cause: str) -> FreeRetry:
         number=number,
         counts=json.dumps(counts),
         is_allowed=number <= limit,
-        is_first_excess=number == limit + 1,
+        is_first_over_limit=number == limit + 1,
     )
 
 
-def slowdown(
+def minimum_retry_delay(
     number: int,
     *,
     after: int = 10,

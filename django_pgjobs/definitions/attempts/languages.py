@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.conf import settings
 from django.utils import translation
 
-from ...schema.job_meta import LANGUAGE, read_entry
+from ...schema.job_meta import LANGUAGE, read_meta_entry
 
 
 def current_language() -> str | None:
@@ -16,5 +16,5 @@ def current_language() -> str | None:
 
 def activate_language(meta: str | None) -> None:
     """Activate the language in a job's JSON meta for the current context."""
-    if meta is not None and (language := read_entry(meta, LANGUAGE)) is not None:
+    if meta is not None and (language := read_meta_entry(meta, LANGUAGE)) is not None:
         translation.activate(language)

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, ClassVar, Final
 
 from asgiref.sync import sync_to_async
 
-from ...outcomes import suspension_in
+from ...outcomes import find_suspension
 from ...states import Outcome
-from ..steps.unreached import check_reached, may_have_unreached
-from .shutdowns import signal_codes, wait_for_shutdown
+from ..steps.unreached import may_have_unreached_steps, report_unreached_steps
+from .shutdowns import signal_exit_codes, wait_for_stop_signal
 
 if TYPE_CHECKING:
     from ...store.finish import UnsuccessfulEnding
@@ -49,23 +49,23 @@ class Lifecycle:
             context._journal.settle(error)
         # In a replay, check that the handler hasn't returned before a step that is unfinished.
         if context.claims > 1 and self._may_have_missed_step(context, error):
-            check_reached(context)
+            report_unreached_steps(context)
         if error is not None and not self.is_external:
             # If a stop signal may have caused the error, give it time to reach the worker too.
-            wait_for_shutdown(context, error)
+            wait_for_stop_signal(context, error)
 
     async def aafter_call(self, context: JobContext, error: BaseException | None) -> None:
         """Async version of ``after_call``."""
         if context._journal is not None:
             await context._journal.asettle(error)
         if context.claims > 1 and self._may_have_missed_step(context, error):
-            await sync_to_async(check_reached)(context)
-        if error is not None and not self.is_external and signal_codes(context, error):
-            await asyncio.to_thread(wait_for_shutdown, context, error)
+            await sync_to_async(report_unreached_steps)(context)
+        if error is not None and not self.is_external and signal_exit_codes(context, error):
+            await asyncio.to_thread(wait_for_stop_signal, context, error)
 
     def _may_have_missed_step(self, context: JobContext, error: BaseException | None) -> bool:
         """Return whether the handler may have returned without reaching an unfinished step."""
-        return error is None and not self.is_external and may_have_unreached(context)
+        return error is None and not self.is_external and may_have_unreached_steps(context)
 
     def handled_error(self, context: JobContext) -> BaseException | None:
         """Return the error that a returned Retry, Snooze or Cancel responds to, if any."""
@@ -76,7 +76,7 @@ class Lifecycle:
         if context._step_error:
             raise context._step_error
         if context._journal is not None:
-            context._journal.check_not_suspended()
+            context._journal.raise_if_halted()
 
     def amend(
         self, ending: UnsuccessfulEnding, context: JobContext, error: BaseException
@@ -89,14 +89,16 @@ class Lifecycle:
             return ending
         # A workflow pauses either at a wait or to retry a failed step. Only the latter counts as a
         # failure for its circuit breaker.
-        is_suspended = ending.outcome is Outcome.SNOOZED and suspension_in(error) is not None
+        is_suspended = ending.outcome is Outcome.SNOOZED and find_suspension(error) is not None
         return replace(
             ending,
             is_suspension=is_suspended and not journal.failed_steps,
             # The circuit breaker counts each finished step as a success, and a step's retry as a
             # failed call.
             successful_calls=journal.finished_steps,
-            retries_call=journal.failed_steps > 0 if is_suspended else ending.retries_call,
+            retries_without_counting=journal.failed_steps > 0
+            if is_suspended
+            else ending.retries_without_counting,
             # The counts of retries that have used no attempt, whatever their cause.
             outages=journal.free_retries if is_suspended else ending.outages,
         )
@@ -106,15 +108,15 @@ class Lifecycle:
 
         Waits, snoozes and the free retries after a shutdown have none.
         """
-        if context._journal is None or suspension_in(error) is None:
+        if context._journal is None or find_suspension(error) is None:
             return None
         return next(iter(context._journal.retries), None)
 
-    def is_shielded(self, context: JobContext) -> bool:
+    def must_defer_cancellation(self, context: JobContext) -> bool:
         """Return whether a cancellation must wait for work to be recorded. Any thread may ask."""
         return context._journal is not None and context._journal.is_in_step
 
     def abort(self, context: JobContext) -> None:
-        """Cancel the work that ``is_shielded`` protects. Call this in the handler's event loop."""
+        """Cancel the work that ``must_defer_cancellation`` protects, in the handler's loop."""
         if context._journal is not None:
             context._journal.abort()

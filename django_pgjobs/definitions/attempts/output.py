@@ -107,10 +107,10 @@ class Output:
             )
         self.write(section._replace(is_discard=True), "")
 
-    def close_sections(self, *, but_after: int | None = None) -> None:
-        """Close the sections between steps, except the one after the step at ``but_after``."""
+    def close_sections(self, *, except_after_step: int | None = None) -> None:
+        """Close the sections between steps, except the one after ``except_after_step``."""
         for section in list(self._open_sections):
-            if section.step != but_after:
+            if section.step != except_after_step:
                 self._open_sections.discard(section)
                 self.write(section._replace(is_closed=True), "")
 

@@ -21,7 +21,7 @@ T = TypeVar("T")
 _CONFLICTS: Final = (errors.SerializationFailure, errors.DeadlockDetected, errors.LockNotAvailable)
 
 
-def outlast_outage(context: JobContext, write: Callable[[], T]) -> T:
+def retry_through_outage(context: JobContext, write: Callable[[], T]) -> T:
     """Like ``retry_write``, for as long as the attempt may still have its lease."""
     return retry_write(write, _outage_pauses(context))
 

@@ -35,7 +35,7 @@ class JobProgress:
     @property
     def percent(self) -> int | None:
         """The percentage done, from 0 to 100, or None if the total is unknown."""
-        return percent_of(self.current, self.total)
+        return percent_done(self.current, self.total)
 
 
 def decode_progress(stored: Mapping[str, Any] | None) -> JobProgress | None:
@@ -43,7 +43,7 @@ def decode_progress(stored: Mapping[str, Any] | None) -> JobProgress | None:
     return None if stored is None else JobProgress(**stored)
 
 
-def percent_of(current: float, total: float | None) -> int | None:
+def percent_done(current: float, total: float | None) -> int | None:
     """Return the percentage, rounded down, or None if there is no total."""
     if not total:
         return None

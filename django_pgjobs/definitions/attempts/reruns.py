@@ -17,7 +17,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from ...exceptions import TooManyReruns
-from ...schema.job_meta import RERUNS, parse_meta, read_entry
+from ...schema.job_meta import RERUNS, parse_meta, read_meta_entry
 from ..arguments.payloads import encode
 
 #: The rerun with this number is dead.
@@ -76,7 +76,7 @@ class Streak:
 
 def streak_in(meta: str | None) -> Streak:
     """Return the streak in a job's JSON meta."""
-    stored = read_entry(meta, RERUNS, {})
+    stored = read_meta_entry(meta, RERUNS, {})
     return Streak(
         count=stored.get("count", 0),
         at=stored.get("at"),
@@ -86,7 +86,7 @@ def streak_in(meta: str | None) -> Streak:
     )
 
 
-def meta_with_time(meta: str | None, at: datetime | None) -> str | None:
+def meta_with_requested_start(meta: str | None, at: datetime | None) -> str | None:
     """Return a job's JSON meta with its requested start added, if it has one."""
     if at is None:
         return meta
@@ -139,7 +139,7 @@ def _extend_overdue(streak: Streak, *, at: float, lag: float, run_time: float) -
 
 def find_rerun_error(name: str, meta: str) -> TooManyReruns | None:
     """Return the error of a job that must not start, because its streak has reached the limit."""
-    if read_entry(meta, RERUNS) is None or streak_in(meta).count < RERUN_LIMIT:
+    if read_meta_entry(meta, RERUNS) is None or streak_in(meta).count < RERUN_LIMIT:
         return None
     return TooManyReruns(
         f"{name} has enqueued itself {RERUN_LIMIT} times in a row through save(), a signal "

@@ -21,10 +21,10 @@ from ...conf import get_connection, get_settings
 from ...exceptions import InvalidPayload, ResultNotStored
 from ...store.execute import JobId
 from ...store.gates.dependencies import EndedParent, read_parents
-from ..arguments.payloads import decode_stored, unkept_reason
+from ..arguments.payloads import decode_stored, not_stored_reason
 from ..registry import registry
 from .encryption import RESULT
-from .typed_results import decode_typed, is_typed, rebuild_returned, with_members
+from .typed_results import decode_typed, is_typed, rebuild_returned, restore_enum_members
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -43,15 +43,15 @@ def has_exact_outcomes() -> bool:
     return get_settings().exact_outcomes
 
 
-def missing_reason(stored: Any) -> str | None:
+def why_result_not_stored(stored: Any) -> str | None:
     """Return why a result wasn't stored. Return None if it was, or if ``EXACT_OUTCOMES`` is off.
 
     ``stored`` is parsed JSON. A result that couldn't be stored was replaced by the reason.
     """
-    return unkept_reason(stored) if has_exact_outcomes() else None
+    return not_stored_reason(stored) if has_exact_outcomes() else None
 
 
-def check_stored(job_id: int, reason: str | None) -> None:
+def raise_if_not_stored(job_id: int, reason: str | None) -> None:
     """Raise ResultNotStored if ``reason``, which says why the result wasn't stored, is given."""
     if reason is not None:
         raise ResultNotStored(
@@ -69,15 +69,15 @@ def decode_result(job_id: int, stored: Any) -> Any:
     return decode_stored(RESULT.decrypt(job_id, stored))
 
 
-def load_result(job_id: int, stored: Any, job_name: str) -> Any:
+def rebuild_result_or_misfit(job_id: int, stored: Any, job_name: str) -> Any:
     """Decrypt a result and rebuild its objects, which runs their validators.
 
     With ``EXACT_OUTCOMES``, return a Misfit if the data no longer fits its class.
     """
-    return load_decrypted(job_id, RESULT.decrypt(job_id, stored), job_name)
+    return rebuild_decrypted_result(job_id, RESULT.decrypt(job_id, stored), job_name)
 
 
-def load_decrypted(job_id: int, decrypted: Any, job_name: str) -> Any:
+def rebuild_decrypted_result(job_id: int, decrypted: Any, job_name: str) -> Any:
     """Convert a decrypted result to what the handler returned, or to a Misfit."""
     # The handler returned a pydantic model, a dataclass or an enum member.
     if is_typed(decrypted):
@@ -85,7 +85,7 @@ def load_decrypted(job_id: int, decrypted: Any, job_name: str) -> Any:
     data = decode_stored(decrypted)
     if data is not None and get_settings().exact_types and (job := registry.find(job_name)):
         # Members of enums such as TextChoices were stored as plain values, so restore them.
-        return with_members(job.function, data)
+        return restore_enum_members(job.function, data)
     return data
 
 
@@ -105,7 +105,7 @@ def _rebuild(job_id: int, job_name: str, decrypted: Any) -> Any:
         return data
 
 
-def check_fits(job_id: int, loaded: Any) -> Any:
+def raise_if_misfit(job_id: int, loaded: Any) -> Any:
     """Return a rebuilt result unchanged, or raise ResultNotStored if it is a Misfit."""
     if isinstance(loaded, Misfit):
         error = ResultNotStored(
@@ -118,14 +118,14 @@ def check_fits(job_id: int, loaded: Any) -> Any:
 
 
 def read_result(job_id: int, stored: Any, job_name: str = "") -> Any:
-    """Decrypt a result and rebuild its objects. Unlike ``load_result``, never return a Misfit.
+    """Decrypt a result and rebuild its objects. This never returns a ``Misfit``.
 
     Raises:
         ResultNotStored: ``EXACT_OUTCOMES`` is on, and the result wasn't stored or no longer fits
             the handler's return annotation.
     """
-    check_stored(job_id, missing_reason(stored))
-    return check_fits(job_id, load_result(job_id, stored, job_name))
+    raise_if_not_stored(job_id, why_result_not_stored(stored))
+    return raise_if_misfit(job_id, rebuild_result_or_misfit(job_id, stored, job_name))
 
 
 class _ParentWithoutResult(EndedParent):
@@ -142,7 +142,7 @@ class _ParentWithoutResult(EndedParent):
     @property
     def result(self) -> Any:
         reason = self._arguments[-1]
-        check_stored(self.id, reason)
+        raise_if_not_stored(self.id, reason)
 
     # The inherited versions of these methods would read the result.
 
@@ -171,7 +171,7 @@ class _ParentWithMisfit(_ParentWithoutResult):
     @property
     def result(self) -> Any:
         reason = self._arguments[-1]
-        check_fits(self.id, Misfit(reason, self._data))
+        raise_if_misfit(self.id, Misfit(reason, self._data))
 
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (*self._arguments, self._data)
@@ -181,9 +181,9 @@ def decode_parent(
     job_id: JobId, name: str, status: str, stored: Any, error: str | None
 ) -> EndedParent:
     """Return a job's outcome for a job that waited for it. ``stored`` is parsed JSON."""
-    if (reason := missing_reason(stored)) is not None:
+    if (reason := why_result_not_stored(stored)) is not None:
         return _ParentWithoutResult(job_id, name, reason)
-    result = load_result(job_id, stored, name)
+    result = rebuild_result_or_misfit(job_id, stored, name)
     if isinstance(result, Misfit):
         return _ParentWithMisfit(job_id, name, result.reason, result.data)
     return EndedParent(job_id, name, status, result, error)

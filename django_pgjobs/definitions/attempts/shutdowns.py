@@ -15,7 +15,7 @@ from time import sleep
 from typing import TYPE_CHECKING, Final
 
 from .errors import error_chain
-from .free_retries import SHUTDOWN, count_retry
+from .free_retries import SHUTDOWN, next_free_retry
 
 if TYPE_CHECKING:
     from .context import JobContext
@@ -42,15 +42,15 @@ def is_caused_by_shutdown(context: JobContext, error: BaseException) -> bool:
     """Return whether a stop signal explains ``error``, and the job gets a free retry for it."""
     return (
         context.is_stopping
-        and bool(signal_codes(context, error) - _SIGKILL_CODES)
-        and count_retry(context, SHUTDOWN).is_allowed
+        and bool(signal_exit_codes(context, error) - _SIGKILL_CODES)
+        and next_free_retry(context, SHUTDOWN).is_allowed
     )
 
 
-def wait_for_shutdown(context: JobContext, error: BaseException) -> None:
+def wait_for_stop_signal(context: JobContext, error: BaseException) -> None:
     """If a signal may explain ``error``, give it time to reach the worker too."""
     stopping = context._stopping  # noqa: SLF001
-    if stopping is None or not (codes := signal_codes(context, error)):
+    if stopping is None or not (codes := signal_exit_codes(context, error)):
         return
     if codes - _SIGKILL_CODES:
         stopping.wait(SIGNAL_SPREAD if codes & _STOP_SIGNAL_CODES else _AMBIGUOUS_SPREAD)
@@ -60,7 +60,7 @@ def wait_for_shutdown(context: JobContext, error: BaseException) -> None:
         sleep(SIGNAL_SPREAD)
 
 
-def signal_codes(context: JobContext, error: BaseException) -> set[int]:
+def signal_exit_codes(context: JobContext, error: BaseException) -> set[int]:
     """Return the exit codes that point to a signal, for a failed job that may run again."""
     was_told_to_stop = context._stop_reason or context._is_cut_short
     if context.max_attempts == 1 or was_told_to_stop or not issubclass(type(error), Exception):

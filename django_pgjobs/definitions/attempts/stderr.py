@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from ..arguments.masking import mask_text
 from ..registry import registry
-from ..steps.values import is_encrypted
+from ..steps.values import job_may_have_secrets
 from .context import JobContext
 from .errors import MAX_MESSAGE, MAX_TRACEBACK, error_chain, error_message_text, storable
 
@@ -62,7 +62,7 @@ def _has_private_arguments(context: JobContext) -> bool:
     # Programs quote their input, and errors are stored and shown in plain text.
     definition = registry.peek(context.name)
     is_redacted = definition is not None and definition.redact
-    return bool(is_redacted or context._has_encrypted or is_encrypted(context.name))  # noqa: SLF001
+    return bool(is_redacted or context._has_encrypted or job_may_have_secrets(context.name))  # noqa: SLF001
 
 
 def _find_stderr(error: BaseException) -> str:

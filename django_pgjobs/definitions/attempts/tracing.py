@@ -25,12 +25,12 @@ from opentelemetry.trace import Link, Span, SpanKind, Status, StatusCode
 
 from ...conf import get_settings
 from ...observers import observed_by, observing
-from ...outcomes import Cancel, Snooze, suspension_in
+from ...outcomes import Cancel, Snooze, find_suspension
 from ...schema.job_meta import BEGAN_AT, ENQUEUED_AT, TRACE, parse_meta
 from ...store.enqueue import NewJob
 from ..arguments.encryption import has_encrypted
 from ..arguments.payloads import encode
-from ..steps.values import is_encrypted
+from ..steps.values import job_may_have_secrets
 from .chunks import ChunkedJob
 from .context import JobContext, claimed_meta
 
@@ -128,7 +128,7 @@ def _processing(context: JobContext) -> Iterator[None]:
             # The handler chose this outcome, so it is not an error.
             raise
         except BaseException as error:
-            if suspension_in(error) is None:
+            if find_suspension(error) is None:
                 GuardedSpan(span).record_error(error, is_private=_is_private(context))
             raise
 
@@ -218,7 +218,9 @@ def _attached(context: Context) -> Iterator[None]:
 
 def _is_private(context: JobContext) -> bool:
     """Return whether the job has encrypted arguments, which an error's message may quote."""
-    return is_encrypted(context.name) or any(job._has_encrypted for job in _jobs_in_call(context))  # noqa: SLF001
+    if job_may_have_secrets(context.name):
+        return True
+    return any(job._has_encrypted for job in _jobs_in_call(context))  # noqa: SLF001
 
 
 def _record_without_message(span: Span, error: BaseException) -> None:

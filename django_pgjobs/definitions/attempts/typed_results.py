@@ -34,10 +34,16 @@ from ...exceptions import InvalidPayload, PayloadTooLarge
 from ..arguments.attributes import has_fields
 from ..arguments.catalogs import get_catalog
 from ..arguments.codec import PAIRS, TYPED, UNKEPT, Typed, split_tag, to_json
-from ..arguments.objects import classes_in, rebuild, rebuild_members, to_storable, with_fields
+from ..arguments.objects import (
+    add_fields_note,
+    classes_in,
+    rebuild,
+    rebuild_enum_members,
+    to_storable,
+)
 from ..arguments.old_workers import unguard_result
 from ..arguments.payloads import decode_stored, encode, encode_result
-from ..arguments.signatures import annotation_of, read_signature
+from ..arguments.signatures import parameter_annotation, read_signature
 
 Handler = Callable[..., Any]
 
@@ -48,7 +54,9 @@ _NOTES: Final = "$notes"
 
 def returned_classes(handler: Handler) -> list[Any]:
     """Return the models, dataclasses and enums that a handler's return annotation leads to."""
-    kinds = get_catalog(annotation_of(_as_function_of_result(handler), _NAME)).classes.values()
+    kinds = get_catalog(
+        parameter_annotation(_as_function_of_result(handler), _NAME)
+    ).classes.values()
     return [kind for kind in kinds if has_fields(kind) or isinstance(kind, EnumType)]
 
 
@@ -67,7 +75,7 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
             raise
     # A result near the size limit is better stored without its field names than not at all.
     with suppress(PayloadTooLarge):
-        return _encode_typed(with_fields(receiver, _NAME, result, typed), max_bytes)
+        return _encode_typed(add_fields_note(receiver, _NAME, result, typed), max_bytes)
     return _encode_typed(typed, max_bytes)
 
 
@@ -82,7 +90,7 @@ def is_typed(decrypted: Any) -> bool:
     return tag == UNKEPT and split_tag(content)[0] == UNKEPT
 
 
-def unwrapped(decrypted: Any) -> Any:
+def result_data_for_display(decrypted: Any) -> Any:
     """Return the encoded data of any result, for display."""
     if not is_typed(decrypted):
         return unguard_result(decrypted)
@@ -106,13 +114,13 @@ def rebuild_returned(handler: Handler, typed: Typed) -> Any:
         return rebuild(_as_function_of_result(handler), _NAME, typed, is_result=True)
 
 
-def with_members(handler: Handler, plain: Any) -> Any:
+def restore_enum_members(handler: Handler, plain: Any) -> Any:
     """Restore the enum members in a result, such as TextChoices, from their stored values."""
     receiver = _as_function_of_result(handler)
-    kinds = classes_in(annotation_of(receiver, _NAME)) or returned_classes(handler)
+    kinds = classes_in(parameter_annotation(receiver, _NAME)) or returned_classes(handler)
     if kinds and all(isinstance(kind, EnumType) for kind in kinds):
         with suppress(InvalidPayload):
-            if (rebuilt := rebuild_members(receiver, _NAME, plain)) == plain:
+            if (rebuilt := rebuild_enum_members(receiver, _NAME, plain)) == plain:
                 return rebuilt
     return plain
 

@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 from uuid import UUID, uuid5
 
-from ...schema.job_meta import UID, read_entry
+from ...schema.job_meta import UID, read_meta_entry
 
 #: Other systems have stored uids, so neither this nor the derivation may ever change.
 _NAMESPACE: Final = UUID("6f1f3c0e-52b7-4d0a-9c35-8a7e41d2b690")
@@ -18,7 +18,7 @@ _NAMESPACE: Final = UUID("6f1f3c0e-52b7-4d0a-9c35-8a7e41d2b690")
 
 def derive_uid(job_id: int, created_us: int, meta: str | None = None) -> str:
     """Return the uid of a job. For ``created_us``, see ``epoch_microseconds``."""
-    pinned: str | None = read_entry(meta, UID)
+    pinned: str | None = read_meta_entry(meta, UID)
     return pinned or str(uuid5(_NAMESPACE, f"{job_id} {created_us}"))
 
 

@@ -25,7 +25,7 @@ class BaseWriter:
     def _section(self) -> Section | None:
         if self._journal is None:
             return START
-        return self._journal.section(is_foreign=self._is_foreign_thread())
+        return self._journal.section(is_foreign_thread=self._is_foreign_thread())
 
     def write(self, text: str) -> None:
         """Append text to the job's live output. It never blocks, so async code can call it too.

@@ -48,13 +48,13 @@ class LimitExhausted(Snooze):
         return type(self), (self.limit_name, self.delay)
 
 
-def exhaustion_in(error: BaseException) -> LimitExhausted | None:
+def find_limit_exhausted(error: BaseException) -> LimitExhausted | None:
     """Return ``error`` if it is a LimitExhausted, and otherwise None.
 
     An exception group counts if all its members do. The one with the longest delay is returned.
     """
     if isinstance(error, BaseExceptionGroup):
-        members = [exhaustion_in(member) for member in error.exceptions]
+        members = [find_limit_exhausted(member) for member in error.exceptions]
         if not all(members):
             return None
         return max(filter(None, members), key=lambda exhaustion: exhaustion.delay)

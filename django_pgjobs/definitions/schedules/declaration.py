@@ -13,7 +13,7 @@ from django.conf import settings as django_settings
 from ...conf import get_settings
 from ...exceptions import InvalidPayload, InvalidSchedule
 from ...parsing import convert_durations, make_plain
-from ...parsing.tenants import keyed_tenant, tenant_problems
+from ...parsing.tenants import tenant_id_with_key, tenant_problems
 from ...policies import CatchUp, Overlap
 from ..arguments.generated import check_scheduled
 from ..arguments.inputs import from_schedule
@@ -26,7 +26,7 @@ from .intervals import Interval
 from .timetables import get_zone, read_timing
 
 MAX_NAME_BYTES: Final = 255
-MOST_CAUGHT_UP: Final = 1_000
+MAX_CATCH_UP_LIMIT: Final = 1_000
 LONGEST_JITTER: Final = timedelta(hours=24)
 
 
@@ -85,7 +85,7 @@ class ScheduleOptions:
     expires: timedelta | None = None
 
     def __post_init__(self) -> None:
-        tenant = keyed_tenant(self.tenant)
+        tenant = tenant_id_with_key(self.tenant)
         declares_overlap = self.declares_overlap
         make_plain(self)
         if not declares_overlap:
@@ -175,19 +175,19 @@ class Schedule:
         }
 
 
-def declared(
+def build_schedule(
     definition: JobDefinition,
     options: ScheduleOptions,
     *,
     name: str | None,
     arguments: Mapping[str, Any],
     max_payload_bytes: int,
-    names_tenant: bool = False,
+    has_explicit_tenant: bool = False,
 ) -> Schedule:
     """Build a schedule. Its name and unset options default to those of the job.
 
     The row then has everything that the maintenance process needs, even without the job's code.
-    With ``names_tenant``, even tenant 0 overrides the job's ``tenant_by``.
+    With ``has_explicit_tenant``, even tenant 0 overrides the job's ``tenant_by``.
 
     Raises:
         InvalidSchedule: the name is invalid, or the arguments do not match the handler.
@@ -208,7 +208,7 @@ def declared(
         payload = encode_payload(bound, max_bytes=max_payload_bytes)
         check_scheduled(definition.receiver, arguments)
         tenant = options.tenant
-        if not (tenant or names_tenant):
+        if not (tenant or has_explicit_tenant):
             tenant = tenant_of_arguments(definition, bound)
     except InvalidPayload as error:
         raise InvalidSchedule(f"Invalid schedule {name!r}: {error}") from error
@@ -248,8 +248,8 @@ def _problems(options: ScheduleOptions) -> list[str]:
     problems += override_problems(options.queue, options.priority, options.max_attempts)
     problems += tenant_problems(options.tenant)
     limit = options.catch_up_limit
-    if type(limit) is not int or not 1 <= limit <= MOST_CAUGHT_UP:
-        problems.append(f"catch_up_limit must be from 1 to {MOST_CAUGHT_UP}, not {limit!r}.")
+    if type(limit) is not int or not 1 <= limit <= MAX_CATCH_UP_LIMIT:
+        problems.append(f"catch_up_limit must be from 1 to {MAX_CATCH_UP_LIMIT}, not {limit!r}.")
     jitter = options.jitter
     if not isinstance(jitter, timedelta) or not timedelta(0) <= jitter <= LONGEST_JITTER:
         problems.append(f"jitter must be a timedelta of 0 to 24 hours, not {jitter!r}.")

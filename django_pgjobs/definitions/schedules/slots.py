@@ -20,8 +20,16 @@ from django.db import connections
 from ...adapters.pickles import pickled_with
 from ...conf import get_settings
 from ...schema.job_columns import DECLARED, carried_fields
-from ...schema.job_meta import KEY_ORDER, MISSED, SCHEDULE, SLOT, TIMEZONE, read_entry, read_meta
-from ...store.connections.blocking import read_blocking
+from ...schema.job_meta import (
+    KEY_ORDER,
+    MISSED,
+    SCHEDULE,
+    SLOT,
+    TIMEZONE,
+    read_meta,
+    read_meta_entry,
+)
+from ...store.connections.blocking import read_outside_event_loop
 from ...store.schedules import Firing, find_timezone
 from ..arguments.dict_order import describe_key_order
 from ..arguments.encryption import decrypt_for_keys, encrypted_names
@@ -205,7 +213,7 @@ def read_scheduled_slot(
     meta: str | None, *, tenant_id: int = 0, shard: str | None = None, created_us: int = 0
 ) -> ScheduledSlot | None:
     """Return the scheduled time in a job's JSON meta, or None if no schedule enqueued it."""
-    if meta is None or read_entry(meta, SCHEDULE) is None:
+    if meta is None or read_meta_entry(meta, SCHEDULE) is None:
         return None
     values = read_meta(meta)
     missed = values.get(MISSED, {"slots": [], "is_all": True})
@@ -229,7 +237,7 @@ def _read_stored_zone(schedule: str, tenant_id: int, shard: str | None) -> str:
         LookupError: the schedule doesn't exist. A guess could silently give the wrong date.
     """
     alias = shard or get_settings().database
-    zone = read_blocking(lambda: find_timezone(connections[alias], schedule, tenant_id))
+    zone = read_outside_event_loop(lambda: find_timezone(connections[alias], schedule, tenant_id))
     if zone is None:
         raise LookupError(
             f"The time zone of schedule {schedule!r} is unknown: it wasn't stored with this job, "

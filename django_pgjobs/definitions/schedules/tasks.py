@@ -8,8 +8,8 @@ from typing import Any
 
 from ...adapters.task_objects import (
     Task,
-    definition_of,
     explain_other_backend,
+    get_task_definition,
     options_from_using,
     runs_as_job,
 )
@@ -28,7 +28,7 @@ def definition_to_declare(task: Task) -> JobDefinition:
     that no worker knows.
     """
     if runs_as_job(task):
-        definition: JobDefinition = definition_of(task, InvalidSchedule)
+        definition: JobDefinition = get_task_definition(task, InvalidSchedule)
         return definition
     logger.warning("%s No worker will run its schedule.", explain_other_backend(task))
     return DjangoTaskDefinition(

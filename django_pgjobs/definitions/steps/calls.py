@@ -26,26 +26,26 @@ from ...conf import get_settings
 from ...exceptions import AttemptError, InvalidPayload, LeaseLost, StepError
 from ...outcomes import Cancel, Retry, Snooze, checked_delay, raise_if_outcome
 from ...parsing import short_repr
-from ...store.migrations import awaited_migration
+from ...store.migrations import find_missing_migration
 from ...store.outages import find_failed_connection, is_unavailable
 from ...store.steps import Step
 from ..attempts.errors import class_path, error_chain
-from ..attempts.free_retries import SHUTDOWN, count_retry, slowdown
-from ..attempts.shutdowns import is_caused_by_shutdown, wait_for_shutdown
+from ..attempts.free_retries import SHUTDOWN, minimum_retry_delay, next_free_retry
+from ..attempts.shutdowns import is_caused_by_shutdown, wait_for_stop_signal
 from ..attempts.timeouts import interruptible, uninterruptible
-from ..gates.exhaustion import exhaustion_in
+from ..gates.exhaustion import find_limit_exhausted
 from ..registry import registry
 from ..retries import (
     Backoff,
     BackoffPolicy,
     backoff_bounds,
     chosen_delay,
+    is_retryable,
     longest_backoff,
-    may_succeed,
 )
 from .journal import Journal
 from .records import StepRetry
-from .values import encode_limited
+from .values import encode_within_size_limit
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -128,7 +128,7 @@ class Call:
                 "no atomic=True: async code has no transactions."
             )
         try:
-            return encode_limited(value, "result")
+            return encode_within_size_limit(value, "result")
         except InvalidPayload as error:
             # Note that the function's work is done although its result is lost. That doesn't apply
             # to an atomic step, whose work is rolled back.
@@ -167,8 +167,8 @@ class Call:
                 journal.open(step, is_unstorable=True)
         journal.forget_start(step, error)
         # Pass on an error that isn't the step's fault: an outage, a snooze or a timeout.
-        # exhaustion_in() finds a LimitExhausted even inside an exception group.
-        is_interrupted = isinstance(exhaustion_in(error) or error, _INTERRUPTIONS)
+        # find_limit_exhausted() finds a LimitExhausted even inside an exception group.
+        is_interrupted = isinstance(find_limit_exhausted(error) or error, _INTERRUPTIONS)
         if self._is_outage(error) or is_interrupted or journal.has_timed_out():
             raise error
         # The step may have been committed anyway, as when an on_commit hook raises.
@@ -197,17 +197,17 @@ class Call:
             journal.fail(step, error, is_final=self.max_attempts is not None)
         if is_free_retry:
             # Slow these tries down, because max_attempts doesn't limit them.
-            retry = count_retry(journal.context, "breaker")
-            delay = max(delay, slowdown(retry.number))
+            retry = next_free_retry(journal.context, "breaker")
+            delay = max(delay, minimum_retry_delay(retry.number))
             journal.free_retries = retry.counts
         journal.retries.append(StepRetry(step.name, error, try_number, max_tries))
         self._suspend_for_retry(replace(step, retries=used_tries), error, delay, try_number)
 
     def _raise_if_unmigrated(self, error: Exception) -> None:
         """Raise ``error`` if a missing migration explains it, and a free retry is left."""
-        if not awaited_migration(error_chain(error)):
+        if not find_missing_migration(error_chain(error)):
             return
-        retry = count_retry(self.journal.context, "unmigrated")
+        retry = next_free_retry(self.journal.context, "unmigrated")
         if retry.is_allowed:
             # The worker requeues the job, and the step keeps its tries.
             raise error
@@ -219,9 +219,9 @@ class Call:
         The handler doesn't get the error, because it must not compensate for such a failure.
         """
         context = self.journal.context
-        wait_for_shutdown(context, error)
+        wait_for_stop_signal(context, error)
         if is_caused_by_shutdown(context, error) and not isinstance(error, Cancel):
-            self.journal.free_retries = count_retry(context, SHUTDOWN).counts
+            self.journal.free_retries = next_free_retry(context, SHUTDOWN).counts
             self._suspend_for_retry(step, error, timedelta(0), step.retries + 1)
 
     def _suspend_for_retry(
@@ -254,7 +254,7 @@ class Call:
         if isinstance(error, Cancel):
             return None
         job = registry.get(self.journal.context.name)
-        if not may_succeed(error, retry_on=job.retry_on, discard_on=job.discard_on):
+        if not is_retryable(error, retry_on=job.retry_on, discard_on=job.discard_on):
             return None
         policy = job.backoff if self.backoff is None else self.backoff
         if isinstance(error, Retry) and error.delay is not None:

@@ -22,7 +22,7 @@ from ...outcomes import Retry, Snooze
 from ...store.step_marks import mark_fatal, mark_replayed
 from ...store.steps import Step
 from ..attempts.errors import error_chain
-from ..gates.exhaustion import exhaustion_in
+from ..gates.exhaustion import find_limit_exhausted
 from .failures import rebuild_with_stand_in
 from .raised import Failure
 from .records import Records
@@ -42,7 +42,7 @@ class FailureRecords(Records):
     #: The failures that this attempt has raised or replayed, by the name of their step.
     _failures: dict[str, Failure]
     #: Whether a step, and not only a wait, has suspended the attempt.
-    _has_paused_step: bool
+    _is_suspended_by_step: bool
 
     def fail(self, step: Step, error: BaseException, *, is_final: bool) -> NoReturn:
         """Raise the failure of a step, which the handler may catch and continue past."""
@@ -56,7 +56,7 @@ class FailureRecords(Records):
 
     def forget_start(self, step: Step, error: BaseException | None) -> Step:
         """Let a step that runs at most once start again, if ``error`` is a snooze."""
-        if step.is_started and error and isinstance(exhaustion_in(error) or error, Snooze):
+        if step.is_started and error and isinstance(find_limit_exhausted(error) or error, Snooze):
             return self.open(replace(step, is_started=False))
         return step
 
@@ -151,7 +151,7 @@ class FailureRecords(Records):
         """
         # Resuming early is harmless for a wait, which keeps its deadline. A step that has
         # suspended the job would lose its backoff.
-        if self._has_partial_failure and self._suspension and not self._has_paused_step:
+        if self._has_partial_failure and self._suspension and not self._is_suspended_by_step:
             self._suspension.delay = timedelta(0)
 
     def _record_failures(self, failures: list[Failure]) -> None:

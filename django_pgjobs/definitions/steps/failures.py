@@ -50,7 +50,7 @@ from .error_objects import (
     recover_messages,
 )
 from .unrecorded import Unrecorded, integer_attributes, redact
-from .values import encode_limited
+from .values import encode_within_size_limit
 
 #: How deep causes and nested errors are recorded.
 _MAX_DEPTH: Final = 5
@@ -66,14 +66,14 @@ _FORM_NAMES: Final = {form.path: name for name, form in FORMS.items()}
 _PYDANTIC_DETAIL: Final = "errors"
 
 
-def describe(error: BaseException, room: int = MAX_DETAIL_BYTES) -> dict[str, Any]:
+def encode_exception(error: BaseException, room: int = MAX_DETAIL_BYTES) -> dict[str, Any]:
     """Return an exception as JSON data, with about ``room`` bytes of details at most."""
     writer = _Writer(error_message_text(error), room)
     return writer.describe(error, _MAX_DEPTH) | {"is_partial": writer.is_partial}
 
 
 def rebuild_with_stand_in(stored: dict[str, Any]) -> tuple[BaseException, str | None]:
-    """Reverse ``describe``. A class that isn't loaded is replaced by its nearest base.
+    """Reverse ``encode_exception``. A class that isn't loaded is replaced by its nearest base.
 
     Also return the path of that base, or None if the class was found.
     """
@@ -161,7 +161,7 @@ def _read_state(error: BaseException) -> dict[str, Any]:
 def _plain_form(value: Any) -> str | dict[str, int]:
     """Return a value as JSON that every release can read, or else its integer attributes."""
     with suppress(InvalidPayload):
-        if not needs_guard(text := encode_limited(value, "value")):
+        if not needs_guard(text := encode_within_size_limit(value, "value")):
             return text
     return integer_attributes(value)
 

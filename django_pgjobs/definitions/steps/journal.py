@@ -35,7 +35,7 @@ from asgiref.sync import sync_to_async
 from django.db import Error
 
 from ...exceptions import JobTimeout, LeaseLost, StepError
-from ...outcomes import Cancel, Suspended, suspension_in
+from ...outcomes import Cancel, Suspended, find_suspension
 from ...store.steps import Step
 from ..attempts.output import Section
 from ..attempts.timeouts import has_timed_out
@@ -87,7 +87,7 @@ class Journal(FailureRecords):
         self._failures: dict[str, Failure] = {}
         self._halt: Halt | None = None
         # Whether a step, and not only a wait, has suspended the attempt.
-        self._has_paused_step = False
+        self._is_suspended_by_step = False
         # The finished steps that the handler has yet to replay, numbered as they finished.
         self._steps_to_replay: dict[str, int] = {}
         self._new_result_turns = itertools.count()
@@ -112,13 +112,13 @@ class Journal(FailureRecords):
                 # new failure: the handler must not react while that step has tries left.
                 failures = self._failures_with(error)
                 is_unrecorded = any(failure.step.result is None for failure in failures)
-                if is_unrecorded and self._has_paused_step and self._suspension:
+                if is_unrecorded and self._is_suspended_by_step and self._suspension:
                     raise self._suspension from None
                 raise
 
     def suspend(self, name: str, delay: timedelta) -> NoReturn:
         """End the attempt, to continue after ``delay`` at the latest."""
-        self._has_paused_step |= name in self._running
+        self._is_suspended_by_step |= name in self._running
         super().suspend(name, delay)
 
     def enter(self, name: str, kind: str, awaited_id: int | None = None) -> Step:
@@ -160,7 +160,7 @@ class Journal(FailureRecords):
                 "retry the job, which runs the step again."
             )
             # Suspend, because the handler could catch the error. settle() raises it afterward.
-            self._has_paused_step = True
+            self._is_suspended_by_step = True
             self.suspend(step.name, timedelta(0))
         # Store the start of a step that runs once, or clear an earlier attempt's flags.
         if runs_once or step.is_started or step.stopped_early or step.is_unreached:
@@ -206,13 +206,13 @@ class Journal(FailureRecords):
             return None
         # A step's failure reaches the handler before the waits of other branches, so it stands,
         # unless another step has suspended the job.
-        if self._comes_from_step(error) and not self._has_paused_step:
+        if self._comes_from_step(error) and not self._is_suspended_by_step:
             return None
-        return suspension_in(self._halt.error)
+        return find_suspension(self._halt.error)
 
     def _settle(self, error: BaseException | None, suspension: BaseException | None) -> None:
         """Store the attempt's failures and open steps, and raise what replaces ``error``."""
-        error = suspension or suspension_in(error) or error
+        error = suspension or find_suspension(error) or error
         failures = self._unrecorded_failures()
         if self._suspension and isinstance(error, Suspended | None):
             # The next attempt raises the failures that the handler hasn't received yet.
@@ -239,7 +239,7 @@ class Journal(FailureRecords):
         if replacement := self.context._step_error or suspension:
             raise replacement
         if error is None:
-            self.check_not_suspended()
+            self.raise_if_halted()
 
     def _was_interrupted(self, error: BaseException | None) -> bool:
         """Return whether the handler was stopped before it could react to its steps' failures."""
@@ -265,7 +265,7 @@ class Journal(FailureRecords):
         if self._branches is not None:
             self._branches.abort()
 
-    def check_not_suspended(self) -> None:
+    def raise_if_halted(self) -> None:
         """Raise if the handler goes on although the attempt was halted."""
         if self._halt is None:
             return
@@ -273,7 +273,7 @@ class Journal(FailureRecords):
         name = self._halt.step_name
         # Raise the halting exception again. Calling a step in a finally block or in another branch
         # is no mistake after a suspension: that step runs when the job is resumed.
-        if not isinstance(error, Suspended) or self._branches or suspension_in(sys.exception()):
+        if not isinstance(error, Suspended) or self._branches or find_suspension(sys.exception()):
             raise error
         raise StepError(
             f"Job {self.job_id} was suspended at {name!r}, but its handler went on. Don't catch "
@@ -343,7 +343,7 @@ class Journal(FailureRecords):
             self._halt = None
             self._is_loaded = False
             self._used_names.discard(self._stored_name(name))
-        self.check_not_suspended()
+        self.raise_if_halted()
         if problem := name_problem(name):
             raise StepError(problem)
         if (outer := enclosing_step.get()) is not None:
@@ -379,9 +379,9 @@ class Journal(FailureRecords):
                 f"Job {self.job_id} has recorded {name!r} as a {step.kind!r} step, but the code "
                 f"now uses it as a {kind!r} step. Give the new step another name."
             )
-        if step.given_id != awaited_id:
+        if step.requested_id != awaited_id:
             raise StepError(
-                f"Step {name!r} began to wait for {kind} {step.given_id}, but now got "
+                f"Step {name!r} began to wait for {kind} {step.requested_id}, but now got "
                 f"{awaited_id}. Enqueue in a step that returns the id, so that it happens once."
             )
         return step
@@ -432,7 +432,7 @@ class Journal(FailureRecords):
             and timedelta(0) < until_timeout < self._longest_step * _TIME_MARGIN
         )
         if backoff or context.is_stopping or may_time_out:
-            self._has_paused_step = True
+            self._is_suspended_by_step = True
             self.suspend(step.name, backoff)
 
     def _note(self, step: Step) -> Step:

@@ -27,17 +27,17 @@ from ...conf import get_settings
 from ...exceptions import LeaseLost
 from ...outcomes import Suspended
 from ...store.cursors import take_cursor
-from ...store.handlers import begin_record, unless_changed
+from ...store.handlers import begin_record, skip_on_serialization_failure
 from ...store.outages import is_unavailable
 from ...store.step_marks import open_step
 from ...store.steps import Step, is_breaker_open, read_steps, reset_attempts, save_step
 from ..arguments.payloads import encode
 from ..attempts.output import START, Section
-from ..attempts.persistence import outlast_outage
+from ..attempts.persistence import retry_through_outage
 from ..attempts.transactions import HandlerTransaction
 from .branches import Branches
-from .failures import MAX_DETAIL_BYTES, describe
-from .values import FAILED, Owner, is_encrypted
+from .failures import MAX_DETAIL_BYTES, encode_exception
+from .values import FAILED, Owner, job_may_have_secrets
 
 if TYPE_CHECKING:
     from ..attempts.context import JobContext
@@ -134,18 +134,18 @@ class Records:
         """Return the steps that this attempt has read or written."""
         return list(self._steps.values())
 
-    def note_seen_stop(self, *, is_foreign: bool) -> None:
+    def note_cancellation_seen(self, *, is_foreign_thread: bool) -> None:
         """Note that the caller's step knows of a cancellation, and so may leave work undone.
 
-        ``is_foreign`` means that the calling thread lacks the handler's context variables. Such
-        a thread may be working for any running step.
+        ``is_foreign_thread`` means that the calling thread lacks the handler's context variables.
+        Such a thread may be working for any running step.
         """
         if name := enclosing_step.get() or _calling_step.get():
             self.stopped_steps.add(name)
-        elif is_foreign or not self._branches:
+        elif is_foreign_thread or not self._branches:
             self.stopped_steps.update(list(self._running))
 
-    def section(self, *, is_foreign: bool) -> Section | None:
+    def section(self, *, is_foreign_thread: bool) -> Section | None:
         """Return the section of the output that the caller writes to, or None to drop its text.
 
         A foreign thread, which lacks the handler's context variables, writes to the running step
@@ -153,7 +153,7 @@ class Records:
         """
         name = enclosing_step.get() or _calling_step.get()
         running = list(self._running)
-        if name is None and (is_foreign or not self._branches) and len(running) == 1:
+        if name is None and (is_foreign_thread or not self._branches) and len(running) == 1:
             (name,) = running
         position = self._running.get(name or "")
         return self._section_after_step if position is None else Section(position, in_step=True)
@@ -221,7 +221,7 @@ class Records:
         """
         is_replayed = step.result == FAILED or "is_held" in notes
         has_room = is_replayed and self._size < _DETAILS_UNTIL_BYTES
-        stored = describe(error, MAX_DETAIL_BYTES if has_room else 0)
+        stored = encode_exception(error, MAX_DETAIL_BYTES if has_room else 0)
         self.write(replace(step, error=self._encrypt(step, encode(stored | notes))))
         self._has_partial_failure |= step.result == FAILED and stored["is_partial"]
 
@@ -256,7 +256,7 @@ class Records:
 
     def persist(self, query: Callable[[], T]) -> T:
         """Run a query that is safe to repeat, waiting for the end of an outage if necessary."""
-        return outlast_outage(self.context, query)
+        return retry_through_outage(self.context, query)
 
     def read(self, step: Step) -> Any:
         """Return the result of a finished step."""
@@ -302,7 +302,7 @@ class Records:
 
     def _encrypt(self, step: Step, text: str) -> str:
         # An on_failure job may have inherited encrypted arguments.
-        encrypts = self.context._has_encrypted or is_encrypted(self.context.name)  # noqa: SLF001
+        encrypts = self.context._has_encrypted or job_may_have_secrets(self.context.name)  # noqa: SLF001
         return self._owner.encrypt(step.name, text, encrypts=encrypts)
 
     def _write_open_step(self, step: Step, *, is_unstorable: bool = False) -> None:
@@ -316,7 +316,7 @@ class Records:
         duration = timedelta(seconds=0 if started is None else time.perf_counter() - started)
         if step.result is not None and (output := self.context._output):
             # A recorded step doesn't run again, so its text must survive a crash too.
-            output.close_sections(but_after=step.position)
+            output.close_sections(except_after_step=step.position)
             output.flush()
         if self._has_stopped_early(step):
             # The mark comes first, so that a crash can't leave the outcome without it.
@@ -331,7 +331,7 @@ class Records:
             self._cancel_requested = saved.cancel_requested
             # The job has used attempts, which it gets back now that a step has an outcome.
             if saved.has_failures and step.result is not None:
-                with unless_changed(connection):
+                with skip_on_serialization_failure(connection):
                     self._reset_attempts()
                     return
                 # We get here only if the reset hit a serialization failure, because the job's row

@@ -21,7 +21,7 @@ from ...conf import get_settings
 from ...exceptions import StepError
 from ...store.step_marks import mark_unreached
 from ...store.steps import Step, read_steps
-from ..attempts.persistence import is_in_transaction, outlast_outage, retry_write
+from ..attempts.persistence import is_in_transaction, retry_through_outage, retry_write
 from ..attempts.timeouts import has_timed_out
 
 if TYPE_CHECKING:
@@ -34,8 +34,8 @@ logger = logging.getLogger("django_pgjobs.worker")
 _NAMES_SHOWN: Final = 3
 
 
-def may_have_unreached(context: JobContext) -> bool:
-    """Return whether ``check_reached`` has anything to do in a replay. This runs no query."""
+def may_have_unreached_steps(context: JobContext) -> bool:
+    """Return whether ``report_unreached_steps`` has work in a replay. This runs no query."""
     # A handler that was told to stop doesn't complete its job by returning.
     if context._has_seen_stop or has_timed_out(context):
         return False
@@ -45,7 +45,7 @@ def may_have_unreached(context: JobContext) -> bool:
     return context._has_steps  # noqa: SLF001
 
 
-def check_reached(context: JobContext) -> None:
+def report_unreached_steps(context: JobContext) -> None:
     """Mark the unfinished steps that a handler has not reached, after it has returned.
 
     Raises:
@@ -85,7 +85,7 @@ def _query_or_none(context: JobContext, query: Callable[[], T]) -> T | None:
     """Return None if a query fails. The handler has succeeded, so that must not fail the job."""
     try:
         if get_settings().strict_steps:
-            return outlast_outage(context, query)
+            return retry_through_outage(context, query)
         return retry_write(query, pauses=[0.0])
     except Error as error:
         message = "The job could not be checked for unfinished steps: id=%s error=%s"

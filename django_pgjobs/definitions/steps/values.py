@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from ...conf import get_settings
 from ...parsing import short_repr
-from ..arguments.encryption import MARK, decrypt_arguments, encrypt_arguments
+from ..arguments.encryption import ENCRYPTED_MARK, decrypt_arguments, encrypt_arguments
 from ..arguments.old_workers import guard_value, unguard_value
 from ..arguments.payloads import decode_stored, encode_bounded
 from ..registry import registry
@@ -45,7 +45,11 @@ class Owner:
             EncryptionKeyMissing, UndecodablePayload: see ``decrypt_arguments``.
         """
         value = None if stored == FAILED else unguard_value(stored)
-        return decrypt_arguments({name: value}, **self._binding)[name] if MARK in stored else value
+        return (
+            decrypt_arguments({name: value}, **self._binding)[name]
+            if ENCRYPTED_MARK in stored
+            else value
+        )
 
     def read(self, name: str, stored: str) -> Any:
         """Return a stored value, decrypted and decoded. Raises as ``decrypt`` does."""
@@ -57,7 +61,7 @@ class Owner:
         return {"job_name": f"job {self.job_id}", "tenant_id": self.tenant_id}
 
 
-def is_encrypted(job_name: str) -> bool:
+def job_may_have_secrets(job_name: str) -> bool:
     """Return whether a job's steps and messages are encrypted: if any of its arguments may be."""
     settings = get_settings()
     if not settings.encryption_keys:
@@ -69,7 +73,7 @@ def is_encrypted(job_name: str) -> bool:
     )
 
 
-def encode_limited(value: Any, what: str) -> str:
+def encode_within_size_limit(value: Any, what: str) -> str:
     """Encode a step's result or a message, or raise InvalidPayload, which calls it ``what``."""
     limit = get_settings().max_payload_bytes
     return encode_bounded(value, what, limit, "that PGJOBS['MAX_PAYLOAD_BYTES'] allows")

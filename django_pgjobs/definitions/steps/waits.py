@@ -27,7 +27,7 @@ from ...shards import ask_for
 from ...store.administer import limit_lock_wait
 from ...store.gates.dependencies import EndedParent
 from ...store.steps import (
-    Awaited,
+    AwaitedState,
     Step,
     Wait,
     begin_wait,
@@ -234,7 +234,7 @@ def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str |
     step that waits for a superseded job is changed to wait for its successor.
     """
 
-    def read() -> tuple[str, Awaited] | None:
+    def read() -> tuple[str, AwaitedState] | None:
         alias = get_settings().database
         # Try the cheap check for unfinished jobs first. read_awaited() queries every history
         # partition, and planning that takes longer than the rest of a wait.

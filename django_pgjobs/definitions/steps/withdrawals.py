@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from django.db import connections
 
 from ...conf import get_settings, get_shards
-from ...schema.job_meta import WORKFLOWS, read_entry
+from ...schema.job_meta import WORKFLOWS, read_meta_entry
 from ...shards import noting_outage
 from ...store import children
 from .records import Records
@@ -43,7 +43,7 @@ def is_withdrawn(records: Records) -> bool:
 
 def own_and_workflow_ids(context: JobContext) -> list[int]:
     """Return the id of a running job, and those of the workflows that it is a child of."""
-    workflow_ids = read_entry(context._meta, WORKFLOWS, ())
+    workflow_ids = read_meta_entry(context._meta, WORKFLOWS, ())
     return [context.id, *map(int, workflow_ids)]
 
 

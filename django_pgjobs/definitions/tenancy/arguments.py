@@ -10,9 +10,9 @@ from uuid import UUID
 from ...exceptions import InvalidPayload
 from ...parsing import plain, short_repr
 from ...parsing.suggestions import suggest
-from ...parsing.tenants import UUID_TEXT, HashedTenant, keyed_tenant, tenant_problems
+from ...parsing.tenants import UUID_TEXT, HashedTenant, tenant_id_with_key, tenant_problems
 from ..arguments.codec import Typed
-from ..arguments.signatures import annotation_of
+from ..arguments.signatures import parameter_annotation
 
 if TYPE_CHECKING:
     from ..definition import JobDefinition
@@ -51,9 +51,9 @@ def tenant_of_arguments(job: JobDefinition, arguments: Mapping[str, Any]) -> int
     if name is None or (value := _argument_or_default(job, name, arguments)) is None:
         return 0
     if isinstance(value, str):
-        tenant = _tenant_from_string(plain(value), annotation_of(job.receiver, name))
+        tenant = _tenant_from_string(plain(value), parameter_annotation(job.receiver, name))
     else:
-        tenant = keyed_tenant(value)
+        tenant = tenant_id_with_key(value)
     if not isinstance(tenant, int) or tenant_problems(tenant):
         raise InvalidPayload(
             f"The argument {name!r} is the tenant of {job.name}, but this "
@@ -68,7 +68,7 @@ def hashes_digits(job: JobDefinition) -> bool:
     """Return whether ``tenant_by`` treats "7" as a string to hash, instead of as tenant 7."""
     if job.tenant_by is None:
         return False
-    annotation = annotation_of(job.receiver, job.tenant_by)
+    annotation = parameter_annotation(job.receiver, job.tenant_by)
     return isinstance(_tenant_from_string("7", annotation), HashedTenant)
 
 

@@ -22,8 +22,8 @@ from ...parsing.tenants import (
     stored_key,
     with_stored_key,
 )
-from ...schema.job_meta import TENANT_KEY, parse_meta, read_entry
-from ...store.connections.blocking import read_blocking
+from ...schema.job_meta import TENANT_KEY, parse_meta, read_meta_entry
+from ...store.connections.blocking import read_outside_event_loop
 from ..arguments.payloads import encode
 from .model import find_keys, find_name_source, is_model
 
@@ -48,9 +48,9 @@ def _hides_text_key(job: JobDefinition | None) -> bool:
     return bool(encrypts) and job.tenant_by is None
 
 
-def key_in(meta: str | None) -> str | None:
+def read_stored_tenant_key(meta: str | None) -> str | None:
     """Return the stored key in a job's JSON meta."""
-    stored: str | None = read_entry(meta, TENANT_KEY)
+    stored: str | None = read_meta_entry(meta, TENANT_KEY)
     return stored
 
 
@@ -79,7 +79,9 @@ def key_of_tenant(tenant_id: int, stored: str | None) -> TenantKey | None:
     # the caller may have got it from tenant_number(). So ask the model first, if there is one.
     key: TenantKey | None = None
     if (model := _tenant_model()) is not None:
-        key = read_blocking(lambda: find_keys(model, [tenant_id], now=monotonic())).get(tenant_id)
+        key = read_outside_event_loop(lambda: find_keys(model, [tenant_id], now=monotonic())).get(
+            tenant_id
+        )
     elif not isinstance(tenant, HashedTenant):
         # The job has stored that its key is this integer.
         key = tenant_id

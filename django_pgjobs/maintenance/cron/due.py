@@ -29,7 +29,7 @@ _MAX_ON_TIME: Final = 60
 
 
 @dataclass(frozen=True, slots=True)
-class Missed:
+class MissedTimes:
     """A list of missed times, to put in a job's meta or to store for a later job.
 
     Attributes:
@@ -40,10 +40,10 @@ class Missed:
     slots: tuple[datetime, ...]
     is_all: bool
 
-    def keep_latest(self, limit: int) -> Missed | None:
+    def keep_latest(self, limit: int) -> MissedTimes | None:
         """Return the latest ``limit`` times, or None if there are none."""
         is_all = self.is_all and len(self.slots) <= limit
-        return Missed(self.slots[-limit:], is_all) if self.slots else None
+        return MissedTimes(self.slots[-limit:], is_all) if self.slots else None
 
     def to_json(self, queued: datetime | None) -> str:
         """Return the JSON for the schedule's row, which keeps the ``queued`` time separately."""
@@ -72,20 +72,20 @@ class Decision:
     fire: tuple[datetime, ...] = ()
     skip: tuple[datetime, ...] = ()
     queue: datetime | None = None
-    missed: Missed | None = None
-    unreported: Missed | None = None
+    missed: MissedTimes | None = None
+    unreported: MissedTimes | None = None
     has_dropped_times: bool = False
     handled_until: datetime | None
     next_run_at: datetime
 
-    def find_still_unreported(self, *, has_fired: bool) -> Missed | None:
+    def find_still_unreported(self, *, has_fired: bool) -> MissedTimes | None:
         """Return the times that remain unreported, given whether a job was in fact enqueued."""
         if self.unreported is None or not has_fired:
             return self.unreported
         # The new job has reported all but the queued time, so keep that one. If a later time
         # replaces it, it never gets a job, and the next job must list it.
         if self.queue in self.unreported.slots:
-            return Missed((self.queue,), is_all=True)
+            return MissedTimes((self.queue,), is_all=True)
         return None
 
 
@@ -93,7 +93,7 @@ class _CaughtUp(NamedTuple):
     """The result of the ``catch_up`` policy. ``due`` has the times that should get a job."""
 
     due: list[datetime]
-    unreported: Missed | None = None
+    unreported: MissedTimes | None = None
     has_dropped_times: bool = False
 
 
@@ -164,7 +164,9 @@ def _apply_catch_up(
         # If no scheduled time is on time, the latest missed one fires itself, so fetch one more.
         newly_missed, is_complete = _missed_times(schedule, times, limit if on_time else limit + 1)
         stored = _read_unreported_times(schedule)
-        unreported = Missed((*stored.slots, *newly_missed), is_all=stored.is_all and is_complete)
+        unreported = MissedTimes(
+            (*stored.slots, *newly_missed), is_all=stored.is_all and is_complete
+        )
         due = on_time or newly_missed[-1:]
         return _CaughtUp(due=due, unreported=unreported.keep_latest(limit + 1))
     # Under the remaining policy, the latest missed time fires, and only if none is on time.
@@ -174,10 +176,10 @@ def _apply_catch_up(
     return _CaughtUp(due=latest_missed)
 
 
-def _read_unreported_times(schedule: DueSchedule) -> Missed:
+def _read_unreported_times(schedule: DueSchedule) -> MissedTimes:
     """Return the unreported times in the schedule's row, except those before its last restart."""
     if schedule.missed_slots is None or schedule.active_since is None:
-        return Missed((), is_all=True)
+        return MissedTimes((), is_all=True)
     stored = json.loads(schedule.missed_slots)
     times = [datetime.fromisoformat(time) for time in stored["slots"]]
     queued = stored["queued"] and datetime.fromisoformat(stored["queued"])
@@ -187,17 +189,17 @@ def _read_unreported_times(schedule: DueSchedule) -> Missed:
         times.append(queued)
     since_restart = tuple(time for time in times if time > schedule.active_since)
     # If no time is left, any that were dropped from the list came before the restart too.
-    return Missed(since_restart, is_all=stored["is_all"] or not since_restart)
+    return MissedTimes(since_restart, is_all=stored["is_all"] or not since_restart)
 
 
 def _times_to_list(
-    unreported: Missed | None, with_own_job: set[datetime | None], limit: int
-) -> Missed | None:
+    unreported: MissedTimes | None, with_own_job: set[datetime | None], limit: int
+) -> MissedTimes | None:
     """Return the latest ``limit`` unreported times that don't get a job of their own."""
     if unreported is None:
         return None
     without_job = tuple(time for time in unreported.slots if time not in with_own_job)
-    return Missed(without_job, unreported.is_all).keep_latest(limit)
+    return MissedTimes(without_job, unreported.is_all).keep_latest(limit)
 
 
 def _missed_times(

@@ -27,17 +27,17 @@ from ...definitions.registry import Registry
 from ...definitions.schedules.slots import Defaults, build_firing
 from ...exceptions import InvalidSchedule
 from ...policies import Overlap
-from ...producer.keys.former_names import all_aliases
+from ...producer.keys.former_names import job_aliases_json
 from ...store.administer import limit_lock_wait
 from ...store.children import record_needs
 from ...store.enqueue import find_declaration, wake_workers
 from ...store.execute import JobId
-from ...store.restarts import Outgoing, read_outgoing
+from ...store.restarts import HolderState, read_outgoing
 from ...store.schedules import (
-    Advance,
     DueSchedule,
     FiredSlot,
     Firing,
+    ScheduleUpdate,
     advance_schedules,
     find_held_slots,
     fire_slots,
@@ -306,14 +306,14 @@ def _build_advance(
     decision: Decision | InvalidSchedule,
     job_id: JobId | None,
     holder_id: JobId | None,
-) -> Advance:
+) -> ScheduleUpdate:
     """Return the new values for a schedule's row.
 
     ``job_id`` is the last job that it has just fired, and ``holder_id`` is the job that holds its
     unique key. Either may be None.
     """
     if isinstance(decision, InvalidSchedule):
-        return Advance(
+        return ScheduleUpdate(
             id=schedule.id,
             handled_until=None,
             next_run_at=schedule.now + _RETRY_INVALID_AFTER,
@@ -323,7 +323,7 @@ def _build_advance(
         )
     # The missed times that a later job has to list in its meta.
     unreported = decision.find_still_unreported(has_fired=job_id is not None)
-    return Advance(
+    return ScheduleUpdate(
         id=schedule.id,
         handled_until=decision.handled_until,
         next_run_at=decision.next_run_at,
@@ -345,13 +345,13 @@ def _find_holders(
     """
     if not any(firing.idempotency_key for firing in firings):
         return {}, {}
-    conflicts = find_held_slots(connection, firings, all_aliases(registry))
+    conflicts = find_held_slots(connection, firings, job_aliases_json(registry))
     holder_states = read_outgoing(connection, {conflict.job_id for conflict in conflicts})
     holders: dict[int, JobId] = {}
     predecessors: dict[int, JobId] = {}
     for conflict in conflicts:
         schedule_id = firings[conflict.position - 1].schedule_id
-        if holder_states.get(conflict.job_id) is Outgoing.STOPPING:
+        if holder_states.get(conflict.job_id) is HolderState.BEING_CANCELLED:
             predecessors[schedule_id] = conflict.job_id
         else:
             holders[schedule_id] = conflict.job_id

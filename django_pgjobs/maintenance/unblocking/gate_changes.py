@@ -15,7 +15,7 @@ from typing import Any
 import psycopg
 
 from ...producer.gates.dependents import mark_parents
-from ...producer.gates.unblocking import GATES_AT_MOST, unblock_waiting
+from ...producer.gates.unblocking import GATES_AT_MOST, unblock_at_gates
 from ...schema.gate_names import BATCH, JOB, LIMIT
 from ...store.gates.dependencies import find_unsettled
 from ...store.gates.unblocking import (
@@ -63,7 +63,7 @@ class GateWatcher:
         # Flag the parents as having dependents first, so that a worker that finishes one of them
         # checks for those.
         mark_parents(connection, parents)
-        unblocked = unblock_waiting(connection, gates).queues
+        unblocked = unblock_at_gates(connection, gates).queues
         # A parent is "unsettled" if it still has dependents that no worker is going to unblock.
         unsettled = find_unsettled(connection, parents) if parents else []
         # Check the gates of the unsettled parents again in a later step, and forget the others.

@@ -15,7 +15,7 @@ from typing import Any
 
 import psycopg
 
-from ...producer.gates.unblocking import GATES_AT_MOST, unblock_waiting
+from ...producer.gates.unblocking import GATES_AT_MOST, unblock_at_gates
 from ...schema.gate_names import BATCH, JOB, LIMIT
 from ...store.cursors import prune_cursors
 from ...store.enqueue import wake_workers
@@ -65,7 +65,7 @@ class GateKeeper:
         gates = [*self._next_gates(connection), *refilled]
         stalled_queues = Counter(self._unblock_stalled_limits(connection, batch_size))
         # Each gate maps to the tenant that it served last. With 0, the turns start from the first.
-        result = unblock_waiting(connection, dict.fromkeys(gates, 0))
+        result = unblock_at_gates(connection, dict.fromkeys(gates, 0))
         self._last_unblocked |= {
             limit.job_id: limit.gate for limit in result.limits if limit.job_id
         }

@@ -11,7 +11,7 @@ from typing import Any, Final
 import psycopg
 
 from ...store.enqueue import wake_workers
-from ...store.steps import Review, resume_jobs, review_messages, review_waits
+from ...store.steps import ReviewedWait, resume_jobs, review_messages, review_waits
 from ..service import Report
 
 #: Batches of waits to check in one run. More waits take several runs, so the load is bounded.
@@ -51,7 +51,9 @@ class WaitSweeper:
         return replace(report, is_partial=bool(self._after))
 
 
-def _resume(connection: psycopg.Connection[Any], reviews: list[Review], *, listen: bool) -> Report:
+def _resume(
+    connection: psycopg.Connection[Any], reviews: list[ReviewedWait], *, listen: bool
+) -> Report:
     """Resume the jobs whose wait is over, wake workers for them, and return the report."""
     ended_waits = [(review.job_id, review.name) for review in reviews if review.is_awaited]
     queues = Counter(resume_jobs(connection, ended_waits) if ended_waits else [])

@@ -50,7 +50,7 @@ class Command(PrintingCommand):
             raise CommandError("There is nothing to report: Celery is not installed.")
         from ...celery.moving.differences import (  # noqa: PLC0415
             EXPLANATIONS,
-            OF_PGJOBS_WORKER,
+            PGJOBS_WORKER_EXPLANATIONS,
             compare_app,
             compare_tasks,
         )
@@ -73,7 +73,9 @@ class Command(PrintingCommand):
         self.stdout.write(f"\n{fill(_HISTORY, width=100)}")
         for heading, is_pgjobs_worker_only in _SECTIONS.items():
             section = [
-                kind for kind in explained if (kind in OF_PGJOBS_WORKER) == is_pgjobs_worker_only
+                kind
+                for kind in explained
+                if (kind in PGJOBS_WORKER_EXPLANATIONS) == is_pgjobs_worker_only
             ]
             self.stdout.write(f"\n{heading}\n\n")
             shared = _describe(

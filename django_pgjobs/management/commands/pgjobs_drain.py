@@ -47,7 +47,7 @@ class Command(ShardCommand):
         add_reason_option(parser)
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
-        return self.divide_names(options, "worker", self._find)
+        return self.divide_names_by_shard(options, "worker", self._find)
 
     def handle(self, *args: Any, **options: Any) -> None:
         if options["undo"] and options["wait"]:

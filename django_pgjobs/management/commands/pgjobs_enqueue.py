@@ -24,7 +24,7 @@ from ...definitions.definition import JobDefinition
 from ...definitions.django_tasks import DjangoTaskDefinition
 from ...exceptions import InvalidPayload, UndecodablePayload
 from ...parsing import ParseError, short_repr
-from ...parsing.tenants import HashedTenant, keyed_tenant, with_entered_key
+from ...parsing.tenants import HashedTenant, tenant_id_with_key, with_entered_key
 from ..arguments import add_reason_option, future, integer, tenant
 from ..interaction import shell_user
 from ..names import explain_queue, find_unknown_queues, resolve_job
@@ -105,7 +105,7 @@ def _tenant_with_key(value: object) -> int:
 
     A UUID or a string is hashed to a tenant id, and the job stores the original value too.
     """
-    if not isinstance(value, str) and isinstance(keyed := keyed_tenant(value), HashedTenant):
+    if not isinstance(value, str) and isinstance(keyed := tenant_id_with_key(value), HashedTenant):
         return keyed
     return with_entered_key(tenant(value), str(value))
 

@@ -14,12 +14,18 @@ from django.utils.text import Truncator
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.database.schema import require_schema
 from ...observability.durations import local_time
-from ...observability.tenant_keys import names_of_jobs
+from ...observability.tenant_keys import tenant_labels_for_jobs
 from ...observability.tenant_names import format_tenant
 from ...schema.job_meta import TASK_ID
 from ...states import FINAL, JobStatus
 from ..arguments import add_job_filter_options, add_period_options, check_period, positive
-from ..job_facts import LARGE, add_status_option, most_relevant_time, shown_status, summarize_job
+from ..job_facts import (
+    LARGE_COLUMNS,
+    add_status_option,
+    most_relevant_time,
+    shown_status,
+    summarize_job,
+)
 from ..names import check_queues, resolve_jobs
 from ..options import Many
 from ..output import as_json, write_table
@@ -65,7 +71,7 @@ class Command(ShardCommand):
             )
             return
         titles = ("ID", "STATUS", "TIME", "QUEUE", "TENANT", "JOB", "ERROR")
-        names = names_of_jobs(jobs, shows_payloads=True)
+        names = tenant_labels_for_jobs(jobs, shows_payloads=True)
         write_table(self.stdout, titles, (_job_row(job, errors[job.pk], names) for job in jobs))
 
 
@@ -107,7 +113,7 @@ def _select_newest(model: type[Any], time_column: str, options: dict[str, Any]) 
     jobs = model.objects.filter(**filters)
     if task_ids := options["task_id"]:
         jobs = jobs.filter(In(KT(f"meta__{TASK_ID}"), task_ids))
-    large = (field.name for field in model._meta.fields if field.name in LARGE)
+    large = (field.name for field in model._meta.fields if field.name in LARGE_COLUMNS)
     return jobs.defer(*large).order_by("-pk")[: options["limit"]]
 
 

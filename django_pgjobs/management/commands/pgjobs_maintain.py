@@ -16,7 +16,7 @@ from ...maintenance.maintainer import Maintainer
 from ...observability.database.schema import first_line, require_usable_schema
 from ...store.connections.sessions import RESPONSE_FACTOR
 from ...terminal import log_to_stderr
-from ...worker.process_changes import changing_logger
+from ...worker.process_changes import tracking_logger_changes
 from ...worker.role_checks import check_roles
 from ...worker.startup_checks import check_connections, check_schedules
 from ..liveness import add_alive_file_option, run_maintenance, start_liveness
@@ -46,7 +46,7 @@ class Command(ServiceCommand):
 
     def serve(self, options: dict[str, Any]) -> Exit | None:
         shards = [get_shards()[alias].settings for alias in chosen_shards(options)]
-        with changing_logger("django_pgjobs"):
+        with tracking_logger_changes("django_pgjobs"):
             log_to_stderr()
         if not options["once"]:
             start_liveness(options["alive_file"])

@@ -30,7 +30,7 @@ from ...definitions.schedules.timetables import read_timing
 from ...exceptions import InvalidSchedule, ShardUnavailable
 from ...models import CronSchedule
 from ...observability.database.schema import require_schema
-from ...observability.tenant_keys import names_or_keys
+from ...observability.tenant_keys import read_tenant_labels
 from ...observability.tenant_names import format_tenant
 from ...parsing import parse_list
 from ...parsing.suggestions import nearest
@@ -121,7 +121,7 @@ class Command(ShardCommand):
         if options["cron"] is not None:
             return {}
         options = _with_full_names(options)
-        return self.divide_names(
+        return self.divide_names_by_shard(
             options, "name", lambda name: self._find(options | {"name": [name]})
         )
 
@@ -168,7 +168,7 @@ class Command(ShardCommand):
         if options["pause"]:
             _add_waiting_runs(schedules, all_facts)
         tenants = [] if options["json"] else [schedule.tenant_id for schedule in schedules]
-        names = names_or_keys(tenants, shows_payloads=True)
+        names = read_tenant_labels(tenants, shows_payloads=True)
         lines = (line for facts in all_facts for line in _format_schedule(facts, names))
         self.write(all_facts, lines, options)
 

@@ -13,11 +13,11 @@ from django.core.management.base import CommandError
 
 from ...administration.operations.inspections import inspect_job
 from ...celery.display import readable_arguments, show_call
-from ...celery.messages import read_call, task_id_of
+from ...celery.messages import find_task_id, read_call
 from ...definitions.arguments.masking import mask, redact_arguments, show_arguments
 from ...definitions.arguments.old_workers import unguard_payload, unguard_value
 from ...definitions.attempts.encryption import RESULT, show_log
-from ...definitions.attempts.typed_results import unwrapped
+from ...definitions.attempts.typed_results import result_data_for_display
 from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import JobHistory
@@ -25,7 +25,7 @@ from ...models.steps import steps_with_status
 from ...observability.database.schema import require_schema
 from ...observability.jobs.output import show_output
 from ...observability.jobs.steps import describe_wait, find_wait
-from ...observability.tenant_keys import shown_keys
+from ...observability.tenant_keys import visible_tenant_keys
 from ...observability.tenant_names import format_tenant, read_tenant_names
 from ...schema.job_meta import TENANT_KEY
 from ...store.monitoring.tenant_keys import StoredKey
@@ -122,7 +122,7 @@ def _prepare_for_display(facts: dict[str, Any]) -> dict[str, Any]:
     if "payload" not in facts:
         return facts
     key = StoredKey(facts["tenant"], (facts["meta"] or {}).get(TENANT_KEY))
-    names = read_tenant_names([key.tenant_id]) or shown_keys([key], shows_payloads=True)
+    names = read_tenant_names([key.tenant_id]) or visible_tenant_keys([key], shows_payloads=True)
     masked = {"meta": mask(facts["meta"]), "tenant": format_tenant(key.tenant_id, names)}
     if "arguments" in facts and (call := read_call(facts["payload"])):
         masked["arguments"] = show_call(call)
@@ -145,11 +145,11 @@ def _job_details(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     details = {name: getattr(job, name, None) for name in (*names, *causes, "log")}
     details["idempotency_key"] = job.idempotency_key
     details["payload"] = redact_arguments(job.job_name, job.payload)
-    details["result"] = unwrapped(RESULT.show(job.pk, details["result"]))
+    details["result"] = result_data_for_display(RESULT.show(job.pk, details["result"]))
     details["log"] = show_log(job.pk, details["log"])
     output = show_output(job)
     details["output"] = output if output["text"] else None
-    if (task_id := task_id_of(job.meta)) is None:
+    if (task_id := find_task_id(job.meta)) is None:
         return details
     call = read_call(job.payload)
     readable = {"retries": call.retries, "arguments": readable_arguments(call)} if call else {}

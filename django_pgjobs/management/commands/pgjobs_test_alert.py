@@ -19,8 +19,8 @@ from django.core.management.base import CommandError
 from django.db import connections
 
 from ...alerts import Alert
-from ...alerts.channels import Channel, configured_channels, reporters_among, request
-from ...alerts.senders import DEADLINE, start_call
+from ...alerts.channels import Channel, configured_channels, list_problem_channels, request
+from ...alerts.senders import DEADLINE, call_in_thread
 from ...conf import get_settings, get_shards
 from ..shard_command import PrintingCommand
 
@@ -62,7 +62,7 @@ class Command(PrintingCommand):
         failures: list[str] = []
         # The channels that can report a problem. If there are any, the heartbeat URL is requested
         # only after a channel has delivered the alert.
-        problem_channels = reporters_among(channels)
+        problem_channels = list_problem_channels(channels)
         may_send_heartbeat = not problem_channels
         for name, channel in channels.items():
             with _noting_failure(name, failures):
@@ -107,7 +107,7 @@ def _send(channel: Channel, alert: Alert) -> tuple[bool, bool]:
                 stack.enter_context(connections[alias].execute_wrapper(watch_for_enqueue))
             results.append(channel(alert))
 
-    start_call(send, alert.database).result(DEADLINE)
+    call_in_thread(send, alert.database).result(DEADLINE)
     return any(results), bool(enqueues)
 
 
@@ -118,7 +118,7 @@ def _send_heartbeat(url: str, database: str, *, may_send_heartbeat: bool) -> str
             "not requested, because no channel has delivered the alert. "
             "The monitor would show a recovery while alerts reach no one."
         )
-    start_call(partial(request, url), database).result(DEADLINE)
+    call_in_thread(partial(request, url), database).result(DEADLINE)
     return "sent"
 
 

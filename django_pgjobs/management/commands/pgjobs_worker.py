@@ -12,12 +12,17 @@ from django.core.management.base import CommandError
 
 from ...celery.discovery import prepare_worker
 from ...celery.moving.checks import TASKS_TAG
-from ...conf import get_settings, has_concurrency, is_set
+from ...conf import get_settings, has_concurrency_key, is_set
 from ...definitions.pools import ASYNC, PROCESSES, THREADS
-from ...worker.options import WorkerOptions, parse_queue_names, parse_queues, share_memory
+from ...worker.options import (
+    WorkerOptions,
+    find_memory_per_worker,
+    parse_queue_names,
+    parse_queues,
+)
 from ...worker.preload.client import template
 from ..arguments import positive
-from ..autoreload import is_trial
+from ..autoreload import is_trial_run
 from ..liveness import add_alive_file_option, start_liveness
 from ..options import Many
 from ..service_command import ServiceCommand
@@ -131,7 +136,7 @@ class Command(ServiceCommand):
             excluded_queues=_read_excluded_queues(options),
             is_strict=options["strict"],
             concurrency=options["concurrency"] or settings.concurrency,
-            is_concurrency_default=not (options["concurrency"] or has_concurrency()),
+            is_concurrency_default=not (options["concurrency"] or has_concurrency_key()),
             async_concurrency=options["async_concurrency"] or settings.async_concurrency,
             settings=settings,
             pool=options["pool"],
@@ -139,11 +144,11 @@ class Command(ServiceCommand):
             until_empty=options["until_empty"],
             shards=chosen_shards(options),
             steals=options["steal"],
-            memory_bytes=share_memory(settings, options["processes"] or 1),
+            memory_bytes=find_memory_per_worker(settings, options["processes"] or 1),
             chosen_pools=_list_chosen_pools(options),
         )
         # --reload runs the command once on trial, only to see whether the new code loads.
-        if is_trial():
+        if is_trial_run():
             return None
         # The template is a process that has loaded the project once, and forks each child.
         with template.running() if options.get("preload") else nullcontext():

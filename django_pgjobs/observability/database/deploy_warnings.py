@@ -29,7 +29,7 @@ from ...models.internal import JobKey, LimitOverride
 from ...schema.gate_names import DEBOUNCE, KEY, LIMIT
 from ...schema.job_meta import KEY_GATE, SHARED_KEY
 from ...states import JobStatus
-from ...store.monitoring.server import read_in_time, read_now
+from ...store.monitoring.server import read_now, read_with_timeout
 from ..durations import duration
 
 #: The longest that one query may take. No index finds all jobs of a name.
@@ -76,7 +76,7 @@ def list_deploy_warnings(alias: str) -> list[str]:
 
 def _read(rows: QuerySet[Any, Any]) -> list[Any]:
     """Run a query, or raise TimeoutError if it takes too long."""
-    result: list[Any] | None = read_in_time(
+    result: list[Any] | None = read_with_timeout(
         connections[rows.db], partial(list, rows), timeout=_TIMEOUT, may_scan=True
     )
     if result is None:

@@ -10,7 +10,7 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors, sql
 
-from ...conf import PgJobsSettings, has_concurrency
+from ...conf import PgJobsSettings, has_concurrency_key
 from ...definitions.pools import count_spare_threads, count_threads
 from ...definitions.registry import registry
 from ...store.connections.backends import read_pool_sizes
@@ -200,7 +200,7 @@ def _check_pools(settings: PgJobsSettings) -> Check:
     """Compare Django's connection pools with a worker that is started without options."""
     sizes = read_pool_sizes()
     spare = count_spare_threads(
-        settings, sizes.values(), registry, is_default=not has_concurrency()
+        settings, sizes.values(), registry, is_default=not has_concurrency_key()
     )
     threads = count_threads(settings, registry, settings.concurrency + spare)
     findings = [

@@ -16,7 +16,7 @@ from ...administration.access.visibility import hidden_tables
 from ...conf import get_settings, get_shards
 from ...migrations._names import REMEDY, find_hiding
 from ...migrations._sql import created_names
-from ...store.environment import explain_foreign
+from ...store.environment import explain_environment_mismatch
 from ...store.migrations import ThreadSafeLoader
 from ...store.outages import is_unavailable, outages_as_operational
 from ...store.shards.ids import read_shard_number
@@ -31,8 +31,8 @@ def explain_unusable(alias: str) -> str | None:
         django.db.OperationalError: the server cannot be reached.
     """
     connection = connections[alias]
-    if missing := list_unapplied(connection):
-        return explain_missing(alias, missing)
+    if missing := list_unapplied_migrations(connection):
+        return explain_missing_migration(alias, missing)
     if problem := explain_misnumbered(alias):
         return problem
     if hiding := find_hiding(connection, created_names()):
@@ -46,7 +46,7 @@ def explain_unusable(alias: str) -> str | None:
             "that it cannot see would silently never run. Give its role a policy that covers all "
             "rows; manage.py pgjobs_roles prints one."
         )
-    return explain_foreign(connection, alias, get_settings().environment)
+    return explain_environment_mismatch(connection, alias, get_settings().environment)
 
 
 def explain_misnumbered(alias: str) -> str | None:
@@ -66,7 +66,7 @@ def explain_misnumbered(alias: str) -> str | None:
     return None
 
 
-def explain_missing(alias: str, missing: list[str]) -> str:
+def explain_missing_migration(alias: str, missing: list[str]) -> str:
     """Return an error message with the first missing migration."""
     option = "" if alias == "default" else f" --database {alias}"
     return (
@@ -76,7 +76,7 @@ def explain_missing(alias: str, missing: list[str]) -> str:
 
 
 @outages_as_operational()
-def list_unapplied(connection: BaseDatabaseWrapper) -> list[str]:
+def list_unapplied_migrations(connection: BaseDatabaseWrapper) -> list[str]:
     """Return the names of our migrations that have not been applied, in order.
 
     Raises:
@@ -98,7 +98,7 @@ def require_schema(alias: str | None = None) -> None:
     """
     alias = alias or get_settings().database
     try:
-        missing = list_unapplied(connections[alias])
+        missing = list_unapplied_migrations(connections[alias])
     except OperationalError as error:
         raise CommandError(
             f"The database {alias!r} cannot be reached: {first_line(error)}"
@@ -106,7 +106,7 @@ def require_schema(alias: str | None = None) -> None:
     except ProgrammingError as error:
         raise command_error_for(error) from error
     if missing:
-        raise CommandError(explain_missing(alias, missing))
+        raise CommandError(explain_missing_migration(alias, missing))
 
 
 def require_usable_schema(alias: str) -> None:

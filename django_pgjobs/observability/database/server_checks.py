@@ -20,18 +20,18 @@ from ...store.maintenance.database_state import Blocker, OpenTransaction, Server
 from ...store.shards.moves import MOVE
 from ...translation import gettext as _
 from ...translation import ngettext
-from ..durations import age_of, duration
+from ..durations import duration, time_since
 from .findings import Check, Finding, Step, configure_server, format_number
 
 #: Vacuum counts as held back when the xmin horizon is this many transactions old.
-OLD_HORIZON: Final = 1_000_000
+MAX_HORIZON_AGE: Final = 1_000_000
 
 #: Our own statements wait 250 ms for a lock and then retry. A project's statements may wait
 #: longer than that without anything being wrong.
 LONGEST_BLOCK: Final = timedelta(seconds=10)
 
 LONGEST_IDLE: Final = timedelta(minutes=10)
-MOST_WAL: Final = 2**30
+MAX_RETAINED_WAL: Final = 2**30
 _MAX_CONNECTION_SHARE: Final = 0.8
 _LONGEST_LAG: Final = timedelta(minutes=1)
 _TRANSACTION_IDS: Final = 2**31
@@ -74,14 +74,16 @@ def _check_vacuum(state: ServerState) -> Check:
 
 def _is_too_old(transaction: OpenTransaction, checked_ago: timedelta) -> bool:
     # Use the transaction's age at the time of the check, because it may have ended since.
-    is_abandoned = transaction.is_idle and age_of(transaction.since) - checked_ago > LONGEST_IDLE
-    return transaction.transactions > OLD_HORIZON or is_abandoned
+    is_abandoned = (
+        transaction.is_idle and time_since(transaction.since) - checked_ago > LONGEST_IDLE
+    )
+    return transaction.transactions > MAX_HORIZON_AGE or is_abandoned
 
 
 def _vacuum_finding(transaction: OpenTransaction) -> Finding:
     values = {
         "name": transaction.name,
-        "time": duration(age_of(transaction.since)),
+        "time": duration(time_since(transaction.since)),
         "application": transaction.application or _("Unnamed session"),
         "owner": transaction.owner,
         "client": transaction.client or _("the database host"),
@@ -159,7 +161,7 @@ def check_locks(state: ServerState, *, names_all: bool) -> Check:
     sessions = ngettext("%(count)s session waiting", "%(count)s sessions waiting", waiting)
     # Use the age at the time of the check: a lock that was new then has probably been released.
     ages = [
-        (blocker, max(age_of(blocker.since) - state.age, timedelta(0)))
+        (blocker, max(time_since(blocker.since) - state.age, timedelta(0)))
         for blocker in state.blockers
     ]
     return Check(
@@ -221,7 +223,7 @@ def _check_replication_slots(state: ServerState) -> Check:
                 (_drop_slot(slot.name), keep),
             )
             for slot in state.unused_slots
-            if slot.bytes > MOST_WAL
+            if slot.bytes > MAX_RETAINED_WAL
         ),
     )
 

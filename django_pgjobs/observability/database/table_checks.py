@@ -9,11 +9,11 @@ from django.template.defaultfilters import filesizeformat
 from ...conf import get_settings
 from ...store.maintenance.database_state import DatabaseState
 from ...translation import gettext as _
-from ..durations import age_of, duration
+from ..durations import duration, time_since
 from .findings import Check, Finding, Step, format_number
 
 #: jobs_active is bloated if its dead rows exceed both this total and this number per live row.
-MOST_DEAD_ROWS: Final = 1_000_000
+MAX_DEAD_ROWS: Final = 1_000_000
 _DEAD_FOR_EACH: Final = 5
 _MIN_DAYS_AHEAD: Final = 2
 
@@ -30,7 +30,7 @@ def _check_dead_rows(state: DatabaseState) -> Check:
         "dead": format_number(jobs.dead),
         "size": filesizeformat(jobs.bytes),
         "indexes": filesizeformat(jobs.index_bytes),
-        "time": duration(age_of(jobs.vacuumed_at)),
+        "time": duration(time_since(jobs.vacuumed_at)),
     }
     vacuumed = _("It was last vacuumed %(time)s ago.") if jobs.vacuumed_at else ""
     cause = _("It holds %(live)s jobs. Vacuum is not keeping up, or something is holding it back.")
@@ -41,7 +41,7 @@ def _check_dead_rows(state: DatabaseState) -> Check:
         (Step(_("Vacuum the table"), text, "VACUUM (VERBOSE) jobs_active;"),),
     )
     now = _("%(size)s for %(live)s jobs and %(dead)s dead rows; indexes use %(indexes)s.")
-    is_bloated = jobs.dead > max(MOST_DEAD_ROWS, _DEAD_FOR_EACH * jobs.live)
+    is_bloated = jobs.dead > max(MAX_DEAD_ROWS, _DEAD_FOR_EACH * jobs.live)
     return Check(
         "size",
         _("Size of jobs_active"),

@@ -65,7 +65,7 @@ class Hold:
     job_id: int | None = None
     is_over: bool = False
 
-    def in_words(self, *, is_short: bool) -> str:
+    def as_text(self, *, is_short: bool) -> str:
         """Return the reason and its details, or only the reason if ``is_short``."""
         return self.reason if is_short else f"{self.reason} {self.details}".rstrip()
 
@@ -76,7 +76,7 @@ def find_hold(connection: Executor, job: ActiveJob, now: datetime) -> Hold:
     return _FINDERS[prefix](connection, job, name, now)
 
 
-def behind_others(hold: Hold, job: ActiveJob) -> Hold:
+def add_line_position(hold: Hold, job: ActiveJob) -> Hold:
     """Amend the hold of a job that isn't first in line: the jobs ahead get any free capacity."""
     prefix, gate = split_gate(str(job.held_by))
     # This applies only to limits, and not to the built-in one for a schedule's runs.

@@ -78,11 +78,11 @@ class Snapshot:
     shows_errors: bool
     is_limited: bool
 
-    def name_of(self, worker_id: str | None) -> str | None:
+    def shown_worker_id(self, worker_id: str | None) -> str | None:
         """Hide a worker id, which contains its host name, from a user limited to some tenants."""
         return "…" if self.is_limited else worker_id
 
-    def workers_of(self, queue: str) -> list[JobWorker]:
+    def workers_serving(self, queue: str) -> list[JobWorker]:
         """Return the workers that serve a queue and are not draining."""
         return [
             worker for worker in self.workers if queue in worker.queues and not worker.is_draining
@@ -126,7 +126,7 @@ def take_snapshot(
 
 def describe_workers(snapshot: Snapshot, job: ActiveJob) -> str:
     """Return how many workers serve the queue of a job, and their free slots."""
-    workers = snapshot.workers_of(job.queue_name)
+    workers = snapshot.workers_serving(job.queue_name)
     free = sum(worker.free_for(job.queue_name) for worker in workers)
     text = ngettext(
         "%(workers)s with %(free)d free slot.", "%(workers)s with %(free)d free slots.", free
@@ -147,7 +147,7 @@ def attempts_of(jobs: Sequence[ActiveJob | CompletedJob]) -> QuerySet[Any]:
     return attempts.filter(finished_at__gt=min(job.created_at for job in jobs) - CLOCK_SKEW)
 
 
-def find_lock(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+def explain_row_lock(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if another session has locked the row of a job."""
     locker = snapshot.locker
     if locker is not None and snapshot.is_limited:
@@ -168,7 +168,7 @@ def find_lock(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         }
 
 
-def find_expiry(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+def explain_expiry(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if a job has expired."""
     if job.expires_at is not None and job.expires_at <= snapshot.now and job.started_at is None:
         text = _(
@@ -178,7 +178,7 @@ def find_expiry(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         yield text % {"job": job.pk, "time": rounded_duration(snapshot.now - job.expires_at)}
 
 
-def find_pause(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+def explain_queue_pause(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if the queue of a job is paused."""
     queue = snapshot.pause
     if queue is not None:
@@ -200,12 +200,12 @@ def find_pause(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         yield " ".join(sentences)
 
 
-def find_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+def explain_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if no worker serves the queue of a job."""
     is_celery_task = TASK_ID in (job.meta or ())
     if not (snapshot.vitals.workers or is_celery_task):
         yield _("No workers are running. Start one with manage.py pgjobs_worker.")
-    elif snapshot.workers_of(job.queue_name):
+    elif snapshot.workers_serving(job.queue_name):
         return
     elif any(job.queue_name in worker.queues for worker in snapshot.workers):
         text = _("All workers for queue '%(queue)s' are draining.") % {"queue": job.queue_name}
@@ -222,13 +222,13 @@ def find_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         yield text % {"queue": job.queue_name}
 
 
-def find_unknown(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+def explain_refused_job(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if the last worker to try a job could not run it."""
     last = snapshot.last_attempt
     if last is not None and is_unknown_job(last.error_class):
         text = _("Worker %(worker)s could not run job #%(job)d.")
         fix = _("Deploy the code that defines the job, and restart the workers.")
-        values = {"worker": snapshot.name_of(last.worker_id), "job": job.pk}
+        values = {"worker": snapshot.shown_worker_id(last.worker_id), "job": job.pk}
         yield f"{text % values} {last.error_message} {fix}"
     elif last is not None and was_refused(last.fingerprint):
         advice = advice_on_refusal(last.error_class)
@@ -236,16 +236,14 @@ def find_unknown(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
             yield str(advice)
 
 
-def find_breakers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+def explain_breakers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence for each breaker that would block a job."""
     for breaker in snapshot.breakers:
         if job.job_name in breaker.job_names:
-            yield explain_breaker(job, breaker, snapshot.now).in_words(
-                is_short=snapshot.is_limited
-            )
+            yield explain_breaker(job, breaker, snapshot.now).as_text(is_short=snapshot.is_limited)
 
 
-def find_cap(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+def explain_tenant_cap(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if a job's tenant is at its concurrency cap or is being moved."""
     cap = snapshot.cap
     if cap is None:
@@ -264,7 +262,7 @@ def find_cap(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         yield text % {"tenant": tenant, "jobs": count_jobs(cap.cap), "running": cap.running}
 
 
-def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+def explain_jobs_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if other jobs will be claimed or unblocked first."""
     if not snapshot.ahead:
         return
@@ -286,7 +284,7 @@ def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 
 def has_free_worker(snapshot: Snapshot, queue: str) -> bool:
     """Return whether a worker had a free slot at its last heartbeat, and may still have one."""
-    all_workers = snapshot.workers_of(queue)
+    all_workers = snapshot.workers_serving(queue)
     free_workers = [worker for worker in all_workers if worker.free_for(queue)]
     if not free_workers:
         return False
@@ -317,7 +315,7 @@ def explain_free_slots(snapshot: Snapshot, job: ActiveJob, has_free_slot: bool) 
         "All workers for queue '%(queue)s' are busy (%(workers)d of %(workers)d). Start more, or "
         "check what they are running."
     )
-    workers = [worker.pk for worker in snapshot.workers_of(job.queue_name)]
+    workers = [worker.pk for worker in snapshot.workers_serving(job.queue_name)]
     busy = text % {"queue": job.queue_name, "workers": len(workers)}
     tenant_id = job.tenant_id if snapshot.is_limited else None
     counts = count_in_flight(

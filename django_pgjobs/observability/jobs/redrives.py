@@ -9,7 +9,7 @@ from ...administration.operations import forecasts
 from ...conf import get_connection
 from ...models import CompletedJob
 from ...models.jobs import BaseJob
-from ...producer.keys.former_names import all_aliases
+from ...producer.keys.former_names import job_aliases_json
 from ...schema.job_meta import TASK_ID
 from ...schema.mail_names import is_unknown_address
 from ...states import JobStatus
@@ -27,7 +27,7 @@ from .repairs import (
 from .steps import find_failed_step
 
 
-def warn_of_work(error_class: str | None) -> str:
+def warn_of_interruption(error_class: str | None) -> str:
     """Return a warning if this error has interrupted a handler, or else an empty string."""
     return _(forecasts.INTERRUPTED) if error_class in forecasts.INTERRUPTIONS else ""
 
@@ -95,7 +95,7 @@ def _is_interrupted_task(job: CompletedJob) -> bool:
 def explain_refusal(job: BaseJob) -> str:
     """Say why a redrive would not run a dead or cancelled job, or return an empty string."""
     connection = get_connection()
-    check = next(iter(check_redrives(connection, [JobId(job.pk)], all_aliases())), None)
+    check = next(iter(check_redrives(connection, [JobId(job.pk)], job_aliases_json())), None)
     if check is None:
         return ""
     if check.is_erased:
@@ -123,7 +123,7 @@ def explain_refusal(job: BaseJob) -> str:
 def _advise_on_failed_parent(job: BaseJob, parent_id: JobId | None, *, is_key_taken: bool) -> str:
     """Say how to run a job whose parent has failed. The text has a placeholder for the parent."""
     connection = get_connection()
-    parents = check_redrives(connection, [parent_id] if parent_id else [], all_aliases())
+    parents = check_redrives(connection, [parent_id] if parent_id else [], job_aliases_json())
     is_parent_refused = any(parent.is_erased or parent.holder_id for parent in parents)
     if is_key_taken or not parents or is_parent_refused:
         return _("To run it anyway, enqueue it again.")

@@ -8,7 +8,7 @@ from __future__ import annotations
 from ...administration.operations.restart_forecasts import find_restarts
 from ...models import ActiveJob
 from ...models.internal import JobDependency
-from ...models.jobs import BaseJob, completed_by
+from ...models.jobs import BaseJob, id_of_completing_job
 from ...states import JobStatus
 from ...store.execute import JobId
 from ...translation import gettext as _
@@ -20,7 +20,7 @@ def describe_predecessor(job: BaseJob) -> list[str]:
         "It didn't need to run: job #%(job)d did the work despite its cancellation, and this is "
         "that job's result."
     )
-    predecessor_id = completed_by(job)
+    predecessor_id = id_of_completing_job(job)
     return [text % {"job": predecessor_id}] if predecessor_id else []
 
 

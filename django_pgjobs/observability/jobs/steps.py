@@ -85,7 +85,7 @@ def unread_messages(job: BaseJob) -> QuerySet[Any]:
     return named
 
 
-def topics_of(wait: JobStep) -> list[str]:
+def awaited_message_names(wait: JobStep) -> list[str]:
     """Return the names of the messages that end a wait."""
     return wait.topics or [wait.name]
 
@@ -97,7 +97,10 @@ def find_failed_step(job: BaseJob) -> JobStep | None:
 
 def describe_wait(wait: JobStep) -> str:
     """Say what a suspended job is waiting for, without a period at the end."""
-    return str(_WAITS[wait.kind]) % {"name": "' / '".join(topics_of(wait)), "id": wait.awaited_id}
+    return str(_WAITS[wait.kind]) % {
+        "name": "' / '".join(awaited_message_names(wait)),
+        "id": wait.awaited_id,
+    }
 
 
 def describe_deadline(wait: JobStep, now: datetime) -> str:
@@ -116,12 +119,12 @@ def explain_wait(job: ActiveJob, wait: JobStep, now: datetime) -> Hold:
     first_id = None
     is_over = False
     if wait.kind == "receive":
-        is_over = unread_messages(job).filter(sent_as__in=topics_of(wait)).exists()
+        is_over = unread_messages(job).filter(sent_as__in=awaited_message_names(wait)).exists()
         names = unread_messages(job).values_list("sent_as", flat=True).distinct()
         # Point out an unread message whose name looks like a misspelling of the awaited one.
         if not is_over:
             for name in names[:20]:
-                if meant := find_misspelled(name, topics_of(wait)):
+                if meant := find_misspelled(name, awaited_message_names(wait)):
                     text += f" {describe_misnamed(name, meant)}"
     elif wait.is_watched:
         # A watched wait is for a job or batch on this shard.

@@ -23,7 +23,7 @@ MORE: Final = "more"
 _NUMEROUS: Final = (Kind.DEAD_JOBS, Kind.UNKNOWN_JOB, Kind.UNRESPONSIVE_WORKER, Kind.LATE_SCHEDULE)
 
 
-def fold(problems: Iterable[Problem]) -> list[Problem]:
+def fold_symptoms(problems: Iterable[Problem]) -> list[Problem]:
     """Return the root causes, each with its symptoms as ``consequences``, the most urgent first.
 
     A problem whose cause is not among ``problems`` is a cause itself, so nothing is ever hidden.
@@ -42,7 +42,7 @@ def fold(problems: Iterable[Problem]) -> list[Problem]:
     return sorted((_with_symptoms(root, symptoms[root.key]) for root in roots), key=rank)
 
 
-def capped(problems: Iterable[Problem], most: int = 10) -> list[Problem]:
+def summarize_excess(problems: Iterable[Problem], most: int = 10) -> list[Problem]:
     """Keep ``most`` problems of each numerous kind, followed by one that counts the others."""
     kept = list(problems)
     for kind in _NUMEROUS:

@@ -20,7 +20,7 @@ from ...store.monitoring.workers import CrashedWorker, UnresponsiveWorker, list_
 from ...translation import gettext as _
 from ..database.findings import format_number
 from ..errors import is_muted
-from .problems import COUNT_AT_MOST, Kind, Problem, describe
+from .problems import COUNT_AT_MOST, Kind, Problem, build_problem
 from .remedies import Remedy, remedy
 from .site_problems import join_first_names
 
@@ -40,13 +40,13 @@ def read_repeated_crashes(
     *,
     now: datetime,
     failures: Sequence[Failures],
-    silent: Sequence[UnresponsiveWorker],
+    unresponsive: Sequence[UnresponsiveWorker],
     muted: Mapping[str, int],
 ) -> list[CrashedWorker]:
     """Return the workers that crashed recently, or none if they all went down together."""
     losses = [failure for failure in failures if _is_crash(failure)]
     recent = {loss.fingerprint for loss in losses if loss.last_age < _CRASHED_WITHIN}
-    if not recent and not silent:
+    if not recent and not unresponsive:
         return []
     workers = list_crashed_workers(
         connection,
@@ -85,7 +85,7 @@ def problems_of_crashes(workers: Sequence[CrashedWorker], lease: timedelta) -> I
     counts = Counter(name for worker in workers for name in worker.job_names)
     names = join_first_names(name for name, _count in counts.most_common())
     is_urgent = len(workers) >= _URGENT_FROM
-    yield describe(
+    yield build_problem(
         _("Workers keep crashing with jobs in flight: %(names)s.") % {"names": names},
         _("Workers lost in the last hour: %(count)s.") % {"count": format_number(len(workers))},
         *_explain(workers),

@@ -25,7 +25,7 @@ from ...store.monitoring.undone import DeniedJobs, list_denied_jobs
 from ...translation import gettext as _
 from ...translation import ngettext
 from .lateness import ROWS_AT_MOST
-from .problems import Kind, Problem, Subject, counted, describe
+from .problems import Kind, Problem, Subject, build_problem, format_job_count
 from .remedies import Remedy, remedy
 
 #: A gap this long ends a job's streak of denials. It exceeds the usual time between two of them:
@@ -150,8 +150,8 @@ def _problem(
 ) -> Problem:
     """Return an error about denied jobs. ``text`` is a template for their count, id and name."""
     first = denied[0]
-    jobs = counted(_count(denied), has_more=first.has_more)
-    return describe(
+    jobs = format_job_count(_count(denied), has_more=first.has_more)
+    return build_problem(
         text % {"jobs": jobs, "id": first.ids[0], "name": first.job_name},
         *advice,
         kind=kind,

@@ -13,7 +13,7 @@ from ...store.monitoring.server import ClockStall, ServerMode, read_server_mode
 from ...translation import gettext as _
 from ..database.findings import Check, Finding
 from ..durations import local_time
-from .problems import Kind, Problem, Subject, describe, problem_key
+from .problems import Kind, Problem, Subject, build_problem, problem_key
 from .remedies import remedy
 
 #: The problems that the health check finds when no process can write.
@@ -80,7 +80,7 @@ def _write_problem(mode: ServerMode) -> Problem | None:
             "Find out why `default_transaction_read_only` is on, and turn it off. Hosting "
             "providers turn it on when the disk is nearly full."
         )
-    return describe(text, remedy(fix), is_error=True, kind=Kind(mode))
+    return build_problem(text, remedy(fix), is_error=True, kind=Kind(mode))
 
 
 def problems_of_clock(stalls: Sequence[ClockStall]) -> Iterator[Problem]:
@@ -91,7 +91,7 @@ def problems_of_clock(stalls: Sequence[ClockStall]) -> Iterator[Problem]:
     jobs = [f"{stall.name} (#{stall.job_id})" for stall in stalls if stall.job_id is not None]
     text = _("The database server's clock was set back, which stalls work until %(time)s.")
     until = date_format(local_time(max(stall.until for stall in stalls)), "j M H:i")
-    yield describe(
+    yield build_problem(
         text % {"time": until},
         remedy(
             _("Correct the clock if it is wrong. Otherwise wait, or use Run now for urgent work.")

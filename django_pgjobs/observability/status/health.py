@@ -22,7 +22,7 @@ from ...definitions.attempts.errors import NEEDS_NEWER_CODE
 from ...definitions.attempts.refusals import public_reason
 from ...policies import ON_TIME
 from ...schema.gate_names import BREAKER, LIMIT
-from ...states import EXPIRED
+from ...states import EXPIRED_FINGERPRINT
 from ...store.breakers import BreakerState, read_breakers
 from ...store.execute import Executor
 from ...store.maintenance.database_state import DatabaseState, read_database_state
@@ -62,7 +62,7 @@ from ...store.pauses import JobPauseState, read_job_pauses
 from ...store.schedules import LateSchedule, list_late_schedules
 from ...store.shards.ids import list_held_tenants
 from ..errors import is_muted
-from .causes import capped, fold
+from .causes import fold_symptoms, summarize_excess
 from .crashes import problems_of_crashes, read_repeated_crashes
 from .deliberate_holds import DeliberateHolds
 from .disruptions import blame_server, problems_of_clock
@@ -79,10 +79,10 @@ from .lateness import (
     REFUSED_WITHIN,
     ROWS_AT_MOST,
     Backlog,
-    declared_name,
     is_dependency,
     is_late,
     keeps_failing,
+    limit_or_breaker_name,
     read_backlog,
     read_blocked,
     read_failures,
@@ -91,7 +91,7 @@ from .losses import Losses, expired_jobs_problem, problems_of_losses, read_losse
 from .overlap_warnings import with_overlap_warnings
 from .problems import COUNT_AT_MOST, Problem, name_tenants, problem_key, problems_as_dict
 from .queue_problems import late_tenant_jobs_problem, problems_of_queues
-from .roots import Tracer
+from .roots import CauseTracer
 from .site_problems import (
     DEFAULT_ROWS_AT_MOST,
     late_schedule_problem,
@@ -122,14 +122,14 @@ class HealthData:
     Attributes:
         queues: the queues that have jobs, are paused, or have a worker.
         vitals: the state of the workers and the maintenance process.
-        strays: for each history table, the rows in its default partition; None if that is missing.
+        default_rows: for each history table, its default partition's rows; None without one.
         late: schedules that are overdue or cannot fire, the most overdue first.
         unsynced_schedules: schedules that differ between the workers' code and the database.
         breakers: the circuit breakers that jobs declare.
         held_by_breaker: the jobs that each breaker blocks, by breaker name.
         dead: recently dead jobs, grouped by error, muted or not.
         refused: jobs that no worker can run.
-        silent: workers that have jobs in flight and have missed heartbeats.
+        unresponsive: workers that have jobs in flight and have missed heartbeats.
         database: the last database check by the maintenance process; None before the first.
         moving_tenants: how long each tenant has been on hold for a move between shards.
         backlog: the blocked, running and failing work that may be late.
@@ -148,14 +148,14 @@ class HealthData:
 
     queues: list[QueueState]
     vitals: Vitals
-    strays: dict[str, int | None]
+    default_rows: dict[str, int | None]
     late: list[LateSchedule]
     unsynced_schedules: list[UnsyncedSchedules]
     breakers: list[BreakerState]
     held_by_breaker: dict[str, HeldJobs]
     dead: list[DeadJobs]
     refused: list[RefusedJobs]
-    silent: list[UnresponsiveWorker]
+    unresponsive: list[UnresponsiveWorker]
     database: DatabaseState | None
     moving_tenants: dict[int, timedelta]
     backlog: Backlog
@@ -174,12 +174,12 @@ class HealthData:
     @cached_property
     def problems(self) -> list[Problem]:
         """The causes to show. Where a kind has too many, one problem counts the others."""
-        return capped(self.causes)
+        return summarize_excess(self.causes)
 
     @cached_property
     def causes(self) -> list[Problem]:
         """The causes, with their symptoms as consequences, errors first; empty if all is well."""
-        return fold(blame_server(self.mode, self._every_problem))
+        return fold_symptoms(blame_server(self.mode, self._every_problem))
 
     @cached_property
     def ongoing(self) -> frozenset[str]:
@@ -196,7 +196,11 @@ class HealthData:
             # Expired outbox events get one problem per error class, and all but the first have the
             # class in their key. When the first is gone, the next one's key loses its class. Keep
             # the key with the class too, or that change would look like a recovery.
-            *(key_with_error_class(jobs) for jobs in self.dead if jobs.fingerprint == EXPIRED),
+            *(
+                key_with_error_class(jobs)
+                for jobs in self.dead
+                if jobs.fingerprint == EXPIRED_FINGERPRINT
+            ),
             *(problem_key("queue", queue.queue_name) for queue in unserved),
         }
 
@@ -228,13 +232,13 @@ class HealthData:
             *map(missing_job_problem, backlog.missing),
             *problems_of_refused_jobs(self.refused),
             *problems_of_maintenance(self.vitals),
-            *(unresponsive_worker_problem(worker, self.queues) for worker in self.silent),
+            *(unresponsive_worker_problem(worker, self.queues) for worker in self.unresponsive),
             *problems_of_crashes(self.crashed_workers, get_settings().lease_duration),
             *problems_of_shutdowns(backlog.failures),
             *(late_schedule_problem(schedule, self.vitals) for schedule in self.late),
             *map(unsynced_schedules_problem, self.unsynced_schedules),
             *problems_of_breakers(breakers, self.held_by_breaker, backlog),
-            *problems_of_partitions(self.strays, self.vitals, self.database),
+            *problems_of_partitions(self.default_rows, self.vitals, self.database),
             *(tenant_move_problem(tenant, age) for tenant, age in self.moving_tenants.items()),
             *problems_of_database(self.database),
             *problems_of_clock(self.clock_stalls),
@@ -256,7 +260,7 @@ class HealthData:
         ]
         fingerprints = {failure.fingerprint for failure in backlog.failures}
         muted = {error for error in fingerprints if is_muted(error, dead=0, muted=self.muted)}
-        return Tracer(
+        return CauseTracer(
             backlog,
             others=problems,
             queues=queues,
@@ -301,8 +305,8 @@ class Health(HealthData):
             ],
             "queues": [queue_as_dict(queue) for queue in self.queues],
             "vitals": dataclasses.asdict(self.vitals)
-            | {"strays": sum(rows or 0 for rows in self.strays.values())},
-            "strays": self.strays,
+            | {"strays": sum(rows or 0 for rows in self.default_rows.values())},
+            "strays": self.default_rows,
             "breakers": [
                 breaker_as_dict(breaker) | {"held": self.held_by(breaker).jobs}
                 for breaker in self.breakers
@@ -339,7 +343,7 @@ def read_health_data(
         ]
         queues = read_queue_states(connection, unresponsive_after=settings.unresponsive_after)
         dead, has_unchecked_dead = _find_dead_jobs(connection, now)
-        silent = list_unresponsive_workers(
+        unresponsive = list_unresponsive_workers(
             connection, unresponsive_after=settings.unresponsive_after, limit=READ_AT_MOST
         )
         backlog = read_backlog(connection, now, settings.expected_waits, breakers)
@@ -349,7 +353,7 @@ def read_health_data(
             occupancy=read_occupancy(connection, queues, settings.unresponsive_after),
             vitals=read_vitals(connection, lost_after=settings.lease_duration),
             # ``defaults[table]`` is the size of the default partition: don't count an empty one.
-            strays={
+            default_rows={
                 table: defaults[table]
                 and count_default_rows(connection, table=table, limit=DEFAULT_ROWS_AT_MOST)
                 for table in PARTITIONED
@@ -363,13 +367,13 @@ def read_health_data(
             dead=dead,
             has_unchecked_dead=has_unchecked_dead,
             refused=_read_refused_jobs(connection, now),
-            silent=silent,
+            unresponsive=unresponsive,
             crashed_workers=read_repeated_crashes(
                 connection,
                 settings,
                 now=now,
                 failures=backlog.failures,
-                silent=silent,
+                unresponsive=unresponsive,
                 muted=muted,
             ),
             database=read_database_state(connection),
@@ -409,7 +413,10 @@ def read_problems_of_tenants(
     ]
     late_at_gates: defaultdict[str, list[BlockedJobs]] = defaultdict(list)
     for jobs in blocked:
-        is_slow = jobs.gate.startswith(LIMIT) and declared_name(jobs.gate) in settings.slow_limits
+        is_slow = (
+            jobs.gate.startswith(LIMIT)
+            and limit_or_breaker_name(jobs.gate) in settings.slow_limits
+        )
         if is_late(jobs) and not is_slow and not is_dependency(jobs.gate):
             late_at_gates[problem_key("blocked", jobs.queue_name)].append(jobs)
     stuck = [blocked_problem(key, jobs) for key, jobs in late_at_gates.items()]
@@ -421,9 +428,9 @@ def read_problems_of_tenants(
         if keeps_failing(failure) and not is_muted(failure.fingerprint, 0, muted)
     ]
     errors = [*map(dead_jobs_problem, dead), *failing]
-    errors = fold(with_overlap_warnings(errors, scheduled))
+    errors = fold_symptoms(with_overlap_warnings(errors, scheduled))
     problems = [*late, *stuck, *errors, *map(expired_jobs_problem, lost)]
-    return capped(name_tenants(problems))
+    return summarize_excess(name_tenants(problems))
 
 
 def read_queue_states(

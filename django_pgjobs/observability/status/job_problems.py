@@ -16,7 +16,7 @@ from ... import exceptions
 from ...definitions.attempts.errors import http_status_in
 from ...definitions.registry import registry
 from ...schema.mail_names import REFUSED_MAIL, is_unknown_address
-from ...states import EXPIRED
+from ...states import EXPIRED_FINGERPRINT
 from ...store.administer import NO_ERROR
 from ...store.monitoring.errors import DEAD_EXAMINED, DeadJobs, RefusedJobs
 from ...store.monitoring.stuck import Failures
@@ -25,10 +25,10 @@ from ...translation import ngettext
 from ..database.findings import format_number
 from ..durations import duration
 from ..errors import is_muted
-from ..jobs.redrives import advise_on_address, warn_of_order, warn_of_work
+from ..jobs.redrives import advise_on_address, warn_of_interruption, warn_of_order
 from ..jobs.repairs import advice_on_recorded_failure
 from .lateness import is_unknown_job
-from .problems import Kind, Problem, Subject, counted, describe, problem_key
+from .problems import Kind, Problem, Subject, build_problem, format_job_count, problem_key
 from .remedies import Action, Remedy, remedy
 
 #: In a deploy, jobs may wait this long for ``migrate`` before they are a problem.
@@ -94,7 +94,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         "%(jobs)s %(name)s jobs are dead: %(error)s.",
         jobs.jobs,
     )
-    count = counted(jobs.jobs, has_more=jobs.has_more)
+    count = format_job_count(jobs.jobs, has_more=jobs.has_more)
     error = error_name(jobs.error_class, jobs.fingerprint)
     key = problem_key("error", jobs.job_name, jobs.fingerprint or "")
     advice = _advice_on_dead_jobs(jobs)
@@ -119,7 +119,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
             "To retry the rest: `manage.py pgjobs_reschedule --job %(name)s --status %(status)s`"
         )
         sentences.append(remedy(retry, name=jobs.job_name, status=format_status_option(latest)))
-    return describe(
+    return build_problem(
         text % {"jobs": count, "name": jobs.job_name, "error": error},
         *sentences,
         kind=Kind.DEAD_JOBS,
@@ -150,7 +150,7 @@ def _explain_poison_pill() -> str:
 
 def _list_error_classes(jobs: DeadJobs) -> str:
     """Return the filter value that selects these expired outbox events by their last error."""
-    if jobs.fingerprint != EXPIRED:
+    if jobs.fingerprint != EXPIRED_FINGERPRINT:
         return ""
     classes = [jobs.error_class] if jobs.error_class else []
     if not jobs.is_further_cause:
@@ -164,7 +164,7 @@ def unchecked_dead_jobs_problem() -> Problem:
     advice = _(
         "Most are webhooks to customers. Retry or delete those, so that they hide no others."
     )
-    return describe(
+    return build_problem(
         text % {"jobs": format_number(DEAD_EXAMINED)},
         remedy(advice),
         kind=Kind.DEAD_JOBS,
@@ -200,7 +200,9 @@ def _advice_on_dead_jobs(jobs: DeadJobs) -> Remedy:
         text += " " + _(
             "A retry calls a step again that may already have done its work. Check that first."
         )
-    return remedy(f"{text} {warn_of_work(jobs.error_class)}".rstrip(), id=jobs.repeating_id)
+    return remedy(
+        f"{text} {warn_of_interruption(jobs.error_class)}".rstrip(), id=jobs.repeating_id
+    )
 
 
 def problems_of_refused_jobs(refused: Sequence[RefusedJobs]) -> Iterator[Problem]:
@@ -220,8 +222,8 @@ def _unapplied_migration(waiting: Sequence[RefusedJobs]) -> Problem:
         "%(jobs)s jobs are waiting for a migration.",
         total,
     )
-    return describe(
-        text % {"jobs": counted(total, has_more=waiting[0].has_more)},
+    return build_problem(
+        text % {"jobs": format_job_count(total, has_more=waiting[0].has_more)},
         # Keep only the first line: the handler's error follows, and may quote the job's arguments.
         _first_line(waiting[0].reason),
         remedy(
@@ -292,8 +294,9 @@ def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
         "%(jobs)s %(name)s jobs are waiting for a worker that can run them.",
         jobs.jobs,
     )
-    return describe(
-        text % {"jobs": counted(jobs.jobs, has_more=jobs.has_more), "name": jobs.job_name},
+    return build_problem(
+        text
+        % {"jobs": format_job_count(jobs.jobs, has_more=jobs.has_more), "name": jobs.job_name},
         # Keep only the first line: for an unknown name, the rest lists every name that is known.
         _first_line(jobs.reason),
         *([advice] if advice else _advice_on_missing_code(jobs)),

@@ -33,8 +33,8 @@ from .problems import COUNT_AT_MOST
 
 #: Bounds on what one check reads: the gates of each kind, the blockers of each gate, the attempts
 #: of each error, the keys of each breaker, and the rows of other lists.
-GATES_EACH: Final = 500
-BLOCKERS_EACH: Final = 10
+MAX_GATES_PER_KIND: Final = 500
+MAX_BLOCKERS_PER_GATE: Final = 10
 _ATTEMPTS_EACH: Final = 200
 _KEYS_EACH: Final = 20
 ROWS_AT_MOST: Final = 1_000
@@ -115,8 +115,10 @@ def read_backlog(
     blocked = [jobs for jobs in read_blocked(connection) if jobs.gate not in customer_outage_gates]
     runs = stuck.list_long_runs(connection, limit=ROWS_AT_MOST)
     # A batch is quiet if none of its jobs has finished for a while.
-    batches = stuck.list_quiet_batches(connection, since=since, walked=GATES_EACH)
-    skipped = stuck.list_skipped_schedules(connection, skips=_MIN_REPEATS, limit=GATES_EACH)
+    batches = stuck.list_quiet_batches(connection, since=since, walked=MAX_GATES_PER_KIND)
+    skipped = stuck.list_skipped_schedules(
+        connection, skips=_MIN_REPEATS, limit=MAX_GATES_PER_KIND
+    )
     failures = read_failures(connection, now)
     # Find the jobs that the late jobs, quiet batches and skipped schedules are waiting for.
     gates = {
@@ -125,7 +127,7 @@ def read_backlog(
         *(f"{JOB}{schedule.job_id}" for schedule in skipped),
     }
     blockers = defaultdict(list)
-    for job in stuck.list_blockers(connection, gates, most=BLOCKERS_EACH):
+    for job in stuck.list_blockers(connection, gates, most=MAX_BLOCKERS_PER_GATE):
         # A snoozed (RETRYABLE) job counts as stuck once it has lingered: it began its work more
         # than half of the target wait time ago. One in EXPECTED_WAITS may snooze for any time.
         may_snooze = job.status == JobStatus.RETRYABLE and job.job_name in expected_waits
@@ -170,7 +172,7 @@ def _read_errors_by_breaker(
             by_declared[breaker.keyed_by].append(gate)
     return {
         name: stuck.list_gate_errors(
-            connection, gates[:_KEYS_EACH], since=since, most=BLOCKERS_EACH
+            connection, gates[:_KEYS_EACH], since=since, most=MAX_BLOCKERS_PER_GATE
         )
         for name, gates in by_declared.items()
     }
@@ -189,7 +191,7 @@ def _find_customer_outages(connection: Executor, breakers: list[BreakerState]) -
     customer_outage_gates = set()
     for breaker in breakers:
         host = host_breaker_name(breaker.name)
-        if outbox and outbox._is_customer(host):  # noqa: SLF001
+        if outbox and outbox._belongs_to_customer(host):  # noqa: SLF001
             down_for[host] = min(breaker.changed_for, down_for.get(host, timedelta.max))
             customer_outage_gates.add(BREAKER + breaker.name)
     if len(down_for) >= _MANY_HOSTS:
@@ -206,7 +208,7 @@ def read_blocked(
 ) -> list[stuck.BlockedJobs]:
     """Return the blocked jobs that are due, the longest wait first."""
     return stuck.list_blocked_jobs(
-        connection, gates_each=GATES_EACH, most=COUNT_AT_MOST, tenants=tenants
+        connection, gates_each=MAX_GATES_PER_KIND, most=COUNT_AT_MOST, tenants=tenants
     )
 
 
@@ -219,7 +221,7 @@ def read_failures(
         since=now - RECENT,
         most=_ATTEMPTS_EACH,
         examined=COUNT_AT_MOST,
-        limit=GATES_EACH,
+        limit=MAX_GATES_PER_KIND,
         tenants=tenants,
     )
 
@@ -241,7 +243,7 @@ def is_dependency(gate: str) -> bool:
     return gate.startswith((JOB, BATCH))
 
 
-def declared_name(gate: str) -> str:
+def limit_or_breaker_name(gate: str) -> str:
     """Return the name of a gate's limit or breaker, without its key."""
     return gate.partition(" ")[2].partition("/")[0]
 

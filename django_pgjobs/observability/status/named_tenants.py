@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from ...parsing.tenants import may_be_hash
-from ..tenant_names import hashes_in
+from ..tenant_names import find_hashed_ids
 from .health import HealthData
 from .problems import Problem
 
@@ -21,7 +21,7 @@ def find_hashed_tenants(problems: Sequence[Problem], health: HealthData | None) 
     """
     all_problems = [problem for cause in problems for problem in (cause, *cause.consequences)]
     tenants = {problem.tenant_id for problem in all_problems}
-    tenants.update(hashes_in(problem.name for problem in all_problems))
+    tenants.update(find_hashed_ids(problem.name for problem in all_problems))
     if health is not None:
         tenants.update(_tenants_in_advice(health))
     text = " ".join(map(str, problems))

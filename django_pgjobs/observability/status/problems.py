@@ -1,7 +1,7 @@
 """Problems: what is wrong, who is affected, since when, and how to fix it.
 
 The health command, the metrics and the admin overview all report the same problems. The other
-modules of this package create them, usually with ``describe``.
+modules of this package create them, usually with ``build_problem``.
 
 Problems refer to each other by ``key``. Suppose that the queue "email" has no workers, so that a
 batch is stalled. The first problem has the key ``queue:email``, and the second has that as its
@@ -23,7 +23,7 @@ from ...translation import gettext as _
 from ...translation import ngettext
 from ..database.findings import format_number
 from ..durations import duration, local_time
-from ..tenant_names import format_tenant, read_tenant_names, with_labels
+from ..tenant_names import format_tenant, read_tenant_names, replace_hashed_ids
 from .remedies import Remedy
 
 #: Job counts stop at this number.
@@ -187,9 +187,9 @@ class Problem:
 
     def labeled(self, names: dict[int, str]) -> Problem:
         """Return this problem with tenants' names or keys in place of their hashed ids."""
-        text = with_labels(self.text, names)
+        text = replace_hashed_ids(self.text, names)
         consequences = tuple(problem.labeled(names) for problem in self.consequences)
-        facts = with_labels(self.facts, names)
+        facts = replace_hashed_ids(self.facts, names)
         remedies = [remedy.labeled(names) for remedy in self.remedies]
         return replace(self, text=text, consequences=consequences).with_detail(facts, *remedies)
 
@@ -206,7 +206,7 @@ def problem_key(*parts: object) -> str:
     return ":".join(map(str, parts))
 
 
-def describe(
+def build_problem(
     text: str, *sentences: str | Remedy, kind: Kind, has_more: bool = False, **fields: Any
 ) -> Problem:
     """Return a problem whose detail starts with who is affected and since when.
@@ -245,7 +245,7 @@ def name_tenants(problems: Sequence[Problem]) -> Iterator[Problem]:
             yield problem
 
 
-def counted(jobs: int, *, has_more: bool = False) -> str:
+def format_job_count(jobs: int, *, has_more: bool = False) -> str:
     """Return a bounded count, as in ``9,107`` or ``10,000+``. ``has_more`` forces the plus."""
     count = format_number(min(jobs, COUNT_AT_MOST))
     return f"{count}+" if has_more or jobs >= COUNT_AT_MOST else count
@@ -277,7 +277,7 @@ def _describe_extent(tenants: int, age: timedelta | None, *, has_more: bool) -> 
         return ""
     since = local_time(timezone.now() - age)
     values = {
-        "tenants": counted(tenants, has_more=has_more),
+        "tenants": format_job_count(tenants, has_more=has_more),
         "time": date_format(since, "H:i" if age < _TODAY else "j M H:i"),
         "age": duration(age),
     }

@@ -20,7 +20,7 @@ from ...translation import gettext as _
 from ...translation import ngettext
 from ..durations import duration
 from .late_queues import Occupancy, explain_wait
-from .problems import Kind, Problem, Subject, counted, describe, problem_key
+from .problems import Kind, Problem, Subject, build_problem, format_job_count, problem_key
 from .remedies import Action, Remedy, remedy
 
 #: Workers discover a new queue within seconds and report it in their next heartbeat.
@@ -48,7 +48,7 @@ def problems_of_queues(
     unpaused = [(queue, age) for queue, age in waiting if not queue.is_paused]
     if unpaused and not vitals.workers:
         # One problem covers all queues, because the fix is the same.
-        yield describe(
+        yield build_problem(
             _("Jobs are pending, but no workers are running."),
             remedy(advice_to_start()),
             kind=Kind.NO_WORKERS,
@@ -90,7 +90,7 @@ def _queue_problem(
     """Return an error about a queue whose oldest job has waited for ``age``."""
     name = queue.queue_name
     tenants = queue.tenants
-    return describe(
+    return build_problem(
         text,
         *sentences,
         kind=kind,
@@ -118,7 +118,7 @@ def _paused_queue(queue: QueueState, age: timedelta) -> Problem:
     return _queue_problem(
         queue,
         age,
-        text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
+        text % {"queue": queue.queue_name, "jobs": format_job_count(queue.pending)},
         paused % {"actor": display_actor_name(queue.paused_by), "time": time},
         f"“{queue.pause_reason}”" if queue.pause_reason else "",
         remedy(_("Resume the queue when it is safe to run its jobs.")),
@@ -147,7 +147,7 @@ def _unserved_queue(queue: QueueState, age: timedelta, similar_name: str | None)
     return _queue_problem(
         queue,
         age,
-        text % {"queue": name, "jobs": counted(queue.pending)},
+        text % {"queue": name, "jobs": format_job_count(queue.pending)},
         *sentences,
         kind=Kind.UNSERVED_QUEUE,
         subject=Subject.UNSERVED_QUEUE,
@@ -186,7 +186,7 @@ def _draining_queue(queue: QueueState, age: timedelta) -> Problem:
     return _queue_problem(
         queue,
         age,
-        text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
+        text % {"queue": queue.queue_name, "jobs": format_job_count(queue.pending)},
         remedy(_("Stop draining one of them, or start another worker.")),
         kind=Kind.UNSERVED_QUEUE,
         subject=Subject.DRAINS,
@@ -195,7 +195,7 @@ def _draining_queue(queue: QueueState, age: timedelta) -> Problem:
 
 def late_tenant_jobs_problem(wait: QueueWait, target: timedelta) -> Problem:
     """Report late jobs to a user who is limited to some tenants, without naming workers."""
-    return describe(
+    return build_problem(
         _describe_wait(wait.queue_name, wait.age, target),
         remedy(_("Open a job to see what it is waiting for.")),
         kind=Kind.LATE_QUEUE,
@@ -231,7 +231,7 @@ def _late_mail(queue: QueueState, emails: int) -> Problem:
         emails,
     )
     return Problem(
-        text % {"count": counted(emails)},
+        text % {"count": format_job_count(emails)},
         kind=Kind.LATE_QUEUE,
         key=problem_key("mail", queue.queue_name),
         cause=problem_key("queue", queue.queue_name),

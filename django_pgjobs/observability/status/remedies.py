@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
-from ..tenant_names import with_labels
+from ..tenant_names import replace_hashed_ids
 
 
 class Action(Enum):
@@ -51,7 +51,9 @@ class Remedy:
 
     def labeled(self, names: dict[int, str]) -> Remedy:
         """Return this remedy with tenants' names or keys in its prose. Code keeps their ids."""
-        parts = (part if is_code else with_labels(part, names) for part, is_code in self.spans())
+        parts = (
+            part if is_code else replace_hashed_ids(part, names) for part, is_code in self.spans()
+        )
         return replace(self, parts=tuple(parts))
 
     def applied_by(self, action: Action, **arguments: object) -> Remedy:

@@ -30,10 +30,10 @@ from . import stuck_problems as report
 from .late_queues import explain_long_runs
 from .lateness import (
     Backlog,
-    declared_name,
     is_dependency,
     is_late,
     keeps_failing,
+    limit_or_breaker_name,
     seems_hung,
     stays_exhausted,
 )
@@ -64,7 +64,7 @@ class _Trace:
 _EXPECTED_WAIT: Final = _Trace()
 
 
-class Tracer:
+class CauseTracer:
     """Finds the problems in a backlog, and links each to the problem that causes it.
 
     A *suspect* is a job that looks hung or failing. It is *proven* once it has reached the
@@ -292,7 +292,7 @@ class Tracer:
     def _trace_uncached(self, gate: str) -> _Trace:
         """Work out why the jobs at a gate are late, depending on the kind of gate."""
         # The name of a limit or a breaker, such as "api" for the gate "limit api/tenant-7".
-        name = declared_name(gate)
+        name = limit_or_breaker_name(gate)
         blockers = self._backlog.blockers.get(gate)
         if gate in self._pauses_by_gate:
             return _Trace(problem_key("pause", self._pauses_by_gate[gate].job_name))
@@ -316,7 +316,11 @@ class Tracer:
         """Trace a group to its first job. A wait at a limit that is slow on purpose is fine."""
         cause = self._find_cause(first)
         gate = first.held_by or ""
-        if not cause and gate.startswith(LIMIT) and declared_name(gate) in self._slow_limits:
+        if (
+            not cause
+            and gate.startswith(LIMIT)
+            and limit_or_breaker_name(gate) in self._slow_limits
+        ):
             return _EXPECTED_WAIT
         return _Trace(problem_key("group", cause or queue), cause, first)
 

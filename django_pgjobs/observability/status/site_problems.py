@@ -41,7 +41,15 @@ from ..durations import duration
 from ..jobs.holds import translate_breaker_reason
 from .job_problems import describe_release, error_name
 from .lateness import Backlog
-from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, problem_key
+from .problems import (
+    COUNT_AT_MOST,
+    Kind,
+    Problem,
+    Subject,
+    build_problem,
+    format_job_count,
+    problem_key,
+)
 from .queue_problems import advice_to_start
 from .remedies import Remedy, remedy
 
@@ -72,7 +80,7 @@ _ERROR_BEFORE: Final = timedelta(minutes=1)
 
 def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
     if vitals.leader_id is None:
-        yield describe(
+        yield build_problem(
             _("The maintenance process is not running."),
             remedy(_("Start it with `manage.py pgjobs_maintain`.")),
             kind=Kind.MAINTENANCE,
@@ -83,8 +91,13 @@ def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
             "%(jobs)s jobs are due but have not become pending.",
             vitals.overdue,
         )
-        yield describe(
-            text % {"jobs": counted(vitals.overdue, has_more=vitals.overdue >= OVERDUE_AT_MOST)},
+        yield build_problem(
+            text
+            % {
+                "jobs": format_job_count(
+                    vitals.overdue, has_more=vitals.overdue >= OVERDUE_AT_MOST
+                )
+            },
             remedy(
                 _("Check that a worker or the maintenance process is running, and read its log.")
             ),
@@ -116,7 +129,7 @@ def unresponsive_worker_problem(
         advice = remedy(start, queues=", ".join(f"'{name}'" for name in unserved))
         # Once this worker is gone, these problems follow. They continue its alert.
         sequels = (Kind.NO_WORKERS, *(problem_key("queue", name) for name in unserved))
-    return describe(
+    return build_problem(
         text % values,
         _("In flight: %(names)s.") % {"names": join_first_names(worker.job_names)},
         retry,
@@ -149,7 +162,7 @@ def problems_of_shutdowns(failures: Sequence[Failures]) -> Iterator[Problem]:
         and failure.last_age < _KILLED_WITHIN
     ]
     if names:
-        yield describe(
+        yield build_problem(
             _("A worker was killed while stopping, before it could requeue its jobs."),
             _("In flight: %(names)s.") % {"names": join_first_names(names)},
             remedy(_("Lower `SHUTDOWN_TIMEOUT`, or allow more time before SIGKILL.")),
@@ -172,7 +185,7 @@ def late_schedule_problem(schedule: LateSchedule, vitals: Vitals) -> Problem:
         # A new schedule may not be due for hours, but only maintenance works out when it is.
         text = _("Schedule '%(name)s' is waiting for the maintenance process.")
     advice = _("Check that the maintenance process is running, and read its log.")
-    return describe(
+    return build_problem(
         text % {"name": schedule.name, "problem": schedule.problem},
         "" if schedule.problem else remedy(advice),
         kind=Kind.LATE_SCHEDULE,
@@ -187,7 +200,7 @@ def late_schedule_problem(schedule: LateSchedule, vitals: Vitals) -> Problem:
 
 
 def unsynced_schedules_problem(schedules: UnsyncedSchedules) -> Problem:
-    return describe(
+    return build_problem(
         _("Schedules differ between the workers' code and the database: %(names)s.")
         % {"names": join_first_names(schedules.names)},
         remedy(
@@ -266,8 +279,13 @@ def _open_scopes_problem(
         len(opened),
     )
     targets = join_first_names(filter(None, map(_find_outbox_target, opened)))
-    return describe(
-        text % {"name": breaker_name, "keys": format_number(len(opened)), "jobs": counted(jobs)},
+    return build_problem(
+        text
+        % {
+            "name": breaker_name,
+            "keys": format_number(len(opened)),
+            "jobs": format_job_count(jobs),
+        },
         _("Outbox targets: %(names)s.") % {"names": targets} if targets else "",
         scope_labels,
         kind=Kind.BREAKER,
@@ -285,7 +303,7 @@ def _open_breaker_problem(breaker: BreakerState, counts: Mapping[str, HeldJobs])
     values = {
         "name": gate_label(breaker.name),
         "state": _("open") if breaker.state == "open" else _("half-open"),
-        "jobs": counted(held.jobs),
+        "jobs": format_job_count(held.jobs),
     }
     text = _("Breaker '%(name)s' is %(state)s.")
     if held.jobs:
@@ -298,7 +316,7 @@ def _open_breaker_problem(breaker: BreakerState, counts: Mapping[str, HeldJobs])
     if breaker.retry_in and breaker.state == "open":
         wait = duration(breaker.retry_in)
         probe = remedy(_("It will let a probe job through in %(time)s."), time=wait)
-    return describe(
+    return build_problem(
         text % values,
         translate_breaker_reason(breaker),
         probe,
@@ -351,7 +369,7 @@ def problems_of_partitions(
             yield _default_partition_problem(table, rows)
         elif rows and table not in large and get_settings().maintenance_ddl is not False:
             problem = _default_partition_problem(
-                table, counted(rows, has_more=rows >= DEFAULT_ROWS_AT_MOST)
+                table, format_job_count(rows, has_more=rows >= DEFAULT_ROWS_AT_MOST)
             )
             yield replace(
                 problem, cause=cause, alert_key=missing_days_key, grace=_PARTITIONS_GRACE
@@ -368,7 +386,7 @@ def _default_partition_problem(table: str, rows: str | None) -> Problem:
     else:
         text = _("%(rows)s rows of %(table)s are in the DEFAULT partition instead of a daily one.")
         fix = advice_on_partitions()
-    return describe(
+    return build_problem(
         text % {"table": table, "rows": rows},
         remedy(fix),
         kind=Kind.PARTITIONS,
@@ -387,7 +405,7 @@ def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
             key = problem_key(Kind.DATABASE, check.id)
             if number > 1:
                 key = problem_key(key, number)
-            yield describe(
+            yield build_problem(
                 finding.text,
                 finding.detail,
                 checked,
@@ -402,7 +420,7 @@ def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
 def problems_of_locks(state: ServerState) -> Iterator[Problem]:
     """Yield a problem for each blocking session, with the SQL that terminates it."""
     for finding in check_locks(state, names_all=True).findings:
-        yield describe(
+        yield build_problem(
             finding.text,
             finding.detail,
             *(Remedy((f"{step.title}: ", step.sql)) for step in finding.steps),
@@ -413,7 +431,7 @@ def problems_of_locks(state: ServerState) -> Iterator[Problem]:
 
 
 def tenant_move_problem(tenant: int, age: timedelta) -> Problem:
-    return describe(
+    return build_problem(
         _("Tenant %(tenant)s is on hold for a move between shards.") % {"tenant": tenant},
         remedy(_("Finish the move with `manage.py pgjobs_move_tenant`.")),
         kind=Kind.TENANT_MOVE,

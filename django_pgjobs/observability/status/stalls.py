@@ -26,8 +26,16 @@ from ...translation import gettext as _
 from ...translation import ngettext
 from ..durations import duration
 from .denials import read_denials, with_denials
-from .lateness import BLOCKERS_EACH, ROWS_AT_MOST, USUAL_WITHIN, is_dependency
-from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, problem_key
+from .lateness import MAX_BLOCKERS_PER_GATE, ROWS_AT_MOST, USUAL_WITHIN, is_dependency
+from .problems import (
+    COUNT_AT_MOST,
+    Kind,
+    Problem,
+    Subject,
+    build_problem,
+    format_job_count,
+    problem_key,
+)
 from .remedies import Action, Remedy, remedy
 
 #: A job is reported once it has snoozed this often, and for this many times its queue's target
@@ -88,7 +96,7 @@ def _read_wait_graph(connection: Executor) -> dict[int, list[Blocker]]:
     for _level in range(_DEPTH):
         gates = sorted({gate for _id, gate in edges} - blockers.keys())[:ROWS_AT_MOST]
         blockers |= {gate: [] for gate in gates}
-        for job in list_blockers(connection, gates, most=BLOCKERS_EACH):
+        for job in list_blockers(connection, gates, most=MAX_BLOCKERS_PER_GATE):
             blockers[job.gate].append(job)
             if job.held_by and (is_dependency(job.held_by) or job.held_by.startswith(GROUP)):
                 edges.add((job.id, job.held_by))
@@ -153,7 +161,7 @@ def _deadlock_problem(cycle: Sequence[Blocker]) -> Problem:
     advice = _(
         "Cancel one, and retry it when the others have finished: `manage.py pgjobs_cancel %(id)d`"
     )
-    return describe(
+    return build_problem(
         _("Jobs wait for each other (a deadlock): %(jobs)s.") % {"jobs": ", ".join(labels)},
         remedy(advice, id=cycle[-1].id).applied_by(Action.CANCEL_JOB, id=cycle[-1].id),
         kind=Kind.DEADLOCK,
@@ -172,7 +180,7 @@ def describe_misnamed(sent_as: str, meant: str) -> str:
 
 def _message_problem(message: undone.UnreadMessage, meant: str) -> Problem:
     text = _("Job #%(id)d (%(name)s) has an unread message that seems to be misnamed.")
-    return describe(
+    return build_problem(
         text % {"id": message.job_id, "name": message.job_name},
         Remedy((describe_misnamed(message.sent_as, meant),)),
         _advice_on_expected_waits(),
@@ -193,9 +201,9 @@ def _snoozing_problem(jobs: undone.SnoozingJobs) -> Problem:
         "%(jobs)s %(name)s jobs keep snoozing, such as #%(id)d.",
         len(jobs.ids),
     )
-    count = counted(len(jobs.ids), has_more=jobs.has_more)
+    count = format_job_count(len(jobs.ids), has_more=jobs.has_more)
     usual = _("Recent jobs with this name finished within %(time)s.")
-    return describe(
+    return build_problem(
         text % {"jobs": count, "name": jobs.job_name, "id": jobs.ids[0]},
         usual % {"time": duration(jobs.longest)} if jobs.longest else "",
         remedy(_("Fix what the handler is waiting for, or cancel the jobs.")),
@@ -216,8 +224,8 @@ def _interrupted_problem(jobs: undone.InterruptedJobs) -> Problem:
         "%(jobs)s %(name)s jobs keep being interrupted, such as #%(id)d.",
         len(jobs.ids),
     )
-    count = counted(len(jobs.ids), has_more=jobs.has_more)
-    return describe(
+    count = format_job_count(len(jobs.ids), has_more=jobs.has_more)
+    return build_problem(
         text % {"jobs": count, "name": jobs.job_name, "id": jobs.ids[0]},
         remedy(
             _("Check whether the job makes its worker restart. If it is just long, save a cursor.")

@@ -25,7 +25,7 @@ from ..durations import duration
 from ..jobs.lock_waits import describe_lock_wait
 from .job_problems import describe_release, error_name, format_status_option, renamed_job_advice
 from .late_queues import advice_on_cap, tenant_label
-from .problems import Kind, Problem, Subject, counted, describe, problem_key
+from .problems import Kind, Problem, Subject, build_problem, format_job_count, problem_key
 from .remedies import Action, Remedy, remedy
 
 #: How many jobs a problem names by id.
@@ -38,7 +38,7 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
     """Report the running jobs of one name that are late, the longest running first."""
     first = runs[0]
     values = {"id": first.id, "name": first.job_name, "time": duration(first.age)}
-    others = counted(len(runs) - 1, has_more=first.has_more)
+    others = format_job_count(len(runs) - 1, has_more=first.has_more)
     more = ngettext(
         "%(jobs)s more job with this name is also running long.",
         "%(jobs)s more jobs with this name are also running long.",
@@ -53,7 +53,7 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
         comparison = _("It usually takes %(time)s.") % {"time": duration(usual.median)}
     else:
         comparison = _("It has no recent runs to compare with.")
-    return describe(
+    return build_problem(
         _("Job #%(id)d (%(name)s) has been running for %(time)s.") % values,
         comparison,
         more % {"jobs": others} if len(runs) > 1 else "",
@@ -100,8 +100,8 @@ def failing_problem(failures: stuck.Failures) -> Problem:
     # The admin's button can select only one status, so choose the one that most jobs have. A job
     # that is retrying a step is stored as snoozed (RETRYABLE).
     status = JobStatus.RETRYABLE if 2 * failures.in_steps > failures.jobs else JobStatus.FAILED
-    return describe(
-        text % {"jobs": counted(failures.jobs, has_more=failures.has_more), **values},
+    return build_problem(
+        text % {"jobs": format_job_count(failures.jobs, has_more=failures.has_more), **values},
         _("Failed attempts of one job: up to %(attempts)d.") % {"attempts": failures.attempts},
         describe_release(failures.release),
         advice.applied_by(Action.RETRY_JOBS, status=status.value, job=name),
@@ -126,7 +126,7 @@ def _describe_blocked(
     wait = _("Job #%(id)d has been due for %(time)s; the target is %(target)s.")
     values = {"id": first.job_id, "time": duration(first.age), "target": duration(first.target)}
     fields = {"kind": Kind.BLOCKED, "job_id": first.job_id, **fields}
-    return describe(
+    return build_problem(
         text,
         wait % values,
         *sentences,
@@ -142,7 +142,7 @@ def _describe_blocked(
 def _count_and_label(blocked: Blocked) -> tuple[int, str]:
     """Return how many jobs were read, and that number for display."""
     count = sum(jobs.jobs for jobs in blocked)
-    return count, counted(count, has_more=any(jobs.has_more for jobs in blocked))
+    return count, format_job_count(count, has_more=any(jobs.has_more for jobs in blocked))
 
 
 def limit_key(limit: stuck.LimitRule) -> str:
@@ -240,7 +240,7 @@ def exhausted_limit_problem(limit: ExhaustedLimit, blocked: Blocked) -> Problem:
         "Its jobs have raised `LimitExhausted`. Check the quota and the status of the service "
         "that they call, or lower the limit to what it allows."
     )
-    return describe(
+    return build_problem(
         _("Limit '%(name)s' stays exhausted.") % {"name": limit.name},
         remedy(advice),
         _advice_on_slow_limits(),
@@ -345,7 +345,7 @@ def blocked_problem(key: str, blocked: Blocked) -> Problem:
 
 def stalled_batch_problem(batch: stuck.QuietBatch, member: stuck.Blocker) -> Problem:
     text = _("Batch #%(id)d is stalled: none of its jobs has finished for %(time)s.")
-    return describe(
+    return build_problem(
         text % {"id": batch.id, "time": duration(batch.age)},
         _advice_on_blocker(member),
         kind=Kind.STALLED_BATCH,
@@ -362,7 +362,7 @@ def skipped_schedule_problem(schedule: stuck.SkippedSchedule, job: stuck.Blocker
         "Schedule '%(name)s' was skipped %(skips)d times in a row, because job #%(id)d has not "
         "finished."
     )
-    return describe(
+    return build_problem(
         text % {"name": schedule.name, "skips": schedule.skips, "id": job.id},
         _advice_on_blocker(job),
         kind=Kind.SKIPPED_SCHEDULE,
@@ -384,7 +384,7 @@ def missing_job_problem(name: stuck.ScheduledName) -> Problem:
         fix = _("If the code no longer declares it, as after a rollback, run `manage.py migrate`.")
     else:
         fix = _("Change the schedule's job, or pause or delete the schedule.")
-    return describe(
+    return build_problem(
         text % {"schedule": name.schedule, "name": name.job_name, "count": name.schedules},
         remedy(fix),
         renamed_job_advice(name.job_name),

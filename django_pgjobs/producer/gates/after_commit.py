@@ -15,7 +15,7 @@ from ...store.gates.unblocking import record_changes
 from ..guards.privileges import may_unblock_jobs
 from ..waking import wake_queues
 from .dependents import gates_of_unfinished, mark_parents
-from .unblocking import unblock_waiting
+from .unblocking import unblock_at_gates
 
 #: How often to try to mark a parent whose row is locked, as by its claim, and the seconds between
 #: the tries. The mark tells the parent's worker to unblock the dependents when it finishes.
@@ -55,5 +55,5 @@ def _unblock(alias: str) -> None:
     # gate when the parent finishes.
     gates -= gates_of_unfinished(connection, gates)
     # 0 stands for the tenant that a limit has served last, which isn't known here.
-    unblocked = unblock_waiting(connection, dict.fromkeys(gates, 0))
+    unblocked = unblock_at_gates(connection, dict.fromkeys(gates, 0))
     wake_queues(connection, unblocked.queues)

@@ -44,7 +44,7 @@ class Unblocked:
     limits: list[UnblockedLimit]
 
 
-def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked:
+def unblock_at_gates(connection: Executor, gates: Mapping[str, int]) -> Unblocked:
     """Unblock the jobs that may start now.
 
     ``gates`` maps each gate's name, whose prefix gives its kind, to the tenant that it served

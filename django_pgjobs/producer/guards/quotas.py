@@ -11,7 +11,7 @@ from django.db import connections
 from ...conf import get_settings
 from ...exceptions import TooManyJobs
 from ...store.enqueue import NewJob
-from ...store.quotas import UsedQuota, admit_jobs
+from ...store.quotas import ExceededQuota, admit_jobs
 
 _QUOTA_WORDING: Final = {"rate": "enqueued per minute", "pending": "pending", "backlog": "waiting"}
 
@@ -29,7 +29,7 @@ def check_quotas(jobs: Sequence[NewJob]) -> None:
         raise TooManyJobs(_message(worst, len(jobs)), retry_after=worst.retry_after)
 
 
-def _message(quota: UsedQuota, job_count: int) -> str:
+def _message(quota: ExceededQuota, job_count: int) -> str:
     """Describe an exceeded quota. ``most`` is its maximum, and ``exceeded`` is its kind."""
     whose = "" if quota.tenant_id is None else f" of tenant {quota.tenant_id}"
     where = f" in the queue {quota.queue_name!r}" if quota.queue_name else ""

@@ -18,7 +18,7 @@ from ...definitions.definition import JobDefinition
 from ...definitions.django_tasks import DjangoTaskDefinition, positional_values
 from ...definitions.registry import registry
 from ...exceptions import InvalidPayload
-from ...schema.job_meta import DATA, read_entry
+from ...schema.job_meta import DATA, read_meta_entry
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -59,7 +59,7 @@ def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str
     elif not definition.is_foreign and (
         isinstance(definition, DjangoTaskDefinition) or has_secret_link(payload)
     ):
-        warn_of_arguments(definition.name, json.loads(payload))
+        warn_if_arguments_look_secret(definition.name, json.loads(payload))
     return guard_payload(payload, unencrypted)
 
 
@@ -73,14 +73,14 @@ def safeguard_meta(meta: str, job_name: str) -> None:
         return
     if find_secret(meta) is None and not has_secret_link(meta):
         return
-    data = read_entry(meta, DATA, {})
+    data = read_meta_entry(meta, DATA, {})
     if (name := find_secret(encode(data))) is not None:
         _report_secret(f"The meta {name!r} of {job_name} {_ADVICE}.", name)
     elif (name := find_suspect(data)) is not None:
         _warn_once(f"The meta {name!r} of {job_name} {_ADVICE}.", "allow")
 
 
-def warn_of_arguments(job_name: str, arguments: dict[str, Any]) -> None:
+def warn_if_arguments_look_secret(job_name: str, arguments: dict[str, Any]) -> None:
     """Warn if an argument looks like a secret, in the cases that ``refuse`` doesn't cover."""
     if get_settings().secrets == "allow":
         return

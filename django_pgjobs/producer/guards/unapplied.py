@@ -18,7 +18,7 @@ from ...store.enqueue import NewJob
 from ...store.execute import Executor
 from ...store.keys import StoredOptions, read_options
 from ..enqueue_requests import EnqueueRequest
-from ..options import EnqueueOptions, aware
+from ..options import EnqueueOptions, to_aware_utc
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -109,11 +109,11 @@ def _has_options_besides_key(job: NewJob) -> bool:
 
 def _ignored_by_duplicate(job: NewJob, row: StoredOptions) -> Sequence[str]:
     """Return the passed options for time, queue and priority that the existing job differs in."""
-    due = aware(row.scheduled_at)
+    due = to_aware_utc(row.scheduled_at)
     now = datetime.now(UTC)
     # A retry overwrites the time that the job was enqueued for.
     is_unstarted = row.started_at is None
-    delay = due.astimezone(UTC) - aware(row.created_at)
+    delay = due.astimezone(UTC) - to_aware_utc(row.created_at)
     differs = {
         # All times in the past are alike.
         "at": is_unstarted and max(job.scheduled_at or now, now) != max(due, now),
@@ -129,14 +129,14 @@ def _ignored_by_replace(job: NewJob, row: StoredOptions) -> Sequence[str]:
     passed_options = job.given or {}
     old_meta = read_meta(row.meta)
     new_meta = read_meta(job.meta)
-    due = aware(row.scheduled_at)
+    due = to_aware_utc(row.scheduled_at)
     expiry = due + job.expires_in if job.expires_in else job.expires_at
     # sets_time and sets_expiry mean that the replace has copied that option to the job, which it
     # does only with PGJOBS["FULL_REPLACE"].
     was_applied = {
         "at": job.sets_time or job.scheduled_at == due,
         "delay": job.sets_time,
-        "expires": job.sets_expiry or expiry == (row.expires_at and aware(row.expires_at)),
+        "expires": job.sets_expiry or expiry == (row.expires_at and to_aware_utc(row.expires_at)),
         "queue": job.queue == row.queue,
         "priority": job.priority == row.priority,
         "tags": set(new_meta.get(TAGS, ())) <= set(old_meta.get(TAGS, ())),

@@ -21,7 +21,7 @@ from ...adapters.pickles import pickled_from
 from ...adapters.task_objects import TaskResult, is_task_result
 from ...conf import get_settings
 from ...definitions.attempts.progress import JobProgress
-from ...definitions.attempts.results import check_fits
+from ...definitions.attempts.results import raise_if_misfit
 from ...definitions.tenancy.keys import key_of_tenant
 from ...exceptions import JobNotFound
 from ...parsing import Duration, ParseError, parse_id, short_repr
@@ -143,7 +143,7 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
         """
         state = decode_result(self.id, self._read_details())
         self._remember(state)
-        return check_fits(self.id, state.result)
+        return raise_if_misfit(self.id, state.result)
 
     @property
     def error(self) -> str | None:
@@ -310,7 +310,7 @@ def build_handle(job_id: JobId, job: NewJob, outcome: Outcome) -> EnqueuedJob:
     return handle
 
 
-def id_in(job: object) -> Any:
+def unwrap_job_id(job: object) -> Any:
     """Return the id of a handle or similar object, for ``parse_id``. Pass other values on."""
     return job if is_task_result(job) else getattr(job, "id", job)
 

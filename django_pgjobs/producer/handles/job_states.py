@@ -23,10 +23,10 @@ from ...conf import get_settings
 from ...definitions.attempts.encryption import RESULT, UNREADABLE
 from ...definitions.attempts.progress import JobProgress, decode_progress
 from ...definitions.attempts.results import (
-    check_stored,
-    load_decrypted,
-    load_result,
-    missing_reason,
+    raise_if_not_stored,
+    rebuild_decrypted_result,
+    rebuild_result_or_misfit,
+    why_result_not_stored,
 )
 from ...definitions.attempts.typed_results import is_typed
 from ...exceptions import ResultNotStored
@@ -77,25 +77,25 @@ def read_states(job_ids: Iterable[int]) -> dict[int, JobState]:
 
 
 def _find_state(job_id: int, *, needs_details: bool) -> JobState | None:
-    from ...models.jobs import find_among, find_errors  # noqa: PLC0415
+    from ...models.jobs import find_errors, find_job_in  # noqa: PLC0415
 
     connection = connections[get_settings().database]
     has_details = needs_details or may_read_details(connection)
     with noting_failure(connection):
-        if (job := find_among(_tables(has_details=has_details), job_id)) is None:
+        if (job := find_job_in(_tables(has_details=has_details), job_id)) is None:
             return None
         error = find_errors(job).get(job.id) if has_details else None
     return _build_state(job, error, has_details=has_details)
 
 
 def _find_states(ids: list[int]) -> dict[int, JobState]:
-    from ...models.bulk_lookups import find_many  # noqa: PLC0415
+    from ...models.bulk_lookups import find_jobs_in  # noqa: PLC0415
     from ...models.jobs import find_errors  # noqa: PLC0415
 
     connection = connections[get_settings().database]
     has_details = may_read_details(connection)
     with noting_failure(connection):
-        jobs = find_many(_tables(has_details=has_details), ids)
+        jobs = find_jobs_in(_tables(has_details=has_details), ids)
         errors = find_errors(*jobs) if has_details else {}
     return {job.id: _build_state(job, errors.get(job.id), has_details=has_details) for job in jobs}
 
@@ -138,11 +138,11 @@ def _build_state(job: Any, error: str | None, *, has_details: bool) -> JobState:
     # Errors and the rebuilding of objects are put off until the caller reads the result, so that
     # reading the status needs no encryption key and runs no validator.
     with suppress(ResultNotStored, *UNREADABLE):
-        check_stored(job.id, missing_reason(stored))
+        raise_if_not_stored(job.id, why_result_not_stored(stored))
         decrypted = RESULT.decrypt(job.id, stored)
         # A typed result has objects to rebuild, such as dataclasses.
         if not is_typed(decrypted):
-            return replace(state, result=load_decrypted(job.id, decrypted, job.job_name))
+            return replace(state, result=rebuild_decrypted_result(job.id, decrypted, job.job_name))
     return replace(state, unreadable=stored)
 
 
@@ -152,8 +152,8 @@ def decode_result(job_id: int, state: JobState) -> JobState:
     if not stored:
         return state
     # Raise ResultNotStored if the row has only a note of why there is no result.
-    check_stored(job_id, missing_reason(stored))
-    result = _outside_event_loop(partial(load_result, job_id, stored, state.name))
+    raise_if_not_stored(job_id, why_result_not_stored(stored))
+    result = _outside_event_loop(partial(rebuild_result_or_misfit, job_id, stored, state.name))
     return replace(state, result=result, unreadable=None)
 
 

@@ -10,7 +10,12 @@ from uuid import UUID
 from django.db import connections, transaction
 
 from ...conf import get_settings
-from ...definitions.steps.values import Owner, encode_limited, is_encrypted, name_problem
+from ...definitions.steps.values import (
+    Owner,
+    encode_within_size_limit,
+    job_may_have_secrets,
+    name_problem,
+)
 from ...exceptions import InvalidPayload
 from ...parsing import from_numpy, short_repr
 from ...shards import ask_for, on_shard
@@ -53,7 +58,7 @@ def encode_message(name: str, value: Any, key: MessageKey) -> EncodedMessage:
         )
     # Store only a hash, because a key may be long, or personal data.
     digest = None if key is None else sha256(ascii(str(key)).encode()).hexdigest()[:32]
-    return EncodedMessage(name, encode_limited(value, "message"), digest)
+    return EncodedMessage(name, encode_within_size_limit(value, "message"), digest)
 
 
 def write_message(job_id: int, message: EncodedMessage) -> bool | None:
@@ -66,7 +71,7 @@ def write_message(job_id: int, message: EncodedMessage) -> bool | None:
     if get_settings().shards:
         check_transactions([alias], "message")
     owner = Owner(job_id, job.tenant_id)
-    is_secret = is_encrypted(job.job_name)
+    is_secret = job_may_have_secrets(job.job_name)
 
     def insert(stored_name: str) -> bool | None:
         payload = owner.encrypt(stored_name, text, encrypts=is_secret)

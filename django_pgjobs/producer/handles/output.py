@@ -120,12 +120,12 @@ def read_new_output(readers: Sequence[tuple[Any, Position]]) -> list[JobOutput]:
 
 def _find_jobs(ids: set[int]) -> dict[int, Any]:
     # Models aren't loaded yet when this module is imported.
-    from ...models.jobs import ActiveJob, CompletedJob, find_among  # noqa: PLC0415
+    from ...models.jobs import ActiveJob, CompletedJob, find_job_in  # noqa: PLC0415
 
     models: list[Any] = [ActiveJob, CompletedJob]
     tables = {model: model.objects.only("status", "claims") for model in models}
     active = tables[ActiveJob].in_bulk(ids) if len(ids) > 1 else {}
-    return {job_id: active.get(job_id) or find_among(tables, job_id) for job_id in ids}
+    return {job_id: active.get(job_id) or find_job_in(tables, job_id) for job_id in ids}
 
 
 def _decrypted_text(job_id: int, piece: StoredPiece) -> str:

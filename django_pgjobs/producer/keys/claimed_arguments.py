@@ -20,7 +20,7 @@ from django.utils.dateparse import parse_date, parse_datetime, parse_duration, p
 
 from ...definitions.arguments.codec import Typed, from_json, untagged
 from ...definitions.arguments.encryption import read_arguments
-from ...definitions.arguments.objects import own_state, to_data
+from ...definitions.arguments.objects import distinguishing_state, to_data
 from ...definitions.arguments.payloads import encode_value
 from ...definitions.attempts.context import JobContext, rerun_state
 from ...definitions.definition import JobDefinition
@@ -106,7 +106,7 @@ def _comparable(arguments: dict[str, Any], definition: JobDefinition) -> dict[st
         with suppress(InvalidPayload):
             # untagged() unwraps the stored data of an object, such as a dataclass.
             encoded = encode_value(Typed(to_data(untagged(value))), name)
-            data[name] = (json.loads(encoded), own_state(value))
+            data[name] = (json.loads(encoded), distinguishing_state(value))
     return data
 
 

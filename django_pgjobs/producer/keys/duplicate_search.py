@@ -22,7 +22,7 @@ from ...store.enqueue import NewJob, key_gate
 from ...store.execute import JobId
 from ...store.keys import Duplicate, find_duplicates
 from ...store.replacement import find_followers, find_started
-from ...store.restarts import Outgoing, read_outgoing
+from ...store.restarts import HolderState, read_outgoing
 from ..enqueue_requests import EnqueueRequest, at_position, job_rows
 from .duplicates import (
     BEHIND_STARTED_DUPLICATE,
@@ -133,16 +133,16 @@ class DuplicateSearch:
         return marked
 
 
-def _state_for_successor(job: NewJob, successor_state: Outgoing | None) -> str:
+def _state_for_successor(job: NewJob, successor_state: HolderState | None) -> str:
     """Return the state in which ``job`` treats a duplicate that is a successor.
 
     A *successor* was enqueued while another job with the key, its *predecessor*, was being
     cancelled. It runs only if the predecessor doesn't complete after all (restarts.py).
     """
-    if successor_state is Outgoing.UNNEEDED:
+    if successor_state is HolderState.UNNEEDED:
         # The predecessor has completed.
         return WILL_NOT_RUN
-    if successor_state is Outgoing.STANDBY and if_started_option(job) == "enqueue":
+    if successor_state is HolderState.STANDBY and if_started_option(job) == "enqueue":
         # The predecessor is still running. This enqueue supersedes it, so its outcome no longer
         # counts. In this state, the successor that waits for that outcome is superseded too.
         return BETWEEN_ATTEMPTS

@@ -34,7 +34,7 @@ JUST_FINISHED: Final = "finished"
 WILL_NOT_RUN: Final = "expired"
 
 
-def yields_to(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
+def protected_duplicates(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
     """Return the started duplicates because of which the enqueue is skipped or raises."""
     if if_started_option(job) == "enqueue":
         return []
@@ -44,7 +44,7 @@ def yields_to(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
     return ever_started(duplicates)
 
 
-def supersedes(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
+def supersedes_duplicates(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
     """Return whether this enqueue supersedes the duplicates that don't get its arguments."""
     if if_started_option(job) == "enqueue":
         return True
@@ -56,32 +56,32 @@ def supersedes(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
     return job.may_create and not ever_started(duplicates)
 
 
-def adds(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
+def inserts_new_job(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
     """Return whether the new job is inserted. If not, the enqueue returns a duplicate, if any."""
     if reusable(duplicates):
         return False
-    return supersedes(job, duplicates)
+    return supersedes_duplicates(job, duplicates)
 
 
 def inserts_with_free_key(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
     """Return whether the new job is inserted, and its key is free in the unique index."""
-    return not holders(duplicates) and adds(job, duplicates)
+    return not holders(duplicates) and inserts_new_job(job, duplicates)
 
 
-def are_relevant(duplicates: Sequence[Duplicate]) -> bool:
+def has_conflict(duplicates: Sequence[Duplicate]) -> bool:
     """Return whether any duplicate conflicts with the new job, so that inserting isn't enough."""
     return bool(holders(duplicates) or ever_started(duplicates) or reusable(duplicates))
 
 
-def to_change(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
+def duplicates_to_change(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
     """Return the duplicates whose rows this enqueue updates, with new arguments or as superseded.
 
     A running duplicate is never among them: it is marked as superseded only after the commit.
     """
     to_update = not_started(duplicates)
-    if not supersedes(job, duplicates):
+    if not supersedes_duplicates(job, duplicates):
         return to_update
-    if adds(job, duplicates):
+    if inserts_new_job(job, duplicates):
         # A duplicate that will never run matters only here, where the new job may need its key.
         to_supersede = _in_states(duplicates, BETWEEN_ATTEMPTS, WILL_NOT_RUN)
     else:

@@ -72,7 +72,7 @@ def find_holders_of_renamed(connection: Executor, requests: Iterable[EnqueueRequ
             )
 
 
-def all_aliases(definitions: Iterable[JobDefinition] = registry) -> str:
+def job_aliases_json(definitions: Iterable[JobDefinition] = registry) -> str:
     """Return a JSON object that maps each name of a renamed job to all of its names."""
     renamed = [definition.names for definition in definitions if definition.former_names]
     return json.dumps({name: names for names in renamed for name in names})

@@ -38,7 +38,7 @@ from ...store.execute import JobId, open_transaction
 from ..enqueue_requests import EnqueueRequest, clear_results
 
 #: The most jobs in one INSERT, which bounds the statement's size.
-INSERT_AT_MOST: Final = 10_000
+MAX_JOBS_PER_INSERT: Final = 10_000
 
 #: Tries for a single key. Each fails only if another transaction changed its holder meanwhile.
 _TRIES: Final = 100
@@ -119,7 +119,7 @@ def _try_write(
 
     A single request can't be split, so it is retried instead.
     """
-    if len(requests) > INSERT_AT_MOST:
+    if len(requests) > MAX_JOBS_PER_INSERT:
         return False
     is_single = len(requests) == 1
     # A single insert without a key policy holds no key after it fails, so it needs no rollback.

@@ -38,7 +38,7 @@ from ...definitions.registry import registry
 from ...schema.job_meta import PREVIOUS_RUN, RERUNS, parse_meta
 from ...store.enqueue import NewJob
 from ...store.execute import JobId
-from ...store.keys import OwnJob, find_duplicates, match_keys, read_own_jobs
+from ...store.keys import SelfEnqueuingJob, find_duplicates, match_keys, read_own_jobs
 from ..enqueue_requests import EnqueueRequest, at_position
 from ..guards.mistakes import warn_got_own_job
 from ..options import EnqueueOptions
@@ -135,7 +135,7 @@ def _match_running_jobs(
     requests: Sequence[EnqueueRequest],
     definition: JobDefinition,
     ids: list[int],
-) -> dict[EnqueueRequest, OwnJob]:
+) -> dict[EnqueueRequest, SelfEnqueuingJob]:
     """Map each request that has the key of a running job in ``ids`` to that job, in order."""
     lookups = lookups_for_all_names(
         request
@@ -162,7 +162,7 @@ def _may_add_run(job: NewJob) -> bool:
 
 
 def _linked_to_running_job(
-    job: NewJob, running_row: OwnJob, running: JobContext, definition: JobDefinition
+    job: NewJob, running_row: SelfEnqueuingJob, running: JobContext, definition: JobDefinition
 ) -> NewJob | None:
     """Return a job with its link to the running one, or None if it must not be written."""
     meta = parse_meta(job.meta)
@@ -180,7 +180,7 @@ def _linked_to_running_job(
     return replace(job, meta=encode(meta))
 
 
-def _replaces_own_cancelled_job(job: NewJob, running_row: OwnJob) -> bool:
+def _replaces_own_cancelled_job(job: NewJob, running_row: SelfEnqueuingJob) -> bool:
     """Return whether the handler has cancelled its own job, to put this one in its place."""
     running = running_job()
     return bool(
@@ -189,7 +189,7 @@ def _replaces_own_cancelled_job(job: NewJob, running_row: OwnJob) -> bool:
 
 
 def _next_streak(
-    job: NewJob, running_row: OwnJob, running: JobContext, definition: JobDefinition
+    job: NewJob, running_row: SelfEnqueuingJob, running: JobContext, definition: JobDefinition
 ) -> Streak | None:
     """Return the streak for a rerun, or None if the rerun would only repeat the running job."""
     streak = streak_in(running._meta)

@@ -56,21 +56,21 @@ from .duplicate_search import DuplicatesByRequest, DuplicateSearch
 from .duplicates import (
     BEHIND_STARTED_DUPLICATE,
     RUNNING,
-    adds,
-    are_relevant,
+    duplicates_to_change,
     ever_started,
+    has_conflict,
     holders,
     if_started_option,
+    inserts_new_job,
     inserts_with_free_key,
     not_started,
+    protected_duplicates,
     reusable,
-    supersedes,
-    to_change,
-    yields_to,
+    supersedes_duplicates,
 )
 from .key_order import ContendedKeyError, Writer, wait_for_keys, without_waiting
 from .latest_records import latest_record, lock_records, write_records, write_records_of_new_jobs
-from .succession import take_over
+from .succession import take_over_from_superseded
 
 #: A worker starts or requeues a job within this time of claiming it. Until then a limit or its
 #: group may still block it, or it may start after a job that is added now.
@@ -115,7 +115,7 @@ def _insert_or_replace(
         if inserts_with_free_key(request.job, found.get(request, ()))
     ]
     conflicts = {
-        request: duplicates for request, duplicates in found.items() if are_relevant(duplicates)
+        request: duplicates for request, duplicates in found.items() if has_conflict(duplicates)
     }
     for request in requests:
         # With if_missing="skip", step 4 sets the result even if there is no duplicate.
@@ -145,7 +145,7 @@ def _insert_or_replace(
         raise ContendedKeyError
 
     # 4. Update or supersede the duplicates, and record the latest job of each key.
-    _resolve(connection, conflicts)
+    _change_duplicates(connection, conflicts)
     _record_latest_jobs(connection, conflicts, already_recorded=set(to_insert), may_wait=may_wait)
 
 
@@ -228,7 +228,7 @@ def _lock_conflicts(
     """Lock the duplicates that are going to change, or start over."""
     ids = []
     for request, duplicates in conflicts.items():
-        ids += [duplicate.id for duplicate in to_change(request.job, duplicates)]
+        ids += [duplicate.id for duplicate in duplicates_to_change(request.job, duplicates)]
     if ids:
         lock = wait_for_duplicates if may_wait else lock_duplicates
         locked_ids = lock(connection, ids)
@@ -238,7 +238,7 @@ def _lock_conflicts(
     for request, duplicates in conflicts.items():
         job = request.job
         has_unlocked_holder = holders(duplicates) and not _locks_holder(job, duplicates)
-        if has_unlocked_holder and adds(job, duplicates):
+        if has_unlocked_holder and inserts_new_job(job, duplicates):
             if not may_wait:
                 raise ContendedKeyError
             lock_records(connection, [job])
@@ -246,7 +246,7 @@ def _lock_conflicts(
 
 def _locks_holder(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
     """Return whether the key has a holder whose row this enqueue locks and changes."""
-    return bool(holders(to_change(job, duplicates)))
+    return bool(holders(duplicates_to_change(job, duplicates)))
 
 
 def _comparable_states(
@@ -264,7 +264,7 @@ def _comparable_states(
 # Step 4: change the duplicates.
 
 
-def _resolve(connection: BaseDatabaseWrapper, conflicts: DuplicatesByRequest) -> None:
+def _change_duplicates(connection: BaseDatabaseWrapper, conflicts: DuplicatesByRequest) -> None:
     """Update the duplicates that haven't started, and apply ``if_started`` to the others."""
     to_update: dict[JobId, NewJob] = {}
     to_supersede: list[Duplicate] = []
@@ -274,18 +274,20 @@ def _resolve(connection: BaseDatabaseWrapper, conflicts: DuplicatesByRequest) ->
         job = request.job
         # Change nothing if if_started protects a duplicate, or if if_missing="skip" finds no job
         # to update.
-        protected = yields_to(job, duplicates)
+        protected = protected_duplicates(job, duplicates)
         is_missing = not job.may_create and not not_started(duplicates)
         if protected or is_missing:
             request.result = _result_without_change(job, protected)
             continue
         to_update |= {duplicate.id: job for duplicate in not_started(duplicates)}
         to_supersede += [
-            duplicate for duplicate in to_change(job, duplicates) if duplicate.id not in to_update
+            duplicate
+            for duplicate in duplicates_to_change(job, duplicates)
+            if duplicate.id not in to_update
         ]
-        if supersedes(job, duplicates):
+        if supersedes_duplicates(job, duplicates):
             running_ids += [duplicate.id for duplicate in duplicates if duplicate.state == RUNNING]
-        if not adds(job, duplicates):
+        if not inserts_new_job(job, duplicates):
             updated = reusable(duplicates) or not_started(duplicates)
             request.resolve(updated[0].id, "replaced")
         elif holders(duplicates):
@@ -366,7 +368,9 @@ def _record_latest_jobs(
     may_wait: bool,
 ) -> None:
     """Record the jobs that supersede their duplicates, and apply ``FULL_REPLACE`` to those."""
-    superseding = [request for request in conflicts if supersedes(request.job, conflicts[request])]
+    superseding = [
+        request for request in conflicts if supersedes_duplicates(request.job, conflicts[request])
+    ]
     records = [
         latest_record(request, conflicts[request])
         for request in superseding
@@ -376,7 +380,7 @@ def _record_latest_jobs(
         with nullcontext() if may_wait else without_waiting(connection):
             write_records(connection, records)
     for request in superseding:
-        take_over(connection, request.handle, conflicts[request])
+        take_over_from_superseded(connection, request.handle, conflicts[request])
 
 
 # After the commit: move a shared key into the unique index.

@@ -33,7 +33,7 @@ from ...store.gates.batches import read_outsiders
 from ...store.gates.dependencies import Dependency
 from ...store.keys import give_up_keys
 from ...store.replacement import wait_for_duplicates
-from ...store.restarts import Outgoing, read_outgoing, yield_key
+from ...store.restarts import HolderState, read_outgoing, yield_key
 from ..enqueue_requests import EnqueueRequest, clear_results
 from .key_order import ContendedKeyError
 from .next_runs import jobs_in_handler_call
@@ -50,7 +50,7 @@ def free_unneeded_successor_key(
         ContendedKeyError: the call has to be split, or the successor has ended meanwhile.
     """
     for request, state in _read_holder_states(connection, requests).items():
-        if state is Outgoing.UNNEEDED:
+        if state is HolderState.UNNEEDED:
             _lock_holder(connection, request.handle.id, may_wait=may_wait)
             give_up_keys(connection, [request.handle.id])
             clear_results([request])
@@ -69,12 +69,12 @@ def prepare_successor(
     for request, state in _read_holder_states(connection, requests).items():
         job = request.job
         holder_id = request.handle.id
-        is_being_cancelled = state in {Outgoing.STOPPING, Outgoing.SUPERSEDED}
+        is_being_cancelled = state in {HolderState.BEING_CANCELLED, HolderState.SUPERSEDED}
         if is_being_cancelled and _may_become_successor(connection, job, holder_id):
             _lock_holder(connection, holder_id, may_wait=may_wait)
             yield_key(connection, job.tenant_id, job.job_name, job.idempotency_key)
             # A superseded holder's outcome doesn't count, so the new job needn't wait for it.
-            return _as_successor(job, holder_id) if state is Outgoing.STOPPING else job
+            return _as_successor(job, holder_id) if state is HolderState.BEING_CANCELLED else job
     return None
 
 
@@ -90,7 +90,7 @@ def meta_with_predecessor(meta: str | None, predecessor_id: JobId) -> str:
 
 def _read_holder_states(
     connection: Executor, requests: Sequence[EnqueueRequest]
-) -> dict[EnqueueRequest, Outgoing]:
+) -> dict[EnqueueRequest, HolderState]:
     """Map requests to their holders' states, if those are being cancelled or are successors."""
     holders = {
         request: request.handle.id for request in requests if request.needs_cancellation_check

@@ -48,7 +48,7 @@ _SUCCESSORS_AT_MOST: Final = 1_000
 _DependenciesByIds = dict[tuple[JobId, int], Dependency]
 
 
-def take_over(
+def take_over_from_superseded(
     connection: BaseDatabaseWrapper, successor: EnqueuedJob, duplicates: Sequence[Duplicate]
 ) -> None:
     """Cancel the started duplicates' children. If the successor is new, give it their parents."""

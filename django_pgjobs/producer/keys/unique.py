@@ -19,8 +19,8 @@ from dataclasses import replace
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...conf import get_settings
-from ...definitions.arguments.dict_order import order_in
-from ...definitions.attempts.reruns import meta_with_time
+from ...definitions.arguments.dict_order import read_key_order
+from ...definitions.attempts.reruns import meta_with_requested_start
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.keys import shortened
 from ...exceptions import InvalidOption
@@ -237,12 +237,12 @@ def _merge(first: NewJob, later: NewJob) -> NewJob:
     if policy is None or policy.if_started == "skip" or is_later_debounced:
         policy = later.key_policy
     # The meta records the requested time and the order of dict items, so take both from ``later``.
-    meta = meta_with_time(first.meta, later.scheduled_at)
+    meta = meta_with_requested_start(first.meta, later.scheduled_at)
     return replace(
         first,
         payload=later.payload,
         payload_version=later.payload_version,
-        meta=meta_with_order(meta, order_in(later.meta)),
+        meta=meta_with_order(meta, read_key_order(later.meta)),
         group_key=later.group_key or first.group_key,
         key_policy=replace(
             policy,

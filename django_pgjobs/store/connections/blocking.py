@@ -12,7 +12,7 @@ from django.db import connections
 T = TypeVar("T")
 
 
-def read_blocking(read: Callable[[], T]) -> T:
+def read_outside_event_loop(read: Callable[[], T]) -> T:
     """Call ``read``. In an event loop, call it in another thread, and block until it returns."""
     try:
         return read()

@@ -32,11 +32,11 @@ class HideErrorDetails:
             raise
 
 
-class DiscreetServerCursor(HideErrorDetails, ServerBindingCursor):
+class DetailHidingCursor(HideErrorDetails, ServerBindingCursor):
     """Django's cursor that binds on the server, for the ORM."""
 
 
-class _MixedBindingCursor(DiscreetServerCursor):
+class _MixedBindingCursor(DetailHidingCursor):
     """Binds queries of our models on the server, and all others on the client.
 
     The others are the project's own, such as those of a signal receiver.
@@ -55,7 +55,7 @@ def bound_on_server(wrapper: BaseDatabaseWrapper) -> Iterator[None]:
     """Bind the values of the ORM's queries of our models on the server, within the block."""
     # A project that has chosen server-side binding gets it for its own queries too.
     project_binds_on_server = wrapper.settings_dict["OPTIONS"].get("server_side_binding") is True
-    factory = DiscreetServerCursor if project_binds_on_server else _MixedBindingCursor
+    factory = DetailHidingCursor if project_binds_on_server else _MixedBindingCursor
     with using_cursor_class(wrapper, factory), single_statements(wrapper, _uses_our_models):
         yield
 

@@ -18,7 +18,7 @@ from psycopg.pq.abc import PGconn
 
 from ...adapters.psycopg import take_libpq
 from ...conf import PgJobsSettings, get_shards
-from ..environment import explain_foreign
+from ..environment import explain_environment_mismatch
 from ..outages import LOST_STATE, is_unavailable
 from .backends import open_through_backend
 from .bounded import BoundedConnection
@@ -194,7 +194,7 @@ class EnvironmentSession(Session):
     def _connect(self) -> BoundedConnection:
         connection = super()._connect()
         try:
-            problem = explain_foreign(connection, self.alias, self._environment)
+            problem = explain_environment_mismatch(connection, self.alias, self._environment)
         except BaseException:
             connection.close()
             raise
@@ -228,7 +228,7 @@ def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> Bound
     return connection
 
 
-def connect_beside(alias: str) -> BoundedConnection:
+def connect_separately(alias: str) -> BoundedConnection:
     """Open a separate connection, for a query that can't run in a handler's transaction."""
     options = SessionOptions.from_settings(get_shards()[alias].settings)
     return connect(alias, "pgjobs inquiry", options)

@@ -54,7 +54,7 @@ class DeclaredLimit:
 
 
 @dataclass(slots=True)
-class Entry:
+class GateRequest:
     """A claimed job's request to pass a gate.
 
     Attributes:
@@ -100,7 +100,7 @@ def declare_limits(connection: Executor, limits: Iterable[DeclaredLimit]) -> lis
 
 def admit_by_limits(
     connection: psycopg.Connection[Any],
-    entries: Sequence[Entry],
+    entries: Sequence[GateRequest],
     *,
     timeout: str = GATE_LOCK_TIMEOUT,
     now: datetime | None = None,
@@ -155,7 +155,7 @@ def skip_tenants(
 
 def admit_by_groups(
     connection: psycopg.Connection[Any],
-    entries: Sequence[Entry],
+    entries: Sequence[GateRequest],
     *,
     timeout: str = GATE_LOCK_TIMEOUT,
 ) -> list[Refusal]:
@@ -169,7 +169,7 @@ def admit_by_groups(
 
 
 def reserve_limits(
-    connection: Executor, entries: Sequence[Entry], refusals: Mapping[JobId, Refusal]
+    connection: Executor, entries: Sequence[GateRequest], refusals: Mapping[JobId, Refusal]
 ) -> None:
     """Reserve permits for rejected jobs that are starving."""
     params = {
@@ -236,7 +236,7 @@ def _lock_params(gates: Iterable[str], timeout: str) -> dict[str, Any]:
     return {"gates": list(set(gates)), "timeout": timeout}
 
 
-def _permit_params(entries: Sequence[Entry], now: datetime | None) -> dict[str, Any]:
+def _permit_params(entries: Sequence[GateRequest], now: datetime | None) -> dict[str, Any]:
     return {
         **_entry_params(entries),
         "costs": bigints(entry.cost for entry in entries),
@@ -244,7 +244,7 @@ def _permit_params(entries: Sequence[Entry], now: datetime | None) -> dict[str, 
     }
 
 
-def _entry_params(entries: Sequence[Entry]) -> dict[str, Any]:
+def _entry_params(entries: Sequence[GateRequest]) -> dict[str, Any]:
     return {
         "ids": bigints(entry.id for entry in entries),
         "fence_tokens": bigints(entry.fence_token for entry in entries),

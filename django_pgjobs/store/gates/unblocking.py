@@ -64,7 +64,7 @@ class UnclaimedJob:
 
 
 @dataclass(frozen=True, slots=True)
-class Head:
+class FirstInLine:
     """A tenant's first job in the line at a limit."""
 
     gate: str
@@ -148,9 +148,9 @@ def find_unclaimed(connection: Executor, ids: Iterable[JobId]) -> list[Unclaimed
     return fetch_rows(connection, "gates/find_unclaimed", {"ids": bigints(ids)}, UnclaimedJob)
 
 
-def read_heads(connection: Executor, gates: Iterable[str]) -> list[Head]:
+def read_heads(connection: Executor, gates: Iterable[str]) -> list[FirstInLine]:
     """Return the first blocked job at each limit, and the one whose turn it is."""
-    return fetch_rows(connection, "gates/read_heads", {"gates": list(gates)}, Head)
+    return fetch_rows(connection, "gates/read_heads", {"gates": list(gates)}, FirstInLine)
 
 
 def may_unblock(connection: Executor) -> bool:

@@ -20,7 +20,7 @@ from ..execute import (
     run,
 )
 from ..expiry import mark_retries
-from ..finish import cancel_missed_runs
+from ..finish import cancel_late_next_runs
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ def reap_leases(
         reaped.append(attempt)
         # The job was being cancelled, so also cancel the next runs that its handler has enqueued.
         if next_run_ids:
-            cancel_missed_runs(connection, attempt.id, next_run_ids)
+            cancel_late_next_runs(connection, attempt.id, next_run_ids)
     # If a retry must start before its job expires, note that in the meta, for producers.
     mark_retries(connection, [attempt.id for attempt in reaped])
     return reaped

@@ -168,7 +168,7 @@ def limit_run_time(connection: Executor, *, timeout: str, may_scan: bool = False
     run(connection, "observe/limit_run_time", {"timeout": timeout, "may_scan": may_scan})
 
 
-def read_in_time(
+def read_with_timeout(
     wrapper: BaseDatabaseWrapper, read: Callable[[], T], *, timeout: str, may_scan: bool = False
 ) -> T | None:
     """Call ``read`` under ``read_only`` and ``limit_run_time``; return None on a timeout."""

@@ -13,7 +13,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from ...states import EXPIRED
+from ...states import EXPIRED_FINGERPRINT
 from ..execute import Executor, JobId, fetch_rows, fetch_value
 from .queues import TARGET
 
@@ -63,7 +63,7 @@ class FailedParent:
     @property
     def is_cancelled_on_purpose(self) -> bool:
         """Whether an operator or the application has asked for its end."""
-        return not (self.is_dead or self.parent_id or self.fingerprint == EXPIRED)
+        return not (self.is_dead or self.parent_id or self.fingerprint == EXPIRED_FINGERPRINT)
 
 
 @dataclass(frozen=True, slots=True)

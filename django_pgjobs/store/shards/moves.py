@@ -138,6 +138,6 @@ def prepare(connection: Executor, name: str) -> None:
     execute_alone(connection, f"PREPARE TRANSACTION {sql.quote(name)}")
 
 
-def decide(connection: Executor, name: str, *, commits: bool) -> None:
+def finish_prepared(connection: Executor, name: str, *, commits: bool) -> None:
     """Commit a prepared transaction, or roll it back."""
     execute_alone(connection, f"{'COMMIT' if commits else 'ROLLBACK'} PREPARED {sql.quote(name)}")

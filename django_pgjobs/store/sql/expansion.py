@@ -10,7 +10,7 @@ A statement or another fragment uses it as ``@runs_once(jobs_active)``. The expa
 textual, so the planner sees the same statement as if it had been written out.
 
 ``schema/job_columns.py`` names the lists of columns that are copied together, such as ``KEPT`` and
-``ENQUEUED``. It calls each list a ``Path``. A statement uses one like ``*``::
+``ENQUEUED``. It calls each list a ``CopyPath``. A statement uses one like ``*``::
 
     @KEPT                       id, job_name, …
     job.@KEPT                   job.id, job.job_name, …
@@ -32,8 +32,8 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from ...schema.gate_names import PREFIXES
-from ...schema.job_columns import ENQUEUED, FIRED, Path, carried_columns
-from ...schema.job_data import ERASED_RESULT, FIELD_NAME, PART, places_by_kind
+from ...schema.job_columns import ENQUEUED, FIRED, CopyPath, carried_columns
+from ...schema.job_data import ERASED_RESULT, FIELD_NAME, PART, locations_by_kind
 from ...schema.mail_names import BULK_EMAIL_JOB, EMAIL_JOB
 from ...states import SETTLE, SUSPECT_AFTER, EndReason
 
@@ -50,15 +50,15 @@ _PUNCTUATION: Final = re.compile(r"'[^']*'|[][(),]")
 _PART_LINE: Final = re.compile(r"^.*@PART\b.*\)", re.M)
 #: A column list such as ``job.@KEPT EXCLUDE (id)``. The groups are ``job.``, the path and ``id``.
 _COLUMN_LIST: Final = re.compile(
-    rf"(@?\b\w+\.|\(\w+\)\.)?@({'|'.join(Path.__members__)})\b(?: EXCLUDE \((.*?)\))?"
+    rf"(@?\b\w+\.|\(\w+\)\.)?@({'|'.join(CopyPath.__members__)})\b(?: EXCLUDE \((.*?)\))?"
 )
 
 
-def _parameters(path: Path) -> str:
+def _parameters(path: CopyPath) -> str:
     return ", ".join(f"%({column.field})s::{column.type}" for column in carried_columns(path))
 
 
-def _arrays(path: Path) -> str:
+def _arrays(path: CopyPath) -> str:
     return ", ".join(
         f"%({column.field}_array)s::{column.type}[]" for column in carried_columns(path)
     )
@@ -125,13 +125,13 @@ def expand(source: str, **arguments: str) -> str:
 
 
 def _repeat_for_parts(line: re.Match[str]) -> str:
-    return ",\n".join(line[0].replace("@PART", place.table) for place in places_by_kind(PART))
+    return ",\n".join(line[0].replace("@PART", place.table) for place in locations_by_kind(PART))
 
 
 def _list_columns(use: re.Match[str]) -> str:
     """Return the column names that a match of ``_COLUMN_LIST`` stands for."""
     row, path, excluded = use.groups(default="")
-    names = [column.name for column in carried_columns(Path[path])]
+    names = [column.name for column in carried_columns(CopyPath[path])]
     for name in re.findall(r"\w+", excluded):
         names.remove(name)
     return ", ".join(row + name for name in names)

@@ -30,7 +30,7 @@ from time import monotonic
 from typing import Final, NamedTuple
 
 from ...store.by_name import NextJob, Pick, claim_jobs_by_name, list_next_jobs
-from ...store.claim import CROWD, ClaimedJob, note_caps
+from ...store.claim import CROWD, ClaimedJob, mark_capped_jobs
 from ..capacity import SPARE
 from .context import ClaimContext
 from .poller import Poller
@@ -101,7 +101,7 @@ class ByNameClaimer:
     #: For each queue, the tenant after which its next list starts.
     _after_tenants: dict[str, int] = field(default_factory=dict)
     #: The last list, by pool and queue. Once used, it only tells whether a new one is worthwhile.
-    _listed: dict[str, dict[str, list[NextJob]]] = field(default_factory=dict)
+    _next_jobs_by_pool: dict[str, dict[str, list[NextJob]]] = field(default_factory=dict)
     #: Whether the last search has led to a plan that ``claim`` hasn't acted on yet.
     _has_fresh_list: bool = False
     #: The queue, tenant and name of each job that was claimed in vain since a job last started,
@@ -161,13 +161,15 @@ class ByNameClaimer:
         self._has_fresh_list = False
         if not is_list_fresh:
             # Between searches, query only if the old list suggests that a claim is worthwhile.
-            if not self._listed:
+            if not self._next_jobs_by_pool:
                 return [], None
             if self._plan(is_list_fresh=False, ignores_caps=has_freed_cap) is None:
                 return [], None
             # List again, or a job could overtake one of a higher priority that has arrived since.
             # A worker with many queues first asks which of them have jobs.
-            self._list(self.poller.list_pending() if order.has_many else order.names)
+            self._list_next_jobs(
+                self.poller.list_pending() if order.has_many_queues else order.names
+            )
         for _ in range(_MAX_TRIES):
             if not (plan := self._plan(is_list_fresh=is_list_fresh)):
                 return [], None
@@ -191,7 +193,7 @@ class ByNameClaimer:
                 order.charge(queue, len(jobs))
                 # A listed job's ``room`` is how many more its tenant's cap allows, or None.
                 capped = {job.tenant_id for job in plan.backlog.jobs if job.room is not None}
-                return note_caps(jobs, capped), plan.express_pool
+                return mark_capped_jobs(jobs, capped), plan.express_pool
         self.is_ready = lambda: False
         return [], None
 
@@ -209,7 +211,7 @@ class ByNameClaimer:
 
     def _stop_searching(self) -> None:
         self._search_at = inf
-        self._listed = {}
+        self._next_jobs_by_pool = {}
         self.is_ready = lambda: False
         self._has_claimed = False
 
@@ -237,18 +239,19 @@ class ByNameClaimer:
         self.failed_picks.clear()
         self._advance_tenant_cursors()
         queues = self.poller.list_pending()
-        self._list(queues)
+        self._list_next_jobs(queues)
         longest = context.settings.poll_interval.total_seconds()
-        # Search less often if the query is slow, or if the server is far away (``stretch``).
+        # Search less often if the query is slow, or if the server is far away
+        # (``stretch_for_latency``).
         pause = min(_PAUSE_FACTOR * (monotonic() - started_at), longest)
-        pause = max(pause, context.stretch(SEARCH_EVERY))
+        pause = max(pause, context.stretch_for_latency(SEARCH_EVERY))
         self._search_at = monotonic() + pause if queues or self._is_full() else inf
         self._has_fresh_list = self._plan(is_list_fresh=True) is not None
 
-    def _list(self, queues: list[str]) -> None:
-        """Read the next jobs of these queues into ``_listed``, for a limited number of tenants."""
+    def _list_next_jobs(self, queues: list[str]) -> None:
+        """Fill ``_next_jobs_by_pool`` from these queues, for a limited number of tenants."""
         context = self.context
-        self._listed = {}
+        self._next_jobs_by_pool = {}
         if len(queues) > MAX_QUEUES and not context.order.is_strict:
             queues = self._random.sample(queues, MAX_QUEUES)
         after = {queue: self._after_tenants.get(queue, -1) for queue in queues}
@@ -264,13 +267,13 @@ class ByNameClaimer:
             else:
                 jobs = page
             for job in jobs:
-                by_queue = self._listed.setdefault(context.pool_of(job.job_name), {})
+                by_queue = self._next_jobs_by_pool.setdefault(context.pool_of(job.job_name), {})
                 by_queue.setdefault(queue, []).append(job)
 
     def _advance_tenant_cursors(self) -> None:
         """Start each queue's next list after the tenants that were last listed."""
         served = self.context.order.served
-        pools = self._listed.values()
+        pools = self._next_jobs_by_pool.values()
         self._after_tenants = {
             queue: after for queue, after in self._after_tenants.items() if queue in served
         }
@@ -286,7 +289,7 @@ class ByNameClaimer:
         """Choose the next claim from the last list, or None to leave it to the ordinary claim."""
         capacity = self.context.capacity
         in_flight = self.context.in_flight
-        pools = self._random.sample(list(self._listed), len(self._listed))
+        pools = self._random.sample(list(self._next_jobs_by_pool), len(self._next_jobs_by_pool))
         backlogs = {pool: self._build_backlogs(pool, ignores_caps=ignores_caps) for pool in pools}
         full_pools = [pool for pool in pools if not capacity.room_in(pool)]
         plan = None
@@ -307,7 +310,7 @@ class ByNameClaimer:
             if plan or any(map(capacity.room_in, full_pools)):
                 return True
             has_freed_spare = spare is not None and spare.in_flight < spare_jobs
-            return has_freed_spare or bool(pools and in_flight.below_caps)
+            return has_freed_spare or bool(pools and in_flight.tenants_below_caps)
 
         self.is_ready = is_ready
         return plan
@@ -326,7 +329,7 @@ class ByNameClaimer:
                 if (job.queue, job.tenant_id, job.job_name) not in self.failed_picks
             ]
 
-        listed = self._listed[pool]
+        listed = self._next_jobs_by_pool[pool]
         is_fair = self.context.settings.fair_names
         backlogs = []
         for queue in self.context.order.rank(listed):
@@ -360,7 +363,9 @@ class ByNameClaimer:
             # A name that has never run is assumed to be fast only if the pool is stalled.
             unknown = 0.0 if load.is_stalled else inf
             jobs = [
-                job for job in without_slot if load.times.seconds_of(job.job_name, unknown) < SLOW
+                job
+                for job in without_slot
+                if load.times.average_seconds(job.job_name, unknown) < SLOW
             ]
             if not jobs and pool_to_use == SPARE:
                 jobs = self._find_jobs_of_threadless_tenants(backlog)

@@ -46,7 +46,7 @@ _requeue: Final = partial(
 
 
 @dataclass(slots=True)
-class ExhaustionWatch:
+class ExhaustedLimitChecker:
     """Keeps prefetched jobs from starting after another worker has found their limit exhausted.
 
     A limit is *exhausted* for a while after a handler has raised ``LimitExhausted``.

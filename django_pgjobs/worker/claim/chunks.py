@@ -16,9 +16,9 @@ from typing import Final, NamedTuple
 from ...definitions.arguments.payloads import encode
 from ...definitions.attempts.chunk_splits import best_verdict, read_split
 from ...definitions.registry import Registry
-from ...schema.job_meta import DATA, LANGUAGE, read_entry
+from ...schema.job_meta import DATA, LANGUAGE, read_meta_entry
 from ...states import SUSPECT_AFTER
-from ...store.claim import ClaimedJob, check_samples, claim_chunk, note_caps
+from ...store.claim import ClaimedJob, check_samples, claim_chunk, mark_capped_jobs
 from ...store.execute import Executor, JobId, WorkerId
 from ..attempts import Attempt
 
@@ -82,7 +82,7 @@ class Chunks:
                     lease=self.lease,
                 )
         _note_verdicts(connection, [*jobs, *extra_jobs])
-        return note_caps(extra_jobs, {job.tenant_id for job in jobs if job.is_capped})
+        return mark_capped_jobs(extra_jobs, {job.tenant_id for job in jobs if job.is_capped})
 
     def form(self, attempts: Sequence[Attempt]) -> None:
         """Group attempts that are about to start into chunks."""
@@ -113,7 +113,7 @@ def _note_verdicts(connection: Executor, jobs: Sequence[ClaimedJob]) -> None:
 
 
 def _build_chunk_key(job: ClaimedJob) -> ChunkKey:
-    shared = encode({key: read_entry(job.meta, key) for key in (DATA, LANGUAGE)})
+    shared = encode({key: read_meta_entry(job.meta, key) for key in (DATA, LANGUAGE)})
     split = read_split(job.meta)
     return ChunkKey(
         job.queue_name, job.job_name, job.tenant_id, shared, split.part if split else None

@@ -34,7 +34,7 @@ class ClaimContext:
     stopping: threading.Event
     random: Random
 
-    def stretch(self, seconds: float, *, trips: int = 25) -> float:
+    def stretch_for_latency(self, seconds: float, *, trips: int = 25) -> float:
         """Lengthen an interval to ``trips`` round trips, but not beyond the poll interval.
 
         Otherwise the claimer of a distant server would spend its time on periodic checks.

@@ -120,7 +120,7 @@ class IdleBackoff:
         if self._marked is not None and queue not in self._marked:
             self._marked = None
 
-    def note_unsure(self) -> None:
+    def note_mark_unknown(self) -> None:
         """Note that the mark may have been lost, or never written."""
         if self._listens:
             self._marked = None

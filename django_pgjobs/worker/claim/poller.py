@@ -51,7 +51,7 @@ class Poller:
         """Make the jobs that are due by ``now`` pending. Return whether there were any."""
         result = stage_jobs(self.context.session.connection, limit=_MAX_STAGED, now=now)
         self.note_next_job(result.next_due)
-        longest = self.context.stretch(STAGE_EVERY)
+        longest = self.context.stretch_for_latency(STAGE_EVERY)
         self._stage_at = monotonic() + max(STAGE_EVERY, min(longest, self.due_in()))
         return result.staged > 0
 
@@ -98,7 +98,7 @@ class Poller:
         """Serve these queues unless they are excluded. Return whether any of them is new."""
         order = self.context.order
         if self.excluded:
-            new_queues = self.excluded.exclude(
+            new_queues = self.excluded.drop_excluded(
                 self.context.session.connection, set(queues) - order.served
             )
             queues = [*order.served.intersection(queues), *new_queues]

@@ -37,7 +37,7 @@ class QueueOrder:
 
     Only the ``active`` queues are tried. Those are all of them, until ``note_listed`` is called.
     A claimer that has just woken up knows which queues have got jobs, and says so with
-    ``expects``. The ``refilled`` queues are then tried first.
+    ``knows_ready_queues``. The ``refilled`` queues are then tried first.
     """
 
     def __init__(self, weights: Mapping[str, int], *, is_strict: bool = False) -> None:
@@ -87,23 +87,23 @@ class QueueOrder:
     def is_empty(self) -> bool:
         """True if every queue was empty a moment ago."""
         now = monotonic()
-        if self.has_many and now >= self._listed_until:
+        if self.has_many_queues and now >= self._listed_until:
             return False
         return all(now < self._empty_until[queue] for queue in self.active)
 
     @property
-    def has_many(self) -> bool:
+    def has_many_queues(self) -> bool:
         """True if it is cheaper to list the queues that have jobs than to try each queue."""
         return len(self._weights) > FEW_QUEUES
 
-    def should_list(self, *, expects: bool) -> bool:
+    def should_list(self, *, knows_ready_queues: bool) -> bool:
         """Return whether the next claim should start by listing the queues that have jobs."""
         # A preferred queue goes first whatever the list says, so a woken worker need not wait.
-        # Nor need one that knows which queues have got new jobs (``expects``).
+        # Nor need one that knows which queues have got new jobs (``knows_ready_queues``).
         has_preferred = self._preferred and not self._last_claim_was_preferred
-        has_refilled = expects and self.refilled
+        has_refilled = knows_ready_queues and self.refilled
         knows_first_queue = (has_preferred or has_refilled) and not self.is_strict
-        return self.has_many and monotonic() >= self._listed_until and not knows_first_queue
+        return self.has_many_queues and monotonic() >= self._listed_until and not knows_first_queue
 
     def was_empty(self, queue: str) -> bool:
         """Return whether ``queue`` was recently empty, so that a claim may skip it."""
@@ -111,7 +111,7 @@ class QueueOrder:
         extra_seconds = 0.0 if self.is_strict else EMPTY_FOR
         return monotonic() < self._empty_until[queue] + extra_seconds
 
-    def candidates(self, *, expects: bool = False) -> list[str]:
+    def candidates(self, *, knows_ready_queues: bool = False) -> list[str]:
         """Return the active queues in the order to try them. Recently empty ones come last."""
         now = monotonic()
         # Taken and cleared together: another thread may be calling prefer().
@@ -129,7 +129,7 @@ class QueueOrder:
             preferred = None
         self._last_claim_was_preferred = preferred is not None
         # After the preferred queue come those that the caller knows to have new jobs.
-        with_new_jobs = self.refilled.difference(self.at_fair_share) if expects else ()
+        with_new_jobs = self.refilled.difference(self.at_fair_share) if knows_ready_queues else ()
         return sorted(queues, key=lambda queue: (queue != preferred, queue not in with_new_jobs))
 
     def rank(self, queues: Iterable[str]) -> list[str]:
@@ -176,7 +176,7 @@ class QueueOrder:
         """Note that a claim has taken the last pending jobs of ``queue``."""
         self.refilled.discard(queue)
         self.backlogged.discard(queue)
-        if self.has_many:
+        if self.has_many_queues:
             self.active.discard(queue)
 
     def note_listed(self, queues: Iterable[str]) -> None:

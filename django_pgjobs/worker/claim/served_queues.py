@@ -33,10 +33,10 @@ class _ExcludedQueues:
     #: The queues that an integration such as Celery excludes. It may find more in the database.
     of_integration: ExcludedQueues | None
 
-    def exclude(self, connection: Executor, queues: Iterable[str]) -> list[str]:
+    def drop_excluded(self, connection: Executor, queues: Iterable[str]) -> list[str]:
         """Drop the excluded ones from ``queues``, and return those that the worker may serve."""
         rest = sorted(set(queues) - self.declared)
-        return self.of_integration.exclude(connection, rest) if self.of_integration else rest
+        return self.of_integration.drop_excluded(connection, rest) if self.of_integration else rest
 
 
 def find_excluded_queues(options: WorkerOptions, registry: Registry) -> ExcludedQueues | None:

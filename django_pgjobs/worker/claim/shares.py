@@ -50,7 +50,7 @@ def share_slots(
     # ``room`` limits the whole claim, while ``job.room`` is what one tenant's cap still allows.
     free_slots = min(room, max(1, ceil(load.size - load.taken)))
     needs = _compute_tenant_needs(candidates, in_flight, free_slots, load.jobs_per_slot)
-    slots_by_name = {job.job_name: load.slots_of(job.job_name) for job in candidates}
+    slots_by_name = {job.job_name: load.count_slots_held(job.job_name) for job in candidates}
     jobs_to_claim: Counter[NextJob] = Counter()
     tenant_slots: Counter[int] = Counter()
     for _ in range(free_slots):

@@ -50,7 +50,7 @@ class SiteShare:
             lease=context.settings.lease_duration,
         ).jobs
         if not jobs:
-            walk.site_empty_until = monotonic() + context.stretch(EMPTY_FOR)
+            walk.site_empty_until = monotonic() + context.stretch_for_latency(EMPTY_FOR)
         return jobs
 
     def _holds_enough(self, queue: str, pool: str) -> bool:

@@ -149,17 +149,20 @@ class TenantWalker:
         room: Callable[[str], int] | None = None,
         *,
         needs_refill: Callable[[], bool] = lambda: False,
-        expects: bool = False,
+        knows_ready_queues: bool = False,
     ) -> list[ClaimedJob]:
         """Claim up to ``limit`` jobs, or ``room(queue)`` if less, from the first queue with any.
 
         The result is empty only if every queue with room is empty, paused, at its caps, or
         skipped. Recently empty queues are skipped while ``needs_refill`` returns True, which means
         that a capped tenant's job has ended and its next one should start without delay.
-        ``expects`` means that the caller knows which queues have got jobs: see ``QueueOrder``.
+        ``knows_ready_queues`` means that the caller knows which queues have got jobs: see
+        ``QueueOrder``.
         """
         is_woken = bool(self.order.woken)
-        for queue in self._queues_to_try(connection, needs_refill, expects=expects):
+        for queue in self._queues_to_try(
+            connection, needs_refill, knows_ready_queues=knows_ready_queues
+        ):
             size = limit if room is None else min(limit, room(queue))
             if size <= 0 or (self.order.was_empty(queue) and needs_refill()):
                 continue
@@ -184,17 +187,17 @@ class TenantWalker:
                 self.order.note_refilled(queue)
 
     def _queues_to_try(
-        self, connection: Executor, needs_refill: Callable[[], bool], *, expects: bool
+        self, connection: Executor, needs_refill: Callable[[], bool], *, knows_ready_queues: bool
     ) -> Iterator[str]:
         """Yield the queues that may have jobs, in the order in which to try them.
 
         A worker with many queues first lists those that have jobs, which takes only one statement.
         """
         order = self.order
-        lists_first = order.should_list(expects=expects)
+        lists_first = order.should_list(knows_ready_queues=knows_ready_queues)
         if lists_first:
             order.note_listed(list_queues(connection))
-        tried = order.candidates(expects=expects)
+        tried = order.candidates(knows_ready_queues=knows_ready_queues)
         # In this mode, the queue whose next job has the highest priority goes first.
         if order.compares_priorities and len(tried) > 1:
             priorities = read_next_priorities(connection, tried)
@@ -202,7 +205,7 @@ class TenantWalker:
         yield from tried
         # All of those were empty. List the queues now, unless the list is fresh, because the
         # worker must not go to sleep based on an old one.
-        if order.has_many and not (lists_first or needs_refill()):
+        if order.has_many_queues and not (lists_first or needs_refill()):
             order.note_listed(list_queues(connection))
             yield from order.rank(order.active.difference(tried))
 

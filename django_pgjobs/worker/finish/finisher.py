@@ -35,7 +35,7 @@ from ...store.execute import JobId, WorkerId
 from ...store.finish import (
     AttemptOutcome,
     EndedJob,
-    Recorded,
+    RecordedSuccess,
     Success,
     UnsuccessfulEnding,
     complete_jobs,
@@ -50,7 +50,7 @@ from ..stages import after_write, before_write
 from ..stages.finishing import FinishContext, PendingEnding, RecordedAttempt
 from ..stages.integrations import Integrations
 from ..unblocker import Unblocker, gates_held_by
-from .heartbeat import resolve_rejected
+from .heartbeat import resolve_fenced_attempts
 from .measurements import Measurements
 from .outcome_batcher import OutcomeBatcher
 from .outcome_counter import OutcomeCounter
@@ -82,7 +82,7 @@ class Finisher(ServiceThread):
 
     The next batch accumulates while one is being written, so batches grow with the load. During an
     outage, outcomes stay in memory and are retried. The fencing token makes that safe, and
-    ``resolve_rejected`` tells a lost response from a lost lease.
+    ``resolve_fenced_attempts`` tells a lost response from a lost lease.
 
     A statement that hits a locked row fails after the session's ``lock_timeout``. The outcomes of
     the locked jobs are then deferred, so that a long transaction delays only the jobs it locks.
@@ -318,9 +318,9 @@ class Finisher(ServiceThread):
             ended = self._write_successes(batch)
         stored = {job.id: job for job in ended}
         # The statement has skipped these attempts. Either the fencing check has rejected them, or
-        # an earlier try has already written them. resolve_rejected() finds out which.
+        # an earlier try has already written them. resolve_fenced_attempts() finds out which.
         rejected = [attempt for attempt, _ in batch if attempt.job.id not in stored]
-        stored |= resolve_rejected(self._session.connection, rejected, self._worker_id)
+        stored |= resolve_fenced_attempts(self._session.connection, rejected, self._worker_id)
         recorded = []
         for attempt, outcome in batch:
             if (job := stored.get(attempt.job.id)) is None:
@@ -334,12 +334,12 @@ class Finisher(ServiceThread):
         """Write successes. Return the jobs whose success is now recorded."""
         successes = [outcome for _, outcome in batch if isinstance(outcome, Success)]
         recorded = []
-        # An atomic job's success is already ``Recorded``, in its handler's transaction.
+        # An atomic job's success is already ``RecordedSuccess``, in its handler's transaction.
         if len(successes) < len(batch):
             recorded = [
                 EndedJob(outcome.id, JobStatus.COMPLETED, outcome.batch_id)
                 for _, outcome in batch
-                if isinstance(outcome, Recorded)
+                if isinstance(outcome, RecordedSuccess)
             ]
         if not successes:
             return recorded

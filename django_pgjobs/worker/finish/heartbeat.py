@@ -39,7 +39,7 @@ from ...store.hung_jobs import report_inspection
 from ...store.maintenance.upkeep import delete_worker, mark_stopping, record_worker
 from ..attempts import Attempt, AttemptsInFlight, Phase, list_jobs
 from ..listener import Listener
-from ..run.outcomes.reporting import cancel_lost, errors_logged, log_in_thread
+from ..run.outcomes.reporting import errors_logged, log_in_thread, mark_lease_lost
 from ..run.stacks import Snapshot
 from ..service_thread import ServiceThread
 from ..watchdog import resident_bytes
@@ -74,7 +74,8 @@ class Heartbeat(ServiceThread):
         is_told_to_stop: Returns whether the worker is stopping on request. The reaper reads that.
         listener: Listens on the heartbeat's connection, until its next statement is due.
         on_drain: Called on each beat with whether an operator has drained the worker.
-        on_unwanted: Called with a lost or cancelled attempt on each beat and check, until it ends.
+        on_lost_or_cancelled: Called with a lost or cancelled attempt on each beat and check, until
+            it ends.
         on_isolation: Called on each retry once the server has been unreachable for too long.
     """
 
@@ -94,7 +95,7 @@ class Heartbeat(ServiceThread):
         release: str,
         measurements: Measurements,
         on_drain: Callable[[bool], None],
-        on_unwanted: Callable[[Attempt], None],
+        on_lost_or_cancelled: Callable[[Attempt], None],
         on_isolation: Callable[[], None],
         random: Random,
         tolerance: timedelta | None = None,
@@ -119,7 +120,7 @@ class Heartbeat(ServiceThread):
         # The seconds without a renewal after which the worker is isolated. The tolerance gets an
         # extra interval, because the last renewal can be that long before the outage.
         patience = max(lease, tolerance + interval) if tolerance else lease
-        self._patience = patience.total_seconds()
+        self._isolated_after = patience.total_seconds()
         self._queues = queues
         self._concurrency = concurrency
         self._slots = slots
@@ -136,7 +137,7 @@ class Heartbeat(ServiceThread):
         self._inspect = inspect
         self._listener = listener
         self._on_drain = on_drain
-        self._on_unwanted = on_unwanted
+        self._on_lost_or_cancelled = on_lost_or_cancelled
         self._on_isolation = on_isolation
         self._renewed_at = monotonic()
         self._warned_at = 0.0
@@ -293,12 +294,12 @@ class Heartbeat(ServiceThread):
             for attempt, renewal in answers
             if not (renewal.is_owned or attempt.has_ended or attempt.is_loss_confirmed)
         ]
-        resolve_rejected(connection, lost, self._worker_id)
+        resolve_fenced_attempts(connection, lost, self._worker_id)
         for attempt, renewal in answers:
             if renewal.is_owned and renewal.cancel_requested:
                 mark_cancelled(attempt.context)
             if not attempt.has_ended and attempt.context._stop_reason:
-                self._on_unwanted(attempt)
+                self._on_lost_or_cancelled(attempt)
         inspected = [attempt for attempt, renewal in answers if renewal.is_inspected]
         for attempt in inspected[:_INSPECTED_AT_MOST]:
             self._report_inspection(connection, attempt)
@@ -321,7 +322,7 @@ class Heartbeat(ServiceThread):
         """
         self._beat_at = 0.0
         now = monotonic()
-        is_isolated = now - self._renewed_at > self._patience
+        is_isolated = now - self._renewed_at > self._isolated_after
         tolerated = []
         for attempt in self._in_flight.all():
             if not (is_isolated or self._may_have_expired(attempt, now)):
@@ -330,8 +331,8 @@ class Heartbeat(ServiceThread):
             attempt.is_withdrawn = True
             # Tell the handler that its lease may be lost, and interrupt it.
             if is_isolated or attempt.is_exclusive:
-                cancel_lost(attempt, StopReason.ISOLATED)
-                self._on_unwanted(attempt)
+                mark_lease_lost(attempt, StopReason.ISOLATED)
+                self._on_lost_or_cancelled(attempt)
             elif attempt.phase is Phase.RUNNING:
                 tolerated.append(attempt)
         if is_isolated:
@@ -340,7 +341,7 @@ class Heartbeat(ServiceThread):
             # This is the first warning since the last renewal, so there is one for each outage.
             self._warned_at = now
             message = "leases could not be renewed, but jobs go on for up to %.0f s: jobs=%s %s"
-            seconds_left = self._renewed_at + self._patience - now
+            seconds_left = self._renewed_at + self._isolated_after - now
             log_in_thread(
                 logging.WARNING, message, seconds_left, len(tolerated), list_jobs(tolerated)
             )
@@ -359,7 +360,7 @@ class Heartbeat(ServiceThread):
         self._measurements.write(self._session.connection)
 
 
-def resolve_rejected(
+def resolve_fenced_attempts(
     connection: Executor, attempts: Sequence[Attempt], worker_id: WorkerId
 ) -> dict[JobId, EndedJob]:
     """Find out what became of attempts that have failed the fencing check.
@@ -378,7 +379,9 @@ def resolve_rejected(
     forced = find_force_stopped(connection, keys, worker_id=worker_id) if lost else []
     for attempt in lost:
         job_id, token = attempt.key
-        cancel_lost(attempt, StopReason.FORCE_STOP if token in forced else StopReason.LEASE_LOST)
+        mark_lease_lost(
+            attempt, StopReason.FORCE_STOP if token in forced else StopReason.LEASE_LOST
+        )
         if token in forced:
             stored[job_id] = EndedJob(job_id, JobStatus.CANCELLED, None, Outcome.CANCELLED)
     return stored

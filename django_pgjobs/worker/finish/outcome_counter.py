@@ -125,7 +125,9 @@ class OutcomeCounter:
             self._read_registry()
         return self._definitions
 
-    def judge(self, job: ClaimedJob, ending: UnsuccessfulEnding) -> UnsuccessfulEnding:
+    def add_breaker_and_budget(
+        self, job: ClaimedJob, ending: UnsuccessfulEnding
+    ) -> UnsuccessfulEnding:
         """Return ``ending`` with the job's breaker, and the extra delay of its retry budget.
 
         The breaker is left out if the project's own code or setup is at fault, not the service.
@@ -367,8 +369,9 @@ def list_call_failures(outcome: AttemptOutcome) -> list[bool]:
 
 def _is_failure(ending: UnsuccessfulEnding) -> bool:
     # A bug in the job, or a snooze, does not indicate an outage of the service it calls. With
-    # ``retries_call``, a step or a chunk's call has failed, although no attempt is counted.
-    return (ending.outcome in _FAILURES and ending.may_retry) or ending.retries_call
+    # ``retries_without_counting``, a step or a chunk's call has failed, although no attempt is
+    # counted.
+    return (ending.outcome in _FAILURES and ending.may_retry) or ending.retries_without_counting
 
 
 def _find_periods(definitions: Iterable[JobDefinition]) -> dict[str, timedelta]:

@@ -30,7 +30,7 @@ from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, EndedJob, Success, UnsuccessfulEnding
 from ..attempts import Attempt, build_context
 from ..run.connections.cleanup import close_connections
-from ..run.outcomes.reporting import log, report, was_interrupted
+from ..run.outcomes.reporting import is_dead_from_interruption, log, report
 from ..watchdog import VitalThread
 
 #: The largest estimate for a handler call, in bytes, and the one for a traceback or payload file.
@@ -145,7 +145,7 @@ class ReportThread(VitalThread):
         # that cycle would wait for the garbage collector.
         make_report, attempt.report = attempt.report, None
         is_unreported = make_report is None and isinstance(attempt.outcome, UnsuccessfulEnding)
-        if is_unreported and stored and was_interrupted(attempt, stored):
+        if is_unreported and stored and is_dead_from_interruption(attempt, stored):
             # The requeue has made the job dead, because its only attempt had started. A pool that
             # does its own reporting doesn't learn of that, so report it here.
             make_report = _abridged_report(attempt)

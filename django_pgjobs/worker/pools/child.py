@@ -46,16 +46,16 @@ from ..frames import stack_of_thread
 from ..memory import MemoryTrimmer
 from ..process_hooks import prepare_process
 from ..run.connections.cleanup import QueryMonitor, clean_connections
-from ..run.connections.reuse import start_reusing, stop_reusing
+from ..run.connections.reuse import start_reusing_sessions, stop_reusing_sessions
 from ..run.execution import Execution
 from ..run.handler_call import sync_chain
 from ..run.log_capture import LogCapture
 from ..run.outcomes.failures import requeued
-from ..run.slots import repair_slot, return_connections
+from ..run.slots import repair_slot, return_pooled_connections
 from ..run.stacks import take_snapshot
 from ..run.stopping.deadlines import DeadlineWatch
 from ..run.stopping.leftovers import end_leftovers, needs_new_process
-from ..run.stopping.sharing import share_nothing
+from ..run.stopping.sharing import skip_shared_search
 from ..startup import is_preloaded, run_in_project
 from ..watchdog import resident_bytes
 from .messages import (
@@ -179,7 +179,7 @@ class Child:
             attempt = self._create_attempt(job, is_chunked=is_chunked)
             attempt.context._owns_process = bool(definition and definition.needs_fresh_process)
             # Run the job. The list of threads shows afterward which ones the handler has started.
-            return_connections()
+            return_pooled_connections()
             threads = threading.enumerate()
             execution.run(attempt)
             # A timer that the handler left running would go off during the next job.
@@ -200,7 +200,7 @@ class Child:
                 Done(outcome, attempt.seconds, memory, out_of_memory.is_set(), has_leftovers)
             )
             job = self._report_failure_and_receive(attempt)
-        stop_reusing()
+        stop_reusing_sessions()
         if extension:
             extension.child_stopping()
 
@@ -212,14 +212,14 @@ class Child:
         # There is no on_overdue: if a handler is overdue, the worker kills this process.
         execution = Execution(
             registry=definitions,
-            chain=sync_chain(settings.whole_middleware, definitions),
+            chain=sync_chain(settings.all_middleware, definitions),
             on_exhaustion=out_of_memory.set,
             watch=watch,
             grace=settings.timeout_grace,
         )
         QueryMonitor(comments=settings.comment_queries).start()
         # Reuse database sessions between jobs, if the settings allow it.
-        start_reusing(watch)
+        start_reusing_sessions(watch)
         LogCapture.start(settings, definitions)
         threading.Thread(target=self._report_progress, name="pgjobs-progress", daemon=True).start()
         return execution
@@ -245,7 +245,7 @@ class Child:
                 running = self._attempt
                 if running is None:
                     continue
-                if running.context._stop_reason and running.is_shielded:
+                if running.context._stop_reason and running.must_defer_cancellation:
                     # The job was told to stop, but has work to record first: put off the kill.
                     self._jobs.send_bytes(encode(Shielded()))
                 is_new = (attempt, progress) != last_sent
@@ -349,7 +349,7 @@ class Child:
                 _is_killing_itself.set()
                 _thread.interrupt_main(signal.SIGTERM)
                 # End all of the attempt's leftovers, without checking whether other jobs use them.
-                share_nothing(attempt.context)
+                skip_shared_search(attempt.context)
                 end_leftovers(attempt.context)
         finally:
             os.killpg(os.getpid(), signal.SIGKILL)

@@ -21,12 +21,12 @@ from ...store.execute import WorkerId
 from ..attempts import Attempt
 from ..capacity import SPARE, PoolLoad
 from ..run.execution import AsyncExecution, Execution
-from ..run.executors import cancel_calls
+from ..run.executors import cancel_queued_calls
 from ..run.handler_call import async_chain, sync_chain
-from ..run.outcomes.end_attempt import end
+from ..run.outcomes.end_attempt import end_from_outside
 from ..run.outcomes.reporting import log
 from ..run.stopping.deadlines import Alarm, DeadlineWatch
-from ..run.stopping.leftovers import leftovers_ended
+from ..run.stopping.leftovers import ending_leftovers_after
 from ..watchdog import run_in_thread
 from .loop import LoopPool
 from .orm_threads import ClosingExecutor
@@ -99,7 +99,7 @@ def new_execution(
     return Execution(
         registry=dependencies.registry,
         run_time=load.run_time,
-        chain=sync_chain(dependencies.settings.whole_middleware, dependencies.registry),
+        chain=sync_chain(dependencies.settings.all_middleware, dependencies.registry),
         on_exhaustion=dependencies.on_exhaustion,
         watch=watch,
         grace=dependencies.settings.timeout_grace,
@@ -113,7 +113,7 @@ def new_async_execution(load: PoolLoad, dependencies: PoolDependencies) -> Async
         registry=dependencies.registry,
         run_time=load.run_time,
         on_exhaustion=dependencies.on_exhaustion,
-        chain=async_chain(dependencies.settings.whole_middleware, dependencies.registry),
+        chain=async_chain(dependencies.settings.all_middleware, dependencies.registry),
         validator_threads=ClosingExecutor(dependencies.settings.async_threads, "pgjobs-validator"),
     )
 
@@ -191,7 +191,7 @@ class ForceStops:
         first = attempt.chunk_members[0]
         pool = self.pools[attempt.pool]
         error = JobInterrupted("The worker has stopped the handler by force.")
-        has_ended_it = end(attempt.chunk_members, error=error, is_running=True)
+        has_ended_it = end_from_outside(attempt.chunk_members, error=error, is_running=True)
         if not has_ended_it:
             # The attempt had already ended. A second exception would hit its thread while that
             # cleans up after the first.
@@ -199,11 +199,11 @@ class ForceStops:
         first.handler_context._is_cut_short = True
         stack = ""
         # After the block, end the programs and queries that the handler has left running.
-        with leftovers_ended(first.handler_context):
+        with ending_leftovers_after(first.handler_context):
             stack = pool.inspect(first).stack
             pool.force_stop(first)
         self.after_stop(first)
-        cancel_calls(first.handler_context)
+        cancel_queued_calls(first.handler_context)
         if attempt.is_lost:
             message = "job force stopped: id=%s name=%s pool=%s. Its stack:\n%s"
             log(logging.WARNING, message, job.id, job.job_name, attempt.pool, stack)

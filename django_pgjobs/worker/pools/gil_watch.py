@@ -62,7 +62,7 @@ _TURNED_ON_MESSAGE: Final = (
 _MODULE: Final = re.compile(r"\(GIL\) has been enabled to load module '(.+?)'")
 
 
-class GilWatch:
+class GilMonitor:
     """Samples the threads of handlers, and warns once for each job name."""
 
     def __init__(self) -> None:

@@ -1,8 +1,8 @@
 """The async pool: runs ``async def`` handlers as tasks of one event loop, in its own thread.
 
 Django's ORM is synchronous, so each attempt is assigned one of a few *ORM threads* for its queries
-(orm_threads.py). ``LoopWatch`` *pings* the loop from another thread, by scheduling a callback, to
-find out whether a handler is blocking it.
+(orm_threads.py). ``LoopWatchdog`` *pings* the loop from another thread, by scheduling a callback,
+to find out whether a handler is blocking it.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from typing import Any, Final
 from ..attempts import Attempt, add_waiting, take_all
 from ..frames import stack_of_thread
 from ..run.event_loops import prepare_loop
-from ..run.outcomes.end_attempt import end
+from ..run.outcomes.end_attempt import end_from_outside
 from ..run.outcomes.reporting import log_in_thread
 from ..run.stacks import Snapshot, stack_of_task, take_snapshot
 from ..watchdog import VitalThread, run_in_thread
@@ -87,14 +87,14 @@ class LoopPool:
         self._running: dict[Attempt, tuple[asyncio.Task[None], OrmThread]] = {}
         self._interrupted: set[Attempt] = set()
         self._abandoned: dict[Attempt, OrmThread] = {}
-        # Whether may_start() has said no, so that _fill() waits for _resume().
+        # Whether may_start() has said no, so that _fill_free_slots() waits for _resume().
         self._is_paused = False
         self._is_stopping = False
         self._has_reported_stuck_threads = False
         self._loop: asyncio.AbstractEventLoop
         self._finished = asyncio.Event()
         self._thread = VitalThread(self._run, name="pgjobs-loop")
-        self._watch = LoopWatch(
+        self._watch = LoopWatchdog(
             self,
             grace=grace,
             longest_block=longest_block,
@@ -125,7 +125,7 @@ class LoopPool:
         """Run attempts in this order, as slots become free."""
         self._last_activity = monotonic()
         add_waiting(self._waiting, attempts)
-        self.call(self._fill)
+        self.call(self._fill_free_slots)
 
     def begin_drain(self) -> list[Attempt]:
         """Remove and return the attempts that don't have a task yet.
@@ -137,7 +137,7 @@ class LoopPool:
     def remove_stalled(self, after: float) -> list[Attempt]:
         """Remove and return the attempts that are waiting behind slow handlers.
 
-        If attempts wait although a slot is free, the loop is blocked. LoopWatch handles that.
+        If attempts wait although a slot is free, the loop is blocked. LoopWatchdog handles that.
         """
         has_free_slot = len(self._running) < self.size
         if has_free_slot or monotonic() - self._last_activity < after:
@@ -155,7 +155,7 @@ class LoopPool:
             return None
         self._abandoned[attempt] = orm_thread
         self.call(orm_thread.clean_if_needed)
-        self.call(self._fill)
+        self.call(self._fill_free_slots)
         return stack_of_task(task, self._thread.ident)
 
     def inspect(self, attempt: Attempt) -> Snapshot:
@@ -177,7 +177,7 @@ class LoopPool:
         self.call(self._shut_down)
         self._thread.join(_CLEANUP_SECONDS)
 
-    # Called by LoopWatch, in its thread.
+    # Called by LoopWatchdog, in its thread.
 
     def call(self, callback: Callable[..., object], *args: Any) -> None:
         """Schedule a call in the loop. Does nothing if the loop is closed."""
@@ -215,14 +215,14 @@ class LoopPool:
         # its slot. Polling for such tasks is cheaper than a done callback on every task.
         for attempt, (task, _) in list(self._running.items()):
             if task.done():
-                end(attempt.chunk_members, is_running=True)
+                end_from_outside(attempt.chunk_members, is_running=True)
                 self._free_slot(attempt)
 
     def _is_done_or_cleaning_up(self, attempt: Attempt) -> bool:
         """Whether an attempt has ended, or its handler can only be cleaning up."""
         time_left = attempt.context.time_left
         is_late = time_left is not None and time_left < timedelta(0)
-        is_interrupted = attempt in self._interrupted and not attempt.is_shielded
+        is_interrupted = attempt in self._interrupted and not attempt.must_defer_cancellation
         return is_late or is_interrupted or attempt not in self._running
 
     def _run(self) -> None:
@@ -263,12 +263,12 @@ class LoopPool:
         for orm_thread in self._orm_threads:
             await orm_thread.open()
         self._orm_thread_cycle = itertools.cycle(self._orm_threads)
-        self._fill()
+        self._fill_free_slots()
         await self._finished.wait()
         for orm_thread in self._orm_threads:
             await orm_thread.close()
 
-    def _fill(self) -> None:
+    def _fill_free_slots(self) -> None:
         """Start waiting attempts in the free slots, or try again soon if none may start now."""
         if self._orm_thread_cycle is None or self._is_paused:
             return
@@ -283,7 +283,7 @@ class LoopPool:
 
     def _resume(self) -> None:
         self._is_paused = False
-        self._fill()
+        self._fill_free_slots()
 
     def _start(self, attempt: Attempt, orm_thread: OrmThread) -> None:
         orm_thread.replace_if_stuck(self._is_done_or_cleaning_up)
@@ -308,7 +308,7 @@ class LoopPool:
                 orm_thread.clean_if_needed()
             return
         orm_thread.clean_if_needed()
-        self._fill()
+        self._fill_free_slots()
         self._finish_if_idle()
 
     def _interrupt(self, attempt: Attempt) -> None:
@@ -332,7 +332,7 @@ class LoopPool:
             self._finished.set()
 
 
-class LoopWatch:
+class LoopWatchdog:
     """A watchdog thread that reports handlers that block the loop or outlive their timeout.
 
     ``LoopPool`` describes the arguments.

@@ -39,7 +39,7 @@ from ..run.connections.cleanup import (
 )
 from ..run.connections.redis_pools import RedisPools
 from ..run.outcomes.reporting import errors_logged, log_in_thread
-from ..run.slots import repair_slot, return_connections
+from ..run.slots import repair_slot, return_pooled_connections
 from ..run.stopping.halts import haltable
 from ..run.stopping.origins import is_fenced
 from ..watchdog import VitalThread
@@ -188,7 +188,7 @@ class OrmThread(Executor):
         if not future.set_running_or_notify_cancel():
             return True
         self._running_call = None if attempt is None else (attempt, monotonic())
-        return_connections()
+        return_pooled_connections()
         try:
             resolve_future = partial(future.set_result, function())
         except BaseException as error:

@@ -25,12 +25,12 @@ from ...definitions.registry import Registry
 from ...states import SUSPECT_AFTER
 from ..attempts import Attempt
 from ..monkey_patches import has_green_threads
-from ..run.connections.reuse import start_reusing, stop_reusing
+from ..run.connections.reuse import start_reusing_sessions, stop_reusing_sessions
 from ..run.stacks import Snapshot
 from ..run.stopping.deadlines import Alarm, DeadlineWatch
-from ..run.stopping.sharing import share_nothing
+from ..run.stopping.sharing import skip_shared_search
 from ..watchdog import StallDetector, run_in_thread, running_in_threads
-from .gil_watch import GilWatch
+from .gil_watch import GilMonitor
 from .threads import ThreadPool
 
 _get_pool_name: Final = attrgetter("pool")
@@ -112,7 +112,7 @@ class PoolGroup:
         self._pools = pools
         self._force_stop = force_stop
         self._watch = watch
-        self._gil = GilWatch()
+        self._gil = GilMonitor()
 
     @property
     def is_busy(self) -> bool:
@@ -121,7 +121,7 @@ class PoolGroup:
 
     def start(self) -> None:
         """Start all pools."""
-        start_reusing(self._watch)
+        start_reusing_sessions(self._watch)
         for pool in self:
             pool.start()
 
@@ -182,7 +182,7 @@ class PoolGroup:
     def check_gil(self) -> None:
         """Look for handlers whose Python code slows the other threads."""
         if isinstance(threads := self._pools[THREADS], ThreadPool):
-            self._gil.check(threads.list_competing())
+            self._gil.check(threads.list_gil_suspects())
 
     def stall_detector(self, limit: timedelta) -> StallDetector:
         """Return a detector of a hang in the timer thread."""
@@ -196,7 +196,7 @@ class PoolGroup:
         """Stop all pools, the handlers of ``attempts`` that outlast them, and the timer thread."""
         for attempt in attempts:
             # No other job will run, so the cleanup needn't check what other jobs use.
-            share_nothing(attempt.handler_context)
+            skip_shared_search(attempt.handler_context)
         for pool in self:
             pool.stop()
         for attempt in attempts:
@@ -204,7 +204,7 @@ class PoolGroup:
                 run_in_thread(self._force_stop, attempt)
         # This includes the cleanup of attempts that have just been abandoned.
         _wait_for_cleanups()
-        stop_reusing()
+        stop_reusing_sessions()
         self._watch.stop()
 
     def __iter__(self) -> Iterator[Pool]:
@@ -224,7 +224,7 @@ def _wait_for_cleanups() -> None:
             return
 
 
-def pools_wanted(registry: Registry, default: str, pools: Collection[str] = ()) -> set[str]:
+def list_needed_pools(registry: Registry, default: str, pools: Collection[str] = ()) -> set[str]:
     """Return the pools that the registered jobs need, plus threads for unknown jobs.
 
     Scheduled commands need the process pool, unless their own is among the worker's ``pools``.
@@ -262,7 +262,7 @@ class Routing:
         for definition in self._registry:
             yield definition.queue or default_queue, self._choose(definition)
 
-    def occasional_pools(self) -> set[str]:
+    def command_only_pools(self) -> set[str]:
         """Return the pools of child processes that only scheduled commands use."""
         command_pools = {self._choose(job) for job in self._registry if job.needs_fresh_process}
         other_pools = {self._choose(job) for job in self._registry if not job.needs_fresh_process}

@@ -53,7 +53,7 @@ _DEAD_WITHIN: Final = 1.0
 _SNAPSHOT_WITHIN: Final = 0.05
 
 
-class Killed(Enum):
+class KillReason(Enum):
     """Why the worker killed a process. The value is appended to the error message."""
 
     NOT_READY = "It took too long to load the project."
@@ -75,7 +75,12 @@ class ProcessEnded(Exception):
     """
 
     def __init__(
-        self, exit_code: int, killed: Killed | None, crash_stack: str, *, has_begun: bool = True
+        self,
+        exit_code: int,
+        killed: KillReason | None,
+        crash_stack: str,
+        *,
+        has_begun: bool = True,
     ) -> None:
         super().__init__(_describe_exit(exit_code) + (f" {killed.value}" if killed else ""))
         self.exit_code = exit_code
@@ -135,7 +140,7 @@ class PoolProcess:
         self.jobs_run = 0
         self.memory = 0
         self.is_out_of_memory = False
-        self.killed: Killed | None = None
+        self.killed: KillReason | None = None
 
     @property
     def is_alive(self) -> bool:
@@ -225,7 +230,7 @@ class PoolProcess:
                 return os.read(self._dump, _MAX_STACK_BYTES).decode(errors="replace")
         return ""
 
-    def force_stop(self, reason: Killed) -> None:
+    def force_stop(self, reason: KillReason) -> None:
         """Tell the process to cancel its queries and kill itself. It can't be used again."""
         self.killed = self.killed or reason
         self._send_command(FORCE_STOP)
@@ -238,7 +243,7 @@ class PoolProcess:
         """Tell the process that the worker is stopping."""
         self._send_command(STOPPING)
 
-    def kill(self, reason: Killed) -> None:
+    def kill(self, reason: KillReason) -> None:
         """Kill the process and its children. If called repeatedly, the first reason is kept."""
         self.killed = self.killed or reason
         self._kill_if_alive()

@@ -36,13 +36,13 @@ from ...store.execute import WorkerId
 from ...store.finish import EndedJob, UnsuccessfulEnding
 from ..attempts import Attempt, Phase
 from ..run.outcomes.end_attempt import decide
-from ..run.outcomes.failures import killed_after_cancel, process_died, requeued, stopped_at
+from ..run.outcomes.failures import ending_with_stack, killed_after_cancel, process_died, requeued
 from ..run.outcomes.reporting import log_in_thread
 from ..run.stacks import Snapshot
 from ..run.stopping.deadlines import Alarm, DeadlineWatch, explain_timeout
 from ..watchdog import run_in_thread
 from .messages import Done, Extended, OutputMessage, ProgressMessage, Update
-from .process import Killed, PoolProcess, ProcessEnded
+from .process import KillReason, PoolProcess, ProcessEnded
 
 #: Seconds that a process gets to load the project.
 _START_WITHIN: Final = 120.0
@@ -136,13 +136,13 @@ class ProcessRunner:
         with self._lock:
             self._process = process
             if self._is_stopped:
-                process.kill(Killed.STOPPED)
+                process.kill(KillReason.STOPPED)
         self._schedule(_START_WITHIN, lambda: self._kill_unless_ready(process))
         try:
             process.wait_until_ready()
         except ProcessEnded as end:
             self._process = None
-            if end.killed is not Killed.STOPPED:
+            if end.killed is not KillReason.STOPPED:
                 log_in_thread(
                     logging.ERROR,
                     "A child process exited before it was ready, will retry. See its output on "
@@ -198,7 +198,7 @@ class ProcessRunner:
             # The outcome isn't recorded yet. When it is, _pass_to_child() reports it.
             return
         job, report_in_worker = future.result()
-        alarm = self._schedule(_START_WITHIN, lambda: process.kill(Killed.NOT_READY))
+        alarm = self._schedule(_START_WITHIN, lambda: process.kill(KillReason.NOT_READY))
         try:
             process.report(job)
         except ProcessEnded:
@@ -244,7 +244,7 @@ class ProcessRunner:
         if seconds_left > 0 and not attempt.is_lost:
             self._schedule(seconds_left, lambda: self._kill_unless_shielded(attempt))
         else:
-            self._kill_if_running(attempt, Killed.CANCELLED)
+            self._kill_if_running(attempt, KillReason.CANCELLED)
 
     def inspect(self, attempt: Attempt) -> Snapshot | None:
         """Return the stack and log of the handler, or None if ``attempt`` isn't running here."""
@@ -256,7 +256,7 @@ class ProcessRunner:
 
     def force_stop(self, attempt: Attempt) -> None:
         """Kill the process if ``attempt`` is running here."""
-        self._kill_if_running(attempt, Killed.FORCED)
+        self._kill_if_running(attempt, KillReason.FORCED)
 
     def notify_stopping(self) -> None:
         """Tell the handler that the worker is stopping."""
@@ -269,9 +269,9 @@ class ProcessRunner:
         with self._lock:
             self._is_stopped = True
             if self._process is not None and not self._process.is_ready:
-                self._process.kill(Killed.STOPPED)
+                self._process.kill(KillReason.STOPPED)
         if (attempt := self._attempt) is not None:
-            self._kill_if_running(attempt, Killed.STOPPED)
+            self._kill_if_running(attempt, KillReason.STOPPED)
 
     def _run_in(self, process: PoolProcess, attempt: Attempt) -> None:
         """Set the attempt's deadlines, run it in ``process``, and decide its outcome."""
@@ -279,7 +279,7 @@ class ProcessRunner:
         attempt.started_at = perf_counter()
         if definition is not None and (timeout := definition.effective_timeout):
             seconds = (timeout + self._options.grace).total_seconds()
-            alarm = self._kill_after(seconds + _STACK_DUMP_SECONDS, attempt, Killed.TIMEOUT)
+            alarm = self._kill_after(seconds + _STACK_DUMP_SECONDS, attempt, KillReason.TIMEOUT)
             self._alarms.append(alarm)
         if definition is not None:
             # The progress timeout is tracked in the worker, because that renews the lease.
@@ -289,7 +289,7 @@ class ProcessRunner:
                 attempt.context.max_attempts = 1
         is_first = not process.jobs_run
         try:
-            done = process.run(attempt.job, lambda message: self._note(attempt, message))
+            done = process.run(attempt.job, lambda message: self._handle_message(attempt, message))
         except ProcessEnded as end:
             with self._lock:
                 self._process = None
@@ -323,7 +323,7 @@ class ProcessRunner:
             self._recorded_failure = Future()
             attempt.report = partial(_pass_to_child, self._recorded_failure, report)
 
-    def _note(self, attempt: Attempt, message: Update) -> None:
+    def _handle_message(self, attempt: Attempt, message: Update) -> None:
         """Act on a message that the process sends while its handler runs."""
         if isinstance(message, OutputMessage):
             self._store_output(attempt, message)
@@ -360,23 +360,23 @@ class ProcessRunner:
 
     def _kill_at_hard_limit(self, attempt: Attempt) -> None:
         self._stack_at_hard_limit = (self.inspect(attempt) or Snapshot()).stack
-        self._kill_if_running(attempt, Killed.TIME_LIMIT)
+        self._kill_if_running(attempt, KillReason.TIME_LIMIT)
 
     def _explain_exit(
         self, end: ProcessEnded, attempt: Attempt, *, is_first: bool
     ) -> tuple[UnsuccessfulEnding, Exception]:
         """Return the ending and the error of an attempt whose process has ended."""
-        if end.killed is Killed.STOPPED or not end.has_begun:
+        if end.killed is KillReason.STOPPED or not end.has_begun:
             error = JobInterrupted(str(end))
-            ending = requeued(attempt, error=None if end.killed is Killed.STOPPED else error)
+            ending = requeued(attempt, error=None if end.killed is KillReason.STOPPED else error)
             return replace(ending, has_started=end.has_begun), error
-        if end.killed is Killed.TIMEOUT:
+        if end.killed is KillReason.TIMEOUT:
             timeout = JobTimeout(f"The handler kept running after its timeout. {end}")
             explain_timeout(timeout, attempt.definition)
-            return stopped_at(attempt, timeout, end.crash_stack), timeout
-        if end.killed is Killed.TIME_LIMIT:
+            return ending_with_stack(attempt, timeout, end.crash_stack), timeout
+        if end.killed is KillReason.TIME_LIMIT:
             timeout = JobTimeout(f"The hard time limit was exceeded. {end}")
-            return stopped_at(attempt, timeout, self._stack_at_hard_limit), timeout
+            return ending_with_stack(attempt, timeout, self._stack_at_hard_limit), timeout
         death = ProcessDied(str(end), exit_code=end.exit_code)
         if end.killed is None:
             return process_died(attempt, death, end.crash_stack, is_first=is_first), death
@@ -407,10 +407,10 @@ class ProcessRunner:
         # The process may have been killed just after its handler ended.
         return process.killed is not None
 
-    def _kill_after(self, seconds: float, attempt: Attempt, reason: Killed) -> Alarm:
+    def _kill_after(self, seconds: float, attempt: Attempt, reason: KillReason) -> Alarm:
         return self._schedule(seconds, lambda: self._kill_if_running(attempt, reason))
 
-    def _kill_if_running(self, attempt: Attempt, reason: Killed) -> None:
+    def _kill_if_running(self, attempt: Attempt, reason: KillReason) -> None:
         with self._lock:
             if self._attempt is attempt and (process := self._process) is not None:
                 process.force_stop(reason)
@@ -419,7 +419,7 @@ class ProcessRunner:
     def _kill_unless_ready(self, process: PoolProcess) -> None:
         with self._lock:
             if self._process is process and not process.is_ready:
-                process.kill(Killed.NOT_READY)
+                process.kill(KillReason.NOT_READY)
 
     def _schedule(self, seconds: float, callback: Callable[[], None]) -> Alarm:
         alarm = Alarm(callback)

@@ -22,9 +22,9 @@ from ..attempts import Attempt, add_waiting
 from ..capacity import RunTime
 from ..outages import pause_before_restart
 from ..run.connections.cleanup import close_connections
-from ..run.outcomes.end_attempt import end
+from ..run.outcomes.end_attempt import end_from_outside
 from ..run.outcomes.failures import requeued
-from ..run.outcomes.uncounted_attempts import without_process
+from ..run.outcomes.uncounted_attempts import requeue_without_process
 from ..run.stacks import Snapshot
 from ..run.stopping.deadlines import Alarm, DeadlineWatch
 from ..watchdog import CHECK_EVERY, VitalThread
@@ -119,7 +119,7 @@ class ProcessPool:
             )
         for attempt in still_waiting:
             delay = timedelta(seconds=self._random.uniform(*_SUSPECT_DELAY))
-            end([attempt], partial(requeued, delay=delay))
+            end_from_outside([attempt], partial(requeued, delay=delay))
 
     def begin_drain(self) -> list[Attempt]:
         """Remove and return the attempts that haven't started, and notify the handlers."""
@@ -242,7 +242,7 @@ class ProcessPool:
                 # Don't wake another runner for the next suspect: it would need a new process.
                 self._queue_next_suspect()
         # Submit the outcome. If there is none, no process could be started: requeue the job.
-        end([attempt], without_process)
+        end_from_outside([attempt], requeue_without_process)
         runner.let_child_report()
         runner.recycle_if_needed(attempt)
 
@@ -253,7 +253,7 @@ class ProcessPool:
             if not self._ready_runners and not self.is_busy:
                 unrunnable = list(self._waiting)
                 self._waiting.clear()
-        end(unrunnable, without_process)
+        end_from_outside(unrunnable, requeue_without_process)
         with self._changed:
             self._changed.wait_for(
                 lambda: self._is_draining, pause_before_restart(failures, self._random)

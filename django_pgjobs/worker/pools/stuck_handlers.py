@@ -19,13 +19,13 @@ from ...definitions.pools import THREADS
 from ...exceptions import JobTimeout
 from ..attempts import Attempt
 from ..capacity import SPARE
-from ..run.outcomes.end_attempt import end
-from ..run.outcomes.failures import stopped_at
+from ..run.outcomes.end_attempt import end_from_outside
+from ..run.outcomes.failures import ending_with_stack
 from ..run.outcomes.reporting import log
 from ..run.stopping.deadlines import explain_timeout
 from ..run.stopping.halts import halt
 from ..run.stopping.interrupts import CLEANUP_WITHIN
-from ..run.stopping.leftovers import cancel_tasks, leftovers_ended
+from ..run.stopping.leftovers import cancel_tasks, ending_leftovers_after
 from ..run.stopping.origins import fence
 from ..watchdog import run_in_thread
 
@@ -68,7 +68,7 @@ class StuckHandlers:
         If its handler has returned, and the worker is still ending the subprocesses and queries
         that it has left, wait for that first. The attempt then usually ends by itself.
         """
-        while monotonic() < attempt.spared_until:
+        while monotonic() < attempt.not_abandoned_before:
             sleep(_RECHECK_EVERY)
             if attempt.has_ended:
                 return
@@ -90,16 +90,16 @@ class StuckHandlers:
         attempt.handler_context._is_cut_short = True
         # Give the attempt its outcome, refuse its further queries and programs, and halt its code.
         # After the block, the programs and queries that it has already started are ended.
-        with leftovers_ended(attempt.handler_context):
-            end(
+        with ending_leftovers_after(attempt.handler_context):
+            end_from_outside(
                 attempt.chunk_members,
-                lambda member: stopped_at(member, error, stack),
+                lambda member: ending_with_stack(member, error, stack),
                 error,
                 is_running=True,
             )
             fence(attempt.handler_context, with_tasks=False)
             halt(attempt.handler_context)
-        run_in_thread(self._check, pool)
+        run_in_thread(self._report_if_mostly_stuck, pool)
         # Last, because the handler may hold one of logging's locks.
         message = "handler abandoned because it %s: id=%s name=%s stuck=%s"
         log(logging.ERROR, message, reason, job.id, job.job_name, pool.stuck)
@@ -110,9 +110,9 @@ class StuckHandlers:
             halt(attempt.handler_context)
             # It may be waiting for a coroutine that it has started since.
             cancel_tasks(attempt.handler_context)
-            self._check(pool)
+            self._report_if_mostly_stuck(pool)
 
-    def _check(self, pool: Unkillable) -> None:
+    def _report_if_mostly_stuck(self, pool: Unkillable) -> None:
         """Report a pool if more than half of it stays stuck."""
         deadline = monotonic() + _RETURN_WITHIN
         # The spare pool is tiny. Use the main pool's size, so that one stuck spare thread is no

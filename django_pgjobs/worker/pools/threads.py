@@ -15,7 +15,7 @@ from ..attempts import Attempt, add_waiting, take_all
 from ..frames import stack_of_thread
 from ..run.connections.cleanup import close_connections
 from ..run.handler_call import call
-from ..run.slots import repair_slot, return_connections
+from ..run.slots import repair_slot, return_pooled_connections
 from ..run.stacks import Snapshot, cancel_noted_task, is_inside, take_snapshot
 from ..run.stopping.interrupts import Interrupt
 from ..run.stopping.origins import fence
@@ -69,7 +69,7 @@ class ThreadPool:
         """The number of abandoned threads that are still running."""
         return len(self._abandoned)
 
-    def list_competing(self) -> dict[int, Attempt]:
+    def list_gil_suspects(self) -> dict[int, Attempt]:
         """Return the running attempts by thread id, if they may have competed for the GIL.
 
         The result is empty if only one is running, and no other job has started since it did.
@@ -192,7 +192,7 @@ class ThreadPool:
             self._last_activity = monotonic()
             # Before and after each job, clean up what handlers have left, such as the pooled
             # connections of their finished threads.
-            return_connections()
+            return_pooled_connections()
             self._work(attempt)
             repair_slot(attempt)
             with self._abandon_lock:

@@ -23,7 +23,7 @@ from ...store.execute import read_statements
 from ...terminal import log_to_stderr
 from ..forks import close_in_forks
 from ..monkey_patches import is_patched
-from ..process_changes import changing_logger, undo_with
+from ..process_changes import register_undo, tracking_logger_changes
 from ..watchdog import run_in_thread
 from .forked import ForkedProcess
 from .inheritance import (
@@ -69,7 +69,7 @@ class TemplateClient:
                 except OSError as error:
                     obstacle = f"The template process could not start: {error}"
             # Set up logging only after the fork, because each child sets up its own handler.
-            with changing_logger("django_pgjobs"):
+            with tracking_logger_changes("django_pgjobs"):
                 log_to_stderr()
             if obstacle:
                 logger.warning(_FALLBACK, obstacle)
@@ -149,7 +149,7 @@ class TemplateClient:
         # Hide the existing objects from the garbage collector. It writes to every object that it
         # visits, which would defeat copy-on-write.
         gc.freeze()
-        undo_with(gc.unfreeze)
+        register_undo(gc.unfreeze)
         channel, requests = socket_pair()
         self._connect(channel)
 

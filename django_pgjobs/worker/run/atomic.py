@@ -3,7 +3,7 @@
 The handler's changes and the job's success commit together or not at all, so effects in that
 database happen exactly once. A worker that dies before the commit leaves no trace; one that dies
 after it leaves a completed job. If the reply to the commit is lost, the worker finds the
-recorded success with ``resolve_rejected`` (worker/finish/heartbeat.py).
+recorded success with ``resolve_fenced_attempts`` (worker/finish/heartbeat.py).
 
 Above READ COMMITTED, a transaction can't delete a row that has changed since its snapshot, and
 every heartbeat changes the job's row. The transaction then commits a *receipt* instead: a separate
@@ -29,15 +29,15 @@ from ...exceptions import LeaseLost
 from ...outcomes import Cancel, Snooze
 from ...states import JobStatus
 from ...store.execute import WorkerId
-from ...store.finish import EndedJob, Recorded, Success
+from ...store.finish import EndedJob, RecordedSuccess, Success
 from ...store.handlers import (
-    Recorder,
+    SuccessRecorder,
     begin_record,
     hold_job,
     read_receipt,
     recheck_job,
     save_receipt,
-    unless_changed,
+    skip_on_serialization_failure,
 )
 from ..attempts import Attempt
 from .outcomes import end_attempt
@@ -47,7 +47,7 @@ from .outcomes.reporting import log
 _TRIES: Final = 5
 
 
-def run_atomically(attempt: Attempt, call: Callable[[], object]) -> Recorded | Success:
+def run_atomically(attempt: Attempt, call: Callable[[], object]) -> RecordedSuccess | Success:
     """Call the handler, and commit its writes with its success.
 
     Raises:
@@ -66,7 +66,7 @@ def run_atomically(attempt: Attempt, call: Callable[[], object]) -> Recorded | S
     try:
         with handler_transaction.open():
             # The job's timeout ends when this returns, so it can't interrupt the commit.
-            success = end_attempt.success(attempt, call())
+            success = end_attempt.build_success(attempt, call())
             handler_transaction.note_returned()
             outcome = _record(connection, success, attempt.context)
     except BaseException as error:
@@ -89,13 +89,13 @@ def run_atomically(attempt: Attempt, call: Callable[[], object]) -> Recorded | S
 
 def _record(
     connection: BaseDatabaseWrapper, success: Success, context: JobContext
-) -> Recorded | Success:
+) -> RecordedSuccess | Success:
     """Write the success in the handler's transaction, by completing the job or with a receipt.
 
-    Return ``Recorded`` if the job is completed. After a receipt, return ``success``, which the
-    finisher still has to write.
+    Return ``RecordedSuccess`` if the job is completed. After a receipt, return ``build_success``,
+    which the finisher still has to write.
     """
-    recorder = Recorder(connection)
+    recorder = SuccessRecorder(connection)
     if context._output and not context._output.flush():
         # The output could not be stored in time, so the finisher has to complete the job.
         begin_record(connection)
@@ -113,23 +113,23 @@ def _record(
         raise
     cancel_flags = [job.status != JobStatus.COMPLETED for job in written]
     _check_may_commit(success, cancel_flags)
-    return Recorded(success.id, success.fence_token, written[0].batch_id)
+    return RecordedSuccess(success.id, success.fence_token, written[0].batch_id)
 
 
 def _save_receipt(connection: BaseDatabaseWrapper, success: Success) -> bool:
     """Save a receipt if the job may commit. Return False after a serialization failure."""
     key = success.id, success.fence_token
-    with unless_changed(connection):
+    with skip_on_serialization_failure(connection):
         _check_may_commit(success, hold_job(connection, *key))
         save_receipt(connection, success)
         return True
-    # This is reached only if unless_changed() has suppressed a serialization failure. Raise if its
-    # cause is a lost lease or a cancellation.
+    # This is reached only if skip_on_serialization_failure() has suppressed a serialization
+    # failure. Raise if its cause is a lost lease or a cancellation.
     _check_may_commit(success, recheck_job(connection, *key))
     return False
 
 
-def _complete(recorder: Recorder, success: Success, worker_id: WorkerId) -> list[EndedJob]:
+def _complete(recorder: SuccessRecorder, success: Success, worker_id: WorkerId) -> list[EndedJob]:
     """Move the job to the history, and try again if no partition accepts its row just then."""
     for _ in range(_TRIES - 1):
         try:

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final
 
-from ...adapters.asgiref import TASKS, LoopCall, wrapped_function
+from ...adapters.asgiref import TASKS, AsyncToSyncCall, wrapped_function
 from ...definitions.attempts.context import JobContext, running_job
 from ...exceptions import LeaseLost
 from ..process_changes import patch
@@ -49,7 +49,7 @@ def track_async_to_sync() -> None:
     """
     if not TASKS.holds:
         return
-    main_wrap: Callable[..., Awaitable[None]] = LoopCall.main_wrap
+    main_wrap: Callable[..., Awaitable[None]] = AsyncToSyncCall.main_wrap
 
     def tracked(call: Any, /, *args: Any, **kwargs: Any) -> Awaitable[None]:
         start = partial(main_wrap, call, *args, **kwargs)
@@ -59,7 +59,7 @@ def track_async_to_sync() -> None:
         origin = Origin(job.id, job._fence_token)
         return _run_for(job, origin, start, is_cleanup=origin.is_fenced(job))
 
-    patch(LoopCall, "main_wrap", tracked)
+    patch(AsyncToSyncCall, "main_wrap", tracked)
 
 
 async def _run_for(

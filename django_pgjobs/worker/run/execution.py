@@ -9,8 +9,8 @@ A pool calls ``run``, which takes the attempt through these phases::
                 chooses the job's status, which the worker then logs  reporting.py
 
 A *chunk* is the attempts that share one handler call. An ordinary job runs as a chunk of one.
-A pool or a watchdog can end an attempt in any phase, with ``end_attempt.end``. A job with
-``atomic=True`` records its success in the handler's own transaction: see atomic.py.
+A pool or a watchdog can end an attempt in any phase, with ``end_attempt.end_from_outside``. A job
+with ``atomic=True`` records its success in the handler's own transaction: see atomic.py.
 
 An attempt is *cut short* if it has timed out or was told to stop. Its *leftovers*, such as
 subprocesses and running queries, are then ended (stopping/leftovers.py).
@@ -57,7 +57,7 @@ from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...definitions.schedules.slots import read_scheduled_slot
 from ...exceptions import JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
-from ...producer.keys.origins import noting_hooks
+from ...producer.keys.origins import record_hook_origins
 from ..attempts import Attempt
 from ..capacity import RunTime
 from ..frames import warn_of_unsafe_reads
@@ -65,25 +65,25 @@ from ..process_changes import once, patch
 from ..project_code import installed_project_packages
 from .atomic import run_atomically
 from .connections.cleanup import clean_connections, refresh_connections
-from .connections.other_threads import note_job
+from .connections.other_threads import note_job_started
 from .connections.redis_pools import RedisPools, share_redis_pools
-from .executors import track_calls
+from .executors import track_executor_calls
 from .handler_call import acall, call
 from .handler_threads import keep_context_from_threads
 from .outcomes.end_attempt import (
     apply_chunk_outcome,
     asend_signals,
+    build_success,
     decide,
-    end,
+    end_from_outside,
     send_signals,
-    success,
 )
-from .outcomes.failures import classify, for_newer_code
+from .outcomes.failures import classify, requeue_for_newer_code
 from .outcomes.reporting import asend, send, sentry_scope
 from .outcomes.system_exit import is_success, track_rollbacks
-from .starts import begin, needing_start, record_starts
+from .starts import begin, list_starts_to_record, record_starts
 from .stopping.deadlines import Deadline, DeadlineWatch, SlotTimer, explain_timeout
-from .stopping.halts import end_calls
+from .stopping.halts import halt_leftover_calls
 from .stopping.interrupts import release_logging_locks
 from .stopping.leftovers import aend_leftovers, end_leftovers
 from .stopping.programs import track_programs
@@ -101,7 +101,7 @@ Chunk = Sequence[Attempt]
 @once
 def _track_commit_hooks() -> None:
     """Patch ``on_commit``, so that a unique enqueue in a callback knows what has caused it."""
-    patch(BaseDatabaseWrapper, "on_commit", noting_hooks(BaseDatabaseWrapper.on_commit))
+    patch(BaseDatabaseWrapper, "on_commit", record_hook_origins(BaseDatabaseWrapper.on_commit))
 
 
 @dataclass(kw_only=True)
@@ -122,7 +122,7 @@ class _BaseExecution:
     def __post_init__(self) -> None:
         # Prepare the process before the first job: install our patches, and fill caches.
         track_programs()
-        track_calls()
+        track_executor_calls()
         keep_context_from_threads()
         share_redis_pools()
         installed_project_packages()
@@ -135,7 +135,7 @@ class _BaseExecution:
         """Return the definition to run, or requeue the jobs and return None."""
         first = chunk[0]
         if first.outcome is not None or not first.may_start:
-            end(chunk)
+            end_from_outside(chunk)
             return None
         if (definition := self.registry.find(first.job.job_name)) is None:
             _requeue_unknown(chunk, UnknownJob(self.registry.explain_missing(first.job.job_name)))
@@ -159,7 +159,9 @@ class _BaseExecution:
                 apply_chunk_outcome(attempt)
         for attempt in chunk:
             if attempt.outcome is None:
-                outcome = success(attempt, result) if error is None else classify(attempt, error)
+                outcome = (
+                    build_success(attempt, result) if error is None else classify(attempt, error)
+                )
                 decide(attempt, outcome, error)
         self.run_time.note(first.seconds or 0.0)
         if error is not None and issubclass(type(error), MemoryError):
@@ -232,7 +234,7 @@ class Execution(_BaseExecution):
         _enter(chunk[0])
         ready = _decode_all(definition, chunk)
         # A job that must not run twice has its start written to the database first.
-        if starting := needing_start(ready):
+        if starting := list_starts_to_record(ready):
             record_starts(starting)
             if not definition.atomic:
                 # Don't hold a connection: the handler may run for hours before its first query.
@@ -310,7 +312,7 @@ class AsyncExecution(_BaseExecution):
                 result = await self._call(definition, ready) if ready else None
             except GeneratorExit as error:
                 # The loop may be closed, so nothing can be awaited.
-                end(chunk, partial(classify, error=error), error, is_running=True)
+                end_from_outside(chunk, partial(classify, error=error), error, is_running=True)
             except BaseException as error:
                 # This includes SystemExit, which would stop the loop and all of its jobs.
                 await self._end(chunk, result=None, error=error)
@@ -330,7 +332,7 @@ class AsyncExecution(_BaseExecution):
             ready = await call_in_thread(decode_all, self.validator_threads)
         else:
             ready = _decode_all(definition, chunk)
-        if starting := needing_start(ready):
+        if starting := list_starts_to_record(ready):
             await sync_to_async(record_starts)(starting)
         if signals.job_started.receivers:
             for attempt in ready:
@@ -363,7 +365,7 @@ class AsyncExecution(_BaseExecution):
         await asend_signals(chunk)
         if first.is_cut_short:
             # Stop the calls that the handler still has running in other threads.
-            await end_calls(first.handler_context)
+            await halt_leftover_calls(first.handler_context)
 
 
 def _prepare_timeout(definition: JobDefinition, chunk: Chunk) -> float | None:
@@ -474,11 +476,13 @@ def _read_current(definition: JobDefinition, attempt: Attempt) -> dict[str, Any]
 
 def _enter(first: Attempt) -> None:
     """Make ``first`` the running job of this thread or task, and activate its language."""
-    note_job()
+    note_job_started()
     set_running_job(first.context)
     # All jobs of a chunk have the same language: see claim/chunks.py.
     activate_language(first.job.meta)
 
 
 def _requeue_unknown(chunk: Chunk, error: UnknownJob) -> None:
-    end(chunk, lambda attempt: for_newer_code(attempt, class_path(error), str(error)))
+    end_from_outside(
+        chunk, lambda attempt: requeue_for_newer_code(attempt, class_path(error), str(error))
+    )

@@ -13,10 +13,10 @@ from functools import wraps
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
-from ...adapters.asgiref import ThreadCall
+from ...adapters.asgiref import SyncToAsyncCall
 from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.timeouts import has_timed_out
-from ...producer.keys.origins import noting_awaits
+from ...producer.keys.origins import record_await_origins
 from ..process_changes import once, patch
 from .event_loops import track_async_to_sync
 from .outcomes.reporting import errors_logged, log_in_thread
@@ -28,12 +28,12 @@ _process_pools: Final = WeakKeyDictionary[Future[Any], int]()
 
 
 @once
-def track_calls() -> None:
+def track_executor_calls() -> None:
     """Patch the executors, so that they record which attempt submits each call."""
     for executor_class in (ThreadPoolExecutor, ProcessPoolExecutor):
         patch(executor_class, "submit", _tracked(executor_class.submit))
     # This one lets a unique enqueue inside sync_to_async() know what has caused it.
-    patch(ThreadCall, "__call__", noting_awaits(ThreadCall.__call__))
+    patch(SyncToAsyncCall, "__call__", record_await_origins(SyncToAsyncCall.__call__))
     track_async_to_sync()
 
 
@@ -50,13 +50,13 @@ def _tracked(submit: Callable[..., Future[Any]]) -> Callable[..., Future[Any]]:
     return tracked
 
 
-def cancel_late_calls(job: JobContext) -> None:
-    """Like ``cancel_calls``, if the attempt has timed out and can't complete its job."""
+def cancel_queued_calls_if_timed_out(job: JobContext) -> None:
+    """Like ``cancel_queued_calls``, if the attempt has timed out and can't complete its job."""
     if has_timed_out(job) and not job._keeps_partial_work:
-        cancel_calls(job)
+        cancel_queued_calls(job)
 
 
-def cancel_calls(job: JobContext) -> None:
+def cancel_queued_calls(job: JobContext) -> None:
     """Cancel an attempt's queued calls, unless other jobs can wait for them. Never raises."""
     with errors_logged("Could not cancel the queued calls of an attempt"):
         queued = [

@@ -14,7 +14,7 @@ from typing import Any
 
 from ...definitions.attempts.context import running_job
 from ..process_changes import once, patch
-from ..watchdog import IS_FREE_THREADED, empty_context
+from ..watchdog import IS_FREE_THREADED, empty_context_arguments
 
 
 @once
@@ -28,7 +28,7 @@ def _with_empty_context(initialize: Callable[..., None]) -> Callable[..., None]:
     @wraps(initialize)
     def initialize_thread(thread: Thread, /, *args: Any, **options: Any) -> None:
         if running_job() is not None and options.get("context") is None:
-            options |= empty_context()
+            options |= empty_context_arguments()
         initialize(thread, *args, **options)
 
     return initialize_thread

@@ -8,7 +8,7 @@ from ...conf import PgJobsSettings
 from ...definitions.attempts.context import captured_log, running_job, set_captured_log
 from ...definitions.attempts.logs import AttemptLog
 from ...definitions.registry import Registry
-from .outcomes.reporting import is_report
+from .outcomes.reporting import is_outcome_log_record
 
 
 class LogCapture(logging.Handler):
@@ -52,7 +52,7 @@ class LogCapture(logging.Handler):
             # Without this handler, logging would have printed the record to stderr.
             last_resort.handle(record)
         # Skip the line that reports an attempt's outcome: the attempt's log is already stored.
-        if is_report(record) or (context := running_job()) is None:
+        if is_outcome_log_record(record) or (context := running_job()) is None:
             return
         log = captured_log(context)
         if log is None:

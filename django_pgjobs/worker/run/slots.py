@@ -46,7 +46,7 @@ def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
         has_ended: False if the handler is still running, and only one of its ORM calls has
             returned. The loop's subprocesses are then left alone.
     """
-    if _borrowers and (count := return_connections()):
+    if _borrowers and (count := return_pooled_connections()):
         message = (
             "returned the connections of finished threads after a job: id=%s name=%s count=%s"
         )
@@ -60,7 +60,7 @@ def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
         # While the loop ran, Django couldn't see this thread's connections, and may have opened
         # others in their place.
         close_connections()
-        return_connections(including_thread=threading.current_thread())
+        return_pooled_connections(including_thread=threading.current_thread())
         # A loop without a task factory hasn't been suspended before. The factory restores the mark
         # when a later job creates a task.
         if loop.get_task_factory() is None:
@@ -99,7 +99,7 @@ def _resume_loop(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> 
     return asyncio.Task(coro, loop=loop, **options)
 
 
-def return_connections(including_thread: threading.Thread | None = None) -> int:
+def return_pooled_connections(including_thread: threading.Thread | None = None) -> int:
     """Give the connections of finished threads back to their pool, which Django never does.
 
     Return how many there were. The thread ``including_thread`` is treated as finished too.
@@ -126,5 +126,5 @@ def _note_pooled_connection(connection: Any, **kwargs: Any) -> None:
     if QueryMonitor.is_started and getattr(connection, "pool", None):
         if connection not in _borrowers:
             # A single job can start more threads than the pool has connections.
-            return_connections()
+            return_pooled_connections()
         _borrowers[connection] = threading.current_thread()

@@ -21,7 +21,7 @@ from ..attempts import Attempt, Phase
 _PAUSES: Final = (0.0, 0.01, 0.05, 0.2)
 
 
-def needing_start(attempts: Sequence[Attempt]) -> list[Attempt]:
+def list_starts_to_record(attempts: Sequence[Attempt]) -> list[Attempt]:
     """Return the attempts whose start the worker must record before it calls the handler."""
     return [
         attempt

@@ -18,7 +18,7 @@ from asgiref.sync import sync_to_async
 from ...definitions.arguments.codec import TYPED
 from ...definitions.arguments.encryption import has_encrypted
 from ...definitions.arguments.objects import classes_in
-from ...definitions.arguments.signatures import annotation_of
+from ...definitions.arguments.signatures import parameter_annotation
 from ...definitions.attempts.typed_results import returned_classes
 from ...definitions.definition import JobDefinition
 from ..attempts import Attempt
@@ -36,7 +36,9 @@ def may_validate_arguments(definition: JobDefinition, attempts: Sequence[Attempt
         is_converted = is_outdated or attempt.context.slot is not None
         if is_converted or TYPED in job.payload or has_encrypted(job.payload):
             names = definition.signature.parameters
-            return any(classes_in(annotation_of(definition.receiver, name)) for name in names)
+            return any(
+                classes_in(parameter_annotation(definition.receiver, name)) for name in names
+            )
     return False
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ...producer.gates.late_members import cancel_claimed_members
-from ...schema.job_meta import BATCH, read_entry
+from ...schema.job_meta import BATCH, read_meta_entry
 from ...store.gates.cancelled_batches import Member, find_cancelled_members
 from .claim import PendingClaim
 
@@ -13,7 +13,7 @@ def cancel_late_members(claim: PendingClaim) -> None:
     members = [
         Member(job.id, batch_id, job.tenant_id)
         for job in claim.jobs
-        if job.meta and (batch_id := read_entry(job.meta, BATCH))
+        if job.meta and (batch_id := read_meta_entry(job.meta, BATCH))
     ]
     if late := find_cancelled_members(claim.connection, members):
         claim.drop({member.id for member in late})

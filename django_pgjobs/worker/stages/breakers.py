@@ -19,7 +19,7 @@ def check_keyed_breakers(claim: PendingClaim) -> None:
     keyed_names = {}
     declared_names = {}
     for job in claim.jobs:
-        definition = claim.declared.guarded.get(job.job_name)
+        definition = claim.declared.with_keyed_breaker.get(job.job_name)
         if definition and definition.breaker and not job.refused_by:
             arguments = gate_arguments(definition, job)
             job.breaker = definition.breaker.name_for(job.tenant_id, arguments)
@@ -41,11 +41,17 @@ def check_keyed_breakers(claim: PendingClaim) -> None:
 def judge_failures(finish_context: FinishContext, endings: list[PendingEnding]) -> None:
     """Add its job's circuit breaker to each ending, and the extra delay of its retry budget."""
     for pending in endings:
-        pending.ending = finish_context.outcome_counter.judge(pending.job, pending.ending)
+        pending.ending = finish_context.outcome_counter.add_breaker_and_budget(
+            pending.job, pending.ending
+        )
 
 
 def count_calls(finish_context: FinishContext, recorded: list[RecordedAttempt]) -> None:
     """Count successes and failures for the jobs' breakers and budgets."""
     finish_context.outcome_counter.note(
-        [(record.attempt.job, record.outcome) for record in recorded if not record.is_counted]
+        [
+            (record.attempt.job, record.outcome)
+            for record in recorded
+            if not record.is_counted_for_breaker
+        ]
     )

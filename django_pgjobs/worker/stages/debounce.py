@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from ...store.enqueue import KeyPolicy, NewJob
 from ...store.execute import Executor, JobId, open_transaction
 from ...store.gates.unblocking import record_changes
-from ...store.keys import Outdated, keep_debounced, lock_outdated
+from ...store.keys import OutdatedDebouncedJob, keep_debounced, lock_outdated
 from ...store.replacement import replace_jobs
 from .claim import PendingClaim
 
@@ -37,7 +37,7 @@ def update_outdated(connection: Executor, ids: Sequence[JobId]) -> None:
         record_changes(connection, {gate for job in changed for gate in job.gates})
 
 
-def _as_replacement(job: Outdated) -> NewJob:
+def _as_replacement(job: OutdatedDebouncedJob) -> NewJob:
     # These placeholders are ignored: a replaced job keeps its queue, priority and attempts.
     return NewJob(
         job_name=job.job_name,

@@ -6,7 +6,7 @@ A process can enqueue a job by name, without its code. The job then has a provis
 
 from __future__ import annotations
 
-from ...definitions.declarations import settle_attempts
+from ...definitions.declarations import apply_declared_single_attempt
 from .claim import PendingClaim
 
 
@@ -15,4 +15,4 @@ def apply(claim: PendingClaim) -> None:
     claim.declared.load(claim.connection, {job.job_name for job in claim.jobs})
     for job in claim.jobs:
         if job.meta:
-            settle_attempts(job, claim.declared.registry.peek(job.job_name))
+            apply_declared_single_attempt(job, claim.declared.registry.peek(job.job_name))

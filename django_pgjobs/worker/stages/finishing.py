@@ -15,7 +15,7 @@ from ..attempts import Attempt
 from ..finish.measurements import Measurements
 from ..finish.outcome_counter import OutcomeCounter
 from ..finish.reports import ReportThread
-from ..run.outcomes.reporting import is_expected
+from ..run.outcomes.reporting import is_expected_failure
 
 if TYPE_CHECKING:
     from .integrations import Integrations
@@ -49,15 +49,15 @@ class RecordedAttempt:
     Attributes:
         outcome: What the handler did.
         stored: What the database made of that, such as a retry or a dead job.
-        is_counted: An integration has already counted it for its circuit breaker.
+        is_counted_for_breaker: An integration has already counted it for its circuit breaker.
     """
 
     attempt: Attempt
     outcome: AttemptOutcome
     stored: EndedJob
-    is_counted: bool = False
+    is_counted_for_breaker: bool = False
 
     @property
     def reported_status(self) -> JobStatus:
         """The job's status for metrics and exit codes. An expected error must alert no one."""
-        return JobStatus.FAILED if is_expected(self.outcome) else self.stored.status
+        return JobStatus.FAILED if is_expected_failure(self.outcome) else self.stored.status

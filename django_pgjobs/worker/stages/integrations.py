@@ -25,12 +25,12 @@ class ExcludedQueues(Protocol):
     #: Those that are known at startup.
     declared: frozenset[str]
 
-    def exclude(self, connection: Executor, queues: Iterable[str]) -> list[str]:
+    def drop_excluded(self, connection: Executor, queues: Iterable[str]) -> list[str]:
         """Return those of some newly discovered queues that this worker should serve."""
 
 
 class IntegrationStages:
-    """One integration's stages, which its handlers name with ``brings_stages``.
+    """One integration's stages, which its handlers name with ``with_worker_stages``.
 
     They run for each claim or batch that has one of its jobs, and must leave the other jobs alone.
     Each claimer and each finisher has its own instance.

@@ -1,6 +1,6 @@
 """Groups, concurrency limits and rate limits, which share their locks.
 
-An ``Entry`` is one job's request to pass one gate. ``job.gates`` lists the gates at which the
+A ``GateRequest`` is one job's request to pass one gate. ``job.gates`` lists the gates at which the
 worker unblocks other jobs after this one has ended or was blocked. ``job.payments`` records the
 permits that it has taken from rate limits, so that they can be *refunded* if it doesn't start.
 """
@@ -17,12 +17,12 @@ from psycopg import errors
 
 from ...definitions.definition import JobDefinition
 from ...schema.gate_names import GROUP, SUPERSEDED, schedule_gate
-from ...schema.job_meta import EXCLUSIVE, read_entry
+from ...schema.job_meta import EXCLUSIVE, read_meta_entry
 from ...store.claim import ClaimedJob
 from ...store.execute import JobId
 from ...store.gates.admission import (
     GATE_LOCK_TIMEOUT,
-    Entry,
+    GateRequest,
     Refusal,
     admit_by_groups,
     admit_by_limits,
@@ -49,7 +49,7 @@ def check_groups_and_limits(claim: PendingClaim) -> None:
     """Refuse the jobs that aren't next in their group, or that get no permit from a limit."""
     # Check groups even behind an open breaker: only a group's next job can be the probe.
     groups = [
-        Entry(job.id, job.fence_token, f"{GROUP}{job.tenant_id}/{job.group_key}")
+        GateRequest(job.id, job.fence_token, f"{GROUP}{job.tenant_id}/{job.group_key}")
         for job in claim.jobs
         if job.group_key is not None and job.refused_by != SUPERSEDED
     ]
@@ -116,7 +116,10 @@ class GateLocks:
         self._short_timeout_until = 0.0
 
     def ask(
-        self, admit: Callable[..., list[Refusal]], claim: PendingClaim, entries: Sequence[Entry]
+        self,
+        admit: Callable[..., list[Refusal]],
+        claim: PendingClaim,
+        entries: Sequence[GateRequest],
     ) -> dict[JobId, Refusal]:
         """Call ``admit`` and return its refusals. After a lock timeout, refuse all entries."""
         uses_full_timeout = monotonic() >= self._short_timeout_until
@@ -138,22 +141,24 @@ class GateLocks:
         return refusals
 
 
-def _build_limit_entries(job: ClaimedJob, definition: JobDefinition | None) -> list[Entry]:
+def _build_limit_entries(job: ClaimedJob, definition: JobDefinition | None) -> list[GateRequest]:
     """Return an entry for each of a job's limits, and for a schedule that forbids overlaps."""
     attempt = (job.id, job.fence_token)
     entries = []
     if definition is not None:
         arguments = gate_arguments(definition, job)
         entries = [
-            Entry(*attempt, limit.gate_of(job.tenant_id, arguments), limit.cost_of(arguments))
+            GateRequest(
+                *attempt, limit.gate_of(job.tenant_id, arguments), limit.cost_of(arguments)
+            )
             for limit in definition.limits
         ]
-    if (schedule_id := read_entry(job.meta, EXCLUSIVE)) is not None:
-        entries.append(Entry(*attempt, schedule_gate(job.tenant_id, schedule_id)))
+    if (schedule_id := read_meta_entry(job.meta, EXCLUSIVE)) is not None:
+        entries.append(GateRequest(*attempt, schedule_gate(job.tenant_id, schedule_id)))
     return entries
 
 
-def _note_gates(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None:
+def _note_gates(jobs: Sequence[ClaimedJob], entries: Sequence[GateRequest]) -> None:
     """Set each job's ``gates`` to those of its entries."""
     gates: dict[int, list[str]] = {}
     for entry in entries:
@@ -162,7 +167,7 @@ def _note_gates(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None:
         job.gates = gates.get(job.id, [])
 
 
-def _note_payments(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None:
+def _note_payments(jobs: Sequence[ClaimedJob], entries: Sequence[GateRequest]) -> None:
     by_id = {job.id: job for job in jobs}
     for entry in entries:
         if entry.payment:
@@ -184,7 +189,7 @@ def _handle_missing_limits(claim: PendingClaim, refusals: Mapping[JobId, Refusal
     claim.declared.note_missing_limit()
 
 
-def _pass_turn_to_next_tenant(claim: PendingClaim, limits: Sequence[Entry]) -> None:
+def _pass_turn_to_next_tenant(claim: PendingClaim, limits: Sequence[GateRequest]) -> None:
     """Give a limit's turn to the next tenant if other gates refused all of its claimed jobs.
 
     Otherwise the limit's free permits would stay unused.
@@ -197,7 +202,7 @@ def _pass_turn_to_next_tenant(claim: PendingClaim, limits: Sequence[Entry]) -> N
 
 
 def _reserve_permits(
-    connection: Connection, limits: Sequence[Entry], refusals: Mapping[JobId, Refusal]
+    connection: Connection, limits: Sequence[GateRequest], refusals: Mapping[JobId, Refusal]
 ) -> None:
     """Reserve permits for blocked jobs that have several limits, so that they do not starve."""
     # A refusal without a cost came from a lock timeout, not from a limit.

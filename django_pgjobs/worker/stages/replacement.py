@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ...schema.gate_names import SUPERSEDED
-from ...schema.job_meta import KEY_GATE, read_entry
+from ...schema.job_meta import KEY_GATE, read_meta_entry
 from ...store.replacement import find_superseded
 from .claim import PendingClaim
 
@@ -13,7 +13,7 @@ def refuse_superseded(claim: PendingClaim) -> None:
     candidates = {
         job.id: job
         for job in claim.jobs
-        if job.claims > 1 or (job.meta and read_entry(job.meta, KEY_GATE))
+        if job.claims > 1 or (job.meta and read_meta_entry(job.meta, KEY_GATE))
     }
     if candidates:
         for job_id in find_superseded(claim.connection, candidates):

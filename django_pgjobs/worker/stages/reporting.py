@@ -31,7 +31,7 @@ def _measured_outcome(record: RecordedAttempt) -> str:
     snooze, but the metrics count them separately.
     """
     if isinstance(record.outcome, UnsuccessfulEnding) and record.stored.outcome == Outcome.SNOOZED:
-        if record.outcome.retries_call:
+        if record.outcome.retries_without_counting:
             # A step has failed, and is retried without counting the attempt.
             return Outcome.FAILED
         if record.outcome.is_suspension:

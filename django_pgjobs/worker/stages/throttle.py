@@ -7,7 +7,7 @@ its key then keeps duplicates out.
 
 from __future__ import annotations
 
-from ...schema.job_meta import PREDECESSOR, SCHEDULE, read_entry
+from ...schema.job_meta import PREDECESSOR, SCHEDULE, read_meta_entry
 from ...store.restarts import begin_periods
 from .claim import PendingClaim
 
@@ -16,7 +16,11 @@ def begin_successor_periods(claim: PendingClaim) -> None:
     """Record the periods of the successors that start. The run of a schedule has none."""
     periods = {}
     for job in claim.admitted:
-        if job.meta and read_entry(job.meta, PREDECESSOR) and not read_entry(job.meta, SCHEDULE):
+        if (
+            job.meta
+            and read_meta_entry(job.meta, PREDECESSOR)
+            and not read_meta_entry(job.meta, SCHEDULE)
+        ):
             definition = claim.declared.registry.peek(job.job_name)
             policy = definition.key_policy if definition else None
             if policy and policy.period:

@@ -10,7 +10,12 @@ from django.db import connection
 from django.template.loader import render_to_string
 from django.utils import timezone, translation
 
-from django_pgjobs.admin.common.charts import HEIGHT, chart_of_counts, chart_of_times, sparkline
+from django_pgjobs.admin.common.charts import (
+    SPARKLINE_HEIGHT,
+    chart_of_counts,
+    chart_of_times,
+    sparkline,
+)
 from django_pgjobs.models.job_names import JobPeriod
 from django_pgjobs.store.monitoring.statistics import MinuteCount, count_minute, read_periods
 from tests import factories
@@ -41,7 +46,7 @@ def test_a_chart_stays_within_its_height(up, down):
     axis = int(re.match(r"M0 (\d+)", chart.axis)[1])
 
     assert all(length < axis for length in lengths(chart.up).values())
-    assert all(axis + 1 + length <= HEIGHT for length in lengths(chart.down).values())
+    assert all(axis + 1 + length <= SPARKLINE_HEIGHT for length in lengths(chart.down).values())
 
 
 def test_the_axes_have_round_numbers_and_local_times():

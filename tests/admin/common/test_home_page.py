@@ -49,7 +49,7 @@ def test_the_link_needs_no_collected_script(viewer, monkeypatch):
 
 
 def test_the_count_is_the_title_of_the_overview(operator, monkeypatch):
-    monkeypatch.setattr(timeouts, "LONGEST", "0")
+    monkeypatch.setattr(timeouts, "STATEMENT_TIMEOUT", "0")
     factories.pending_job(scheduled_at=factories.server_now() - timedelta(hours=1))
 
     title = operator.get(url("activejob", "problems")).json()["title"]

@@ -14,7 +14,7 @@ from django.db.models import Count, F
 from django_pgjobs.admin.common import keysets
 from django_pgjobs.admin.common.lists import ListPage
 from django_pgjobs.admin.jobs import counts, list_page
-from django_pgjobs.admin.jobs.lists import BY_STATUS, MEANINGS
+from django_pgjobs.admin.jobs.lists import LISTS_BY_STATE, STATE_DESCRIPTIONS
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from tests import factories
 from tests.admin.conftest import MODELS, agree, url
@@ -94,9 +94,9 @@ def test_a_rare_state_has_a_tab_only_while_it_has_jobs_or_is_open(viewer):
 def test_each_state_is_explained_on_its_list_and_its_badge(viewer):
     factories.pending_job()
 
-    for state in BY_STATUS:
-        assert f">{MEANINGS[state]}</p>" in viewer.get(JOBS, {"status": state}).text
-    assert f'pg-pending" title="{MEANINGS["pending"]}"' in viewer.get(JOBS).text
+    for state in LISTS_BY_STATE:
+        assert f">{STATE_DESCRIPTIONS[state]}</p>" in viewer.get(JOBS, {"status": state}).text
+    assert f'pg-pending" title="{STATE_DESCRIPTIONS["pending"]}"' in viewer.get(JOBS).text
 
 
 def test_the_retrying_list_offers_to_retry_all(operator):

@@ -22,7 +22,7 @@ NEXT_ID = "nextval('jobs_id')"
 
 @pytest.fixture(autouse=True)
 def _no_timeout(monkeypatch):
-    monkeypatch.setattr(timeouts, "LONGEST", "0")
+    monkeypatch.setattr(timeouts, "STATEMENT_TIMEOUT", "0")
 
 
 def multiply(row, **changes):

@@ -7,7 +7,7 @@ from django import forms
 from django.contrib import admin
 from django.contrib.messages import get_messages
 
-from django_pgjobs.admin.common.base import SINGLE_FIELDS
+from django_pgjobs.admin.common.base import SINGLE_VALUE_PARAMETERS
 from django_pgjobs.admin.lazy import views
 from django_pgjobs.models import ActiveJob, AuditEntry, Breaker, CompletedJob, QueueConfig
 from tests import factories
@@ -203,7 +203,7 @@ def test_the_fields_of_every_form_are_checked_for_repeats():
             names |= form.base_fields.keys() - columns
 
     assert names
-    assert names - SINGLE_FIELDS == set()
+    assert names - SINGLE_VALUE_PARAMETERS == set()
 
 
 @pytest.mark.parametrize(("page", "field"), [("purge", "tenant"), ("cancel", "id")])

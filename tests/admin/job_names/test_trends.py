@@ -192,7 +192,7 @@ def test_the_charts_include_failures(viewer, ran):
 
 @pytest.mark.slow
 def test_every_name_is_reachable(viewer, monkeypatch):
-    monkeypatch.setattr(timeouts, "LONGEST", "0")
+    monkeypatch.setattr(timeouts, "STATEMENT_TIMEOUT", "0")
     now, every = factories.server_now(), [f"job{n:04}" for n in range(5_000)]
     JobPeriod.objects.bulk_create(period(name, "1", now) for name in every)
 

@@ -10,7 +10,7 @@ from django.contrib import admin
 from django.urls import path
 
 from django_pgjobs.admin import CompletedJobAdmin
-from django_pgjobs.admin.jobs.columns import preview
+from django_pgjobs.admin.jobs.columns import preview_payload
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.schema.mail_names import BULK_EMAIL_JOB, EMAIL_JOB
 from tests import factories
@@ -40,7 +40,7 @@ def test_an_email_is_known_by_its_recipients(operator, viewer, name, size):
 def test_encrypted_recipients_stay_hidden():
     payload = MAIL | {"recipients": {"$encrypted": "gAAAAsecret"}}
 
-    assert preview(payload, EMAIL_JOB) == "recipients=…"
+    assert preview_payload(payload, EMAIL_JOB) == "recipients=…"
 
 
 def test_another_job_with_recipients_keeps_its_arguments(operator):

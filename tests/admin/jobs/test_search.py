@@ -94,7 +94,7 @@ BY_PAYLOAD = [
 @pytest.fixture(autouse=True)
 def _berlin_without_hurry(settings, monkeypatch):
     settings.TIME_ZONE = "Europe/Berlin"
-    monkeypatch.setattr(timeouts, "LONGEST", "0")
+    monkeypatch.setattr(timeouts, "STATEMENT_TIMEOUT", "0")
 
 
 def add_job(status="dead"):

@@ -14,7 +14,7 @@ from django.utils import timezone
 from django.utils.html import strip_tags
 
 from django_pgjobs.admin.common import timeouts
-from django_pgjobs.admin.jobs.facts import read_facts
+from django_pgjobs.admin.jobs.facts import read_row_details
 from django_pgjobs.admin.overview import page as overview
 from django_pgjobs.admin.overview.hosts import read_hosts
 from django_pgjobs.models import JobWorker, QueueConfig
@@ -169,7 +169,7 @@ def test_a_section_that_takes_too_long_is_left_out(operator, overview_url, monke
         connections["default"].cursor().execute("SELECT pg_sleep(60)")
 
     monkeypatch.setattr(overview, "read_hosts", sleep)
-    monkeypatch.setattr(timeouts, "LONGEST", "500ms")
+    monkeypatch.setattr(timeouts, "STATEMENT_TIMEOUT", "500ms")
 
     assert operator.get(overview_url).context["hosts"] is None
 
@@ -184,7 +184,7 @@ def test_a_fast_web_server_clock_does_not_make_workers_unresponsive(connection, 
     monkeypatch.setattr(timezone, "now", lambda: later)
 
     assert read_hosts().unresponsive == 0
-    assert not read_facts([], shows_payloads=False, is_limited=False).unresponsive
+    assert not read_row_details([], shows_payloads=False, is_limited=False).unresponsive
 
 
 @pytest.mark.parametrize(("last_seen", "is_shown"), [("-3 min", True), ("10 min", False)])
@@ -263,7 +263,7 @@ def test_a_worker_of_another_release_is_marked(operator, settings):
 def test_a_locked_table_is_named_before_the_maintenance_process_has_seen_it(
     admin_client, overview_url, connection, monkeypatch, shipped_admin_timeout
 ):
-    monkeypatch.setattr(timeouts, "LONGEST", shipped_admin_timeout)
+    monkeypatch.setattr(timeouts, "STATEMENT_TIMEOUT", shipped_admin_timeout)
     with connection.transaction():
         connection.execute("LOCK jobs_active")
         page = admin_client.get(overview_url)

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 from django.urls import reverse
 
-from django_pgjobs.admin.gates.batch_pages import BatchLine
+from django_pgjobs.admin.gates.batch_pages import BatchSummary
 from django_pgjobs.administration.operations import pause_job
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
 from django_pgjobs.store.maintenance.partitions import create_partition
@@ -113,8 +113,8 @@ def test_a_stalled_batch_has_no_time_left(site):
     running_for(batch_id=batch.pk)
     (row,) = list_batches(site, {batch.pk: ago()}, counted=100)
 
-    assert BatchLine(row).time_left is None
-    assert BatchLine(replace(row, last_at=ago(timedelta(0)))).time_left > timedelta(minutes=1)
+    assert BatchSummary(row).time_left is None
+    assert BatchSummary(replace(row, last_at=ago(timedelta(0)))).time_left > timedelta(minutes=1)
 
 
 @pytest.mark.parametrize("jobs", [0, 2])

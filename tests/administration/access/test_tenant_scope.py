@@ -9,7 +9,7 @@ from django.contrib.auth.models import User
 
 from django_pgjobs import JobContext
 from django_pgjobs.administration import bulk, operations
-from django_pgjobs.administration.access.actors import may
+from django_pgjobs.administration.access.actors import has_permission
 from django_pgjobs.administration.access.system_actors import SystemActor
 from django_pgjobs.administration.filters import ChosenJobs
 from django_pgjobs.administration.operations import schedules, steps
@@ -169,7 +169,7 @@ def test_only_the_permissions_for_a_tenants_own_data_apply():
         "mute_error",
     }
 
-    assert {name for name in own | shared if may(ANNA, f"django_pgjobs.{name}")} == own
+    assert {name for name in own | shared if has_permission(ANNA, f"django_pgjobs.{name}")} == own
 
 
 def test_the_tenants_of_a_user_can_be_model_instances(settings):
@@ -196,7 +196,7 @@ def test_an_operator_without_tenants_can_change_nothing():
 
     assert operations.cancel(nobody, [job.id]).skipped == [job.id]
     assert not operations.force_stop(nobody, job.id)
-    assert not may(nobody, operations.PAUSE_QUEUE)
+    assert not has_permission(nobody, operations.PAUSE_QUEUE)
     with pytest.raises(OperationError):
         bulk.stop(nobody, bulk.ask(None, "cancel", UnfinishedFilter(), total=1).pk)
     with pytest.raises(OperationError):

@@ -16,7 +16,7 @@ from django_pgjobs.administration.bulk import Pace, pace, requests, work
 from django_pgjobs.administration.bulk.pace import Batch, next_batch
 from django_pgjobs.administration.filters import ChosenJobs, UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.exceptions import OperationError, PermissionRequired
-from django_pgjobs.maintenance.bulk_actions import BulkActor
+from django_pgjobs.maintenance.bulk_actions import BulkActionRunner
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.administer import list_bulk_actions
@@ -359,8 +359,8 @@ def test_maintenance_processes_a_bulk_action(tables, connection):
     jobs = [factories.dead_job().pk for _ in range(3)]
     redrive()
 
-    report = BulkActor().run_once(connection, batch_size=1_000)
-    again = BulkActor().run_once(connection, batch_size=1_000)
+    report = BulkActionRunner().run_once(connection, batch_size=1_000)
+    again = BulkActionRunner().run_once(connection, batch_size=1_000)
 
     assert (len(report.touched), again.touched) == (1, ())
     assert sorted(ActiveJob.objects.values_list("pk", flat=True)) == jobs
@@ -384,8 +384,8 @@ def test_a_read_only_connection_is_replaced_after_a_failover(connection):
     persistent.connection.execute("SET default_transaction_read_only = on")
 
     with pytest.raises(ReadOnlySqlTransaction):
-        BulkActor().run_once(connection, batch_size=100)
-    BulkActor().run_once(connection, batch_size=100)
+        BulkActionRunner().run_once(connection, batch_size=100)
+    BulkActionRunner().run_once(connection, batch_size=100)
 
     assert ActiveJob.objects.count() == 1
 
@@ -395,6 +395,6 @@ def test_a_failing_bulk_action_does_not_block_others(connection):
     BulkAct.objects.filter(pk=redrive().pk).update(act="of a newer release")
     redrive()
 
-    BulkActor().run_once(connection, batch_size=100)
+    BulkActionRunner().run_once(connection, batch_size=100)
 
     assert ActiveJob.objects.count() == 1

@@ -143,8 +143,8 @@ def test_duplicates_in_different_batches_are_foreseen():
     ended = [[cancelled(notify.enqueue(1)).id] for _ in range(2)]
     waiting = [[noop.enqueue().id] for _ in range(2)]
 
-    assert dict(forecasts.foresee_redrive(ended)) == {ended[1][0]: forecasts.KEY_HELD}
-    assert dict(forecasts.foresee_move(waiting, job=notify.name)) == {waiting[1][0]: DUPLICATE}
+    assert dict(forecasts.forecast_redrive_skips(ended)) == {ended[1][0]: forecasts.KEY_HELD}
+    assert dict(forecasts.forecast_move(waiting, job=notify.name)) == {waiting[1][0]: DUPLICATE}
 
 
 def test_a_preview_says_when_it_ran_out_of_time(monkeypatch):
@@ -253,7 +253,7 @@ def test_a_forecast_of_a_cancellation_covers_all_batches():
     declare_hooks(django_connection, [DeclaredHook(job_name=noop.name, hook_name="hook")])
     batches = [[factories.completed_job().id, factories.pending_job().id] for _ in range(2)]
 
-    skipped, notes = map(dict, forecasts.plan_cancel(batches))
+    skipped, notes = map(dict, forecasts.forecast_cancel(batches))
 
     assert [list(pair) for pair in zip(skipped, notes, strict=True)] == batches
 
@@ -267,7 +267,7 @@ def test_a_forecast_of_a_redrive_covers_all_batches():
     older, newer = (factories.cancelled_job(idempotency_key="twice") for _ in range(2))
     batches = [[completed.id], rows.ids(same_keys), [newer.id, older.id]]
 
-    skipped, notes = map(dict, forecasts.plan_redrive(batches))
+    skipped, notes = map(dict, forecasts.forecast_redrive(batches))
 
     assert skipped == {completed.id: forecasts.NOT_FAILED, newer.id: forecasts.KEY_HELD}
     assert notes == {}
@@ -294,7 +294,7 @@ def test_a_redrive_warns_of_a_handler_that_may_have_done_its_work(fields, is_int
 
 
 def redrive_notes(*jobs):
-    return dict(forecasts.plan_redrive([rows.ids(jobs)])[1])
+    return dict(forecasts.forecast_redrive([rows.ids(jobs)])[1])
 
 
 def test_a_redrive_warns_after_a_crash_a_timeout_or_an_outage():
@@ -337,7 +337,7 @@ def test_a_preview_says_what_becomes_of_dependents():
     assert redrive_notes(parent) == {child.id: forecasts.DEPENDENT}
     assert redrive_notes(manual) == {manual.id: forecasts.CANCELLED_AGAIN}
     assert redrive_notes(parent, child, manual) == {}
-    assert dict(forecasts.foresee_redrive([[child.id]])) == {child.id: forecasts.UNMET}
+    assert dict(forecasts.forecast_redrive_skips([[child.id]])) == {child.id: forecasts.UNMET}
     assert previews.preview(None, ChosenJobs((child.id,)), "cancel").affected == 1
 
 

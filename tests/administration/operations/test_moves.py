@@ -15,7 +15,7 @@ from django_pgjobs import Limit, enqueue_batch, get_job, operations
 from django_pgjobs.administration import bulk, moves, renaming
 from django_pgjobs.administration.access.system_actors import SystemActor
 from django_pgjobs.administration.operations import redrives
-from django_pgjobs.administration.operations.forecasts import foresee_move
+from django_pgjobs.administration.operations.forecasts import forecast_move
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
 from django_pgjobs.definitions.registry import registry
@@ -313,7 +313,7 @@ def test_only_the_move_itself_writes_large_arguments_again(settings, tmp_path):
     }
     job = echo.enqueue("x" * 2000)
 
-    assert list(foresee_move([[job.id]], job=collect.name)) == []
+    assert list(forecast_move([[job.id]], job=collect.name)) == []
     assert len(list(tmp_path.rglob("*.json"))) == 1
     assert operations.move(job, job=collect).moved == [job.id]
 

@@ -57,20 +57,20 @@ def test_worker_operations_need_their_permission_and_an_existing_worker(worker):
 def test_only_leases_that_an_unresponsive_worker_has_not_renewed_expire():
     """A worker that comes back renews its leases before it records its heartbeat."""
     now = factories.server_now()
-    silent = factories.JobWorkerFactory(heartbeat_at=now - timedelta(minutes=2))
+    unresponsive = factories.JobWorkerFactory(heartbeat_at=now - timedelta(minutes=2))
     alive = factories.JobWorkerFactory(heartbeat_at=now - timedelta(seconds=20))
-    old = factories.running_job(worker=silent.pk, lease_expires_in=timedelta(seconds=20))
-    factories.running_job(worker=silent.pk, lease_expires_in=timedelta(seconds=45))
+    old = factories.running_job(worker=unresponsive.pk, lease_expires_in=timedelta(seconds=20))
+    factories.running_job(worker=unresponsive.pk, lease_expires_in=timedelta(seconds=45))
     factories.running_job(worker="gone", lease_expires_in=timedelta(seconds=20))
     factories.running_job(worker=alive.pk, lease_expires_in=timedelta(seconds=20))
 
     assert run_jobs_of(None, alive.pk) == []
-    assert run_jobs_of(None, silent.pk) == [old.pk]
+    assert run_jobs_of(None, unresponsive.pk) == [old.pk]
 
     ended = ActiveJob.objects.filter(lease_expires__lte=factories.server_now())
     assert list(ended.values_list("pk", flat=True)) == [old.pk]
     assert AuditEntry.objects.get().jobs == 1
-    assert JobWorker.objects.filter(pk=silent.pk).exists()
+    assert JobWorker.objects.filter(pk=unresponsive.pk).exists()
 
 
 def test_by_default_a_worker_is_unresponsive_before_its_leases_expire():
@@ -81,7 +81,7 @@ def test_by_default_a_worker_is_unresponsive_before_its_leases_expire():
         worker=worker.pk, lease_expires_in=settings.lease_duration - silence
     )
 
-    (silent,) = read_health_data(connection.connection, settings).silent
+    (unresponsive,) = read_health_data(connection.connection, settings).unresponsive
 
-    assert silent.worker_id == worker.pk
+    assert unresponsive.worker_id == worker.pk
     assert run_jobs_of(None, worker.pk) == [job.pk]

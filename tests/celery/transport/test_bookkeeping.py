@@ -154,7 +154,7 @@ class TestInProduction:
 
         def run():
             if is_kept:
-                own.keep_connections()
+                own.start_keeping_connections()
             before = read_clean_backend()
             with pytest.raises(SoftTimeLimitExceeded):
                 interrupt()

@@ -67,7 +67,7 @@ def test_an_urgent_message_does_not_wait_for_a_poll(subscribe, monkeypatch, conn
 
 
 def test_only_a_notification_makes_the_reader_look_for_urgent_messages(subscribe, monkeypatch):
-    monkeypatch.setattr(bus, "_POLL_URGENT", 10 * PATIENCE)
+    monkeypatch.setattr(bus, "_POLL_URGENT_EVERY", 10 * PATIENCE)
     urgent, polled = subscribe("both", is_urgent=True), subscribe()
 
     # The reader is past its first read after two messages, and past the third after two more.

@@ -9,7 +9,7 @@ from celery.exceptions import Ignore
 from django.db import connection
 
 from django_pgjobs import operations
-from django_pgjobs.administration.operations.forecasts import CHORD_LOST, plan_redrive
+from django_pgjobs.administration.operations.forecasts import CHORD_LOST, forecast_redrive
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.celery import CeleryChord
@@ -114,11 +114,13 @@ def test_a_chord_fails_once_and_waits_for_all_its_dead_members(monkeypatch):
 def test_a_preview_says_when_the_chord_is_gone(shape):
     CANVASES[shape](tasks.fail.si(), step()).delay()
     dead = run_jobs(raise_errors=False)[0].id
-    assert list(plan_redrive([[dead]])[1]) == []
+    assert list(forecast_redrive([[dead]])[1]) == []
 
     CeleryChord.objects.all().delete()
 
-    assert list(plan_redrive([[dead]])[1]) == ([] if shape == "chain" else [(dead, CHORD_LOST)])
+    assert list(forecast_redrive([[dead]])[1]) == (
+        [] if shape == "chain" else [(dead, CHORD_LOST)]
+    )
     assert (CHORD_LOST in advise_redrive(CompletedJob.objects.get(pk=dead))) is (shape != "chain")
 
 

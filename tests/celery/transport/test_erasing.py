@@ -17,7 +17,7 @@ from kombu.utils import json
 
 from django_pgjobs import operations
 from django_pgjobs.administration import erasure
-from django_pgjobs.administration.operations.cancellations import cancel_because
+from django_pgjobs.administration.operations.cancellations import cancel_with_cause
 from django_pgjobs.administration.privacy.erased_tasks import task_outline
 from django_pgjobs.administration.privacy.erasure_search import Search
 from django_pgjobs.celery import ResultBackend
@@ -58,7 +58,9 @@ def erase(request):
 
     def erase():
         if request.param == "the hook runs meanwhile":
-            cancel_because(None, [ActiveJob.objects.get().pk], Cause(EndReason.ERASED), reason="")
+            cancel_with_cause(
+                None, [ActiveJob.objects.get().pk], Cause(EndReason.ERASED), reason=""
+            )
             run_jobs()
         operations.erase(operations.Person(text=EMAIL))
         assert tables_with(EMAIL) == []
@@ -270,7 +272,7 @@ class TestResults:
         backend.mark_as_done("other", {"name": "Al"})
         of_tenant = Search((operations.Person(text="Zoë Li"),), frozenset({7}))
 
-        assert of_tenant.find_other_results() == []
+        assert of_tenant.find_results_without_job() == []
         assert erased(text="Zoë Li") == 1
         assert (backend.get_state("theirs"), backend.get_state("other")) == ("PENDING", "SUCCESS")
 

@@ -15,7 +15,7 @@ from django_pgjobs import operations
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.models.internal import JobStatistic
 from django_pgjobs.observability.status.health_report import report_health
-from django_pgjobs.states import EXPECTED
+from django_pgjobs.states import EXPECTED_FINGERPRINT
 from django_pgjobs.store.monitoring.errors import list_dead_jobs
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import url
@@ -75,7 +75,9 @@ def test_health_finds_an_incident_behind_expected_errors_without_reading_them(db
     dead = {"status": "dead", "completed_at": first.completed_at, "fence_token": 1}
     CompletedJob.objects.bulk_create(
         CompletedJobFactory.build(id=first.id + number, fingerprint=fingerprint, **dead)
-        for number, fingerprint in enumerate([*[EXPECTED] * 2000, "0a", "0a", *[EXPECTED] * 9], 1)
+        for number, fingerprint in enumerate(
+            [*[EXPECTED_FINGERPRINT] * 2000, "0a", "0a", *[EXPECTED_FINGERPRINT] * 9], 1
+        )
     )
     with connection.cursor() as cursor:
         cursor.execute("ANALYZE jobs_completed")

@@ -11,7 +11,7 @@ from celery.exceptions import ChordError
 from django.core.management import call_command
 
 from django_pgjobs import operations
-from django_pgjobs.administration.operations.forecasts import CHORD_LOST, plan_redrive
+from django_pgjobs.administration.operations.forecasts import CHORD_LOST, forecast_redrive
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
@@ -135,11 +135,11 @@ def test_a_task_is_skipped_while_its_hook_runs(db, monkeypatch):
 def test_a_redrive_of_a_cancelled_member_warns_if_its_chord_is_gone(db):
     chord([waiting(), waiting() | tasks.keep.s()], tasks.keep.s(), app=tasks.app).delay()
     jobs = operations.cancel(ActiveJob.objects.all()).cancelled
-    assert dict(plan_redrive([jobs])[1]) == {}
+    assert dict(forecast_redrive([jobs])[1]) == {}
 
     CeleryChord.objects.update(size=None)
 
-    assert dict(plan_redrive([jobs])[1]) == dict.fromkeys(jobs, CHORD_LOST)
+    assert dict(forecast_redrive([jobs])[1]) == dict.fromkeys(jobs, CHORD_LOST)
 
 
 def test_a_cancelled_task_cannot_be_cloned_or_enqueued_by_name(db):

@@ -10,7 +10,7 @@ import pytest
 from django.db import connections
 
 from django_pgjobs import operations
-from django_pgjobs.celery.worker.rate_limits import RateLine
+from django_pgjobs.celery.worker.rate_limits import RateLimitLine
 from tests.celery.transport import tasks
 from tests.celery.transport.workers import ended, events, job_of, start
 from tests.fixtures.workers import PATIENCE
@@ -31,7 +31,7 @@ def none_finished(database, ids):
 def play(sent_at, *, workers=1):
     """Return when each task starts, in that order, and the number of claims."""
     random = Random(1)
-    lines = [RateLine(none_finished) for _ in range(workers)]
+    lines = [RateLimitLine(none_finished) for _ in range(workers)]
     token_at = [0] * workers
     queue = [(at, at, number, 1) for number, at in enumerate(sent_at)]
     starts, all_claims = {}, 0
@@ -90,7 +90,7 @@ def test_tasks_within_the_limit_are_never_postponed():
 @pytest.fixture
 def line():
     """Return a line whose two tasks are due at 60 and 120."""
-    line = RateLine(none_finished)
+    line = RateLimitLine(none_finished)
     for number in (1, 2):
         line.postponement(claimed(number), "default", now=0, wait=60, spacing=60)
     return line
@@ -125,7 +125,7 @@ def test_an_operator_can_run_a_task_early(line):
 )
 def test_a_new_task_follows_the_last_one_that_is_left_on_any_shard(finished, delay):
     gone = {"default": set(), "other": set()}
-    line = RateLine(lambda database, ids: gone[database].intersection(ids))
+    line = RateLimitLine(lambda database, ids: gone[database].intersection(ids))
     for number, database in enumerate(["default", "other", "default"], 1):
         line.postponement(claimed(number), database, now=0, wait=60, spacing=60)
     gone.update(finished)
@@ -134,7 +134,7 @@ def test_a_new_task_follows_the_last_one_that_is_left_on_any_shard(finished, del
 
 
 def test_tasks_keep_their_positions_during_an_outage(db, monkeypatch):
-    line = RateLine()
+    line = RateLimitLine()
     line.postponement(claimed(1), "default", now=0, wait=60, spacing=60)
     monkeypatch.setitem(connections.settings["default"], "NAME", "no_such_database")
 

@@ -23,7 +23,7 @@ from kombu.common import Broadcast
 from django_pgjobs import job
 from django_pgjobs.celery.broker.options import TransportOptions
 from django_pgjobs.celery.loading import add_scheme
-from django_pgjobs.celery.messages import read_call, task_id_of
+from django_pgjobs.celery.messages import find_task_id, read_call
 from django_pgjobs.exceptions import EnqueueError, InvalidOption, PayloadTooLarge
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import eager_jobs, run_jobs
@@ -47,7 +47,7 @@ class TestMessages:
 
         row = ActiveJob.objects.get()
         assert (row.queue_name, row.scheduled_at, row.priority) == ("build:large", eta, -3)
-        assert task_id_of(row.meta) == result.id
+        assert find_task_id(row.meta) == result.id
 
     def test_a_topic_exchange_finds_its_queue(self):
         tasks.add.apply_async((1, 2), exchange="news", routing_key="feed.import")

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from django_pgjobs.definitions.arguments.dict_order import (
     describe_key_order,
+    meta_with_key_order,
     restore_order,
-    with_order,
 )
 from django_pgjobs.definitions.arguments.payloads import decode_payload, encode_payload
 
@@ -86,7 +86,7 @@ def test_an_entry_that_does_not_fit_is_ignored(order):
     ],
 )
 def test_a_new_entry_replaces_only_the_old_one(meta, order, expected):
-    assert with_order(meta, order) == expected
+    assert meta_with_key_order(meta, order) == expected
 
 
 def test_the_order_of_every_dict_in_nested_lists_is_restored():

@@ -15,7 +15,13 @@ from django_pgjobs.definitions.arguments.encryption import (
     needs_new_key,
     new_key,
 )
-from django_pgjobs.definitions.attempts.encryption import CURSOR, LOG, OUTPUT, RESULT, encrypts
+from django_pgjobs.definitions.attempts.encryption import (
+    CURSOR,
+    LOG,
+    OUTPUT,
+    RESULT,
+    should_encrypt_values,
+)
 from django_pgjobs.definitions.steps.values import Owner
 from django_pgjobs.exceptions import UndecodablePayload
 from tests import factories
@@ -104,8 +110,8 @@ def test_the_option_overrides_the_setting(declare, settings, default, option, na
     def pay(**arguments): ...
 
     assert encrypted_names(json.loads(pay.prepare(iban="", note="a").row.payload)) == names
-    assert encrypts(pay.name) is bool(names)
-    assert encrypts(pay.name, has_encrypted=True)
+    assert should_encrypt_values(pay.name) is bool(names)
+    assert should_encrypt_values(pay.name, has_encrypted=True)
 
 
 def test_one_argument_with_an_old_key_calls_for_a_rotation(settings, ciphertext):

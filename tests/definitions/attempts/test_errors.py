@@ -16,8 +16,8 @@ from django_pgjobs.definitions.attempts.errors import (
     class_path,
     error_chain,
     error_message_text,
+    fingerprint_and_older_forms,
     fingerprint_error,
-    fingerprint_families,
     fingerprint_refusal,
     format_traceback,
     http_status_in,
@@ -250,7 +250,7 @@ def test_a_fingerprint_distinguishes_classes_that_differ_in_digits():
     )
 
     assert first != second
-    assert fingerprint_families(first)[-1] == fingerprint_families(second)[-1]
+    assert fingerprint_and_older_forms(first)[-1] == fingerprint_and_older_forms(second)[-1]
 
 
 @pytest.mark.parametrize(("status", "found"), [(299, ""), (300, "300"), (599, "599"), (600, "")])

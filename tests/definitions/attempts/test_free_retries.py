@@ -15,7 +15,7 @@ from psycopg.errors import AdminShutdown, SerializationFailure, UniqueViolation
 
 from django_pgjobs import JobContext
 from django_pgjobs.definitions.attempts import shutdowns
-from django_pgjobs.definitions.attempts.free_retries import count_retry, slowdown
+from django_pgjobs.definitions.attempts.free_retries import minimum_retry_delay, next_free_retry
 from django_pgjobs.definitions.attempts.shutdowns import is_caused_by_shutdown
 from django_pgjobs.definitions.attempts.transactions import HandlerTransaction
 
@@ -38,7 +38,7 @@ def test_progress_resets_the_count_of_outages_and_shutdowns(cause, counts):
     meta = json.dumps({"outages": {"shutdown": 2, "interrupted": 2}})
     context = JobContext(id=1, name="n", _meta=meta, _has_saved_cursor=True)
 
-    assert json.loads(count_retry(context, cause).counts) == counts
+    assert json.loads(next_free_retry(context, cause).counts) == counts
 
 
 @pytest.mark.parametrize(
@@ -102,14 +102,19 @@ def test_no_other_error_is_taken_for_a_conflict_at_commit(state, error):
 def test_each_cause_has_its_number_of_free_retries(cause, limit):
     def is_allowed(earlier):
         context = JobContext(id=1, name="n", _meta=json.dumps({"outages": {cause: earlier}}))
-        return count_retry(context, cause).is_allowed
+        return next_free_retry(context, cause).is_allowed
 
     assert (is_allowed(limit - 1), is_allowed(limit)) == (True, False)
 
 
 def test_free_retries_slow_down_after_the_tenth_up_to_a_cap():
-    assert [slowdown(number).total_seconds() for number in (10, 11, 12, 9999)] == [0, 2, 4, 600]
-    assert slowdown(9999, base=timedelta(days=36_525)) == timedelta(minutes=10)
+    assert [minimum_retry_delay(number).total_seconds() for number in (10, 11, 12, 9999)] == [
+        0,
+        2,
+        4,
+        600,
+    ]
+    assert minimum_retry_delay(9999, base=timedelta(days=36_525)) == timedelta(minutes=10)
 
 
 @pytest.mark.parametrize(
@@ -129,6 +134,6 @@ def test_a_failure_waits_only_if_a_deploy_may_explain_it(monkeypatch, code, is_s
     stopping = SimpleNamespace(wait=waits.append, is_set=lambda: is_stopping)
     context = JobContext(id=1, name="n", max_attempts=2, _stopping=stopping)
 
-    shutdowns.wait_for_shutdown(context, CalledProcessError(code, "convert"))
+    shutdowns.wait_for_stop_signal(context, CalledProcessError(code, "convert"))
 
     assert waits == expected

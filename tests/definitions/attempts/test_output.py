@@ -39,7 +39,7 @@ def test_only_the_sections_between_steps_are_closed_and_each_once(sink, output):
         output.write(section, "a")
     sink.clear()
 
-    output.close_sections(but_after=1)
+    output.close_sections(except_after_step=1)
     assert sink == [(Section(0, is_closed=True), 0)]
     output.close_sections()
     assert sink[1:] == [(Section(1, is_closed=True), 0)]

@@ -43,7 +43,7 @@ def test_only_a_cancelled_job_gives_up_at_a_shutdown(
                 raise errors.pop()
 
     with suppress(OperationalError):
-        persistence.outlast_outage(context, write)
+        persistence.retry_through_outage(context, write)
 
     assert bool(errors) is gives_up
 
@@ -93,7 +93,7 @@ def test_a_cancelled_job_gives_up_after_its_lease_and_another_much_later(pauses,
         limit = get_settings().lease_duration.total_seconds()
 
     with pytest.raises(OperationalError):
-        persistence.outlast_outage(context, failing(DeadlockDetected))
+        persistence.retry_through_outage(context, failing(DeadlockDetected))
 
     assert limit <= sum(pauses) <= limit + 1
     assert (pauses[0], max(pauses)) == (0, 1)

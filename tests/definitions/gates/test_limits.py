@@ -12,7 +12,7 @@ import pytest
 
 from django_pgjobs.definitions.arguments.payloads import encode_payload
 from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.definitions.gates.exhaustion import LimitExhausted, exhaustion_in
+from django_pgjobs.definitions.gates.exhaustion import LimitExhausted, find_limit_exhausted
 from django_pgjobs.definitions.gates.limits import Limit
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import InvalidHandler
@@ -229,13 +229,19 @@ def test_a_value_has_one_key_however_it_is_written(values, keys):
 
 
 def test_an_exhausted_limit_does_not_hide_another_error_of_its_group():
-    assert exhaustion_in(ExceptionGroup("both", [LimitExhausted("bank"), ValueError()])) is None
+    assert (
+        find_limit_exhausted(ExceptionGroup("both", [LimitExhausted("bank"), ValueError()]))
+        is None
+    )
 
 
 def test_the_longest_exhaustion_of_nested_groups_applies():
     short, long = LimitExhausted("bank", 5), LimitExhausted("bank", 60)
 
-    assert exhaustion_in(BaseExceptionGroup("", [short, BaseExceptionGroup("", [long])])) is long
+    assert (
+        find_limit_exhausted(BaseExceptionGroup("", [short, BaseExceptionGroup("", [long])]))
+        is long
+    )
 
 
 @pytest.mark.parametrize("unit", ["second", "minute", "hour", "day"])

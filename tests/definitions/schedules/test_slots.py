@@ -10,7 +10,7 @@ import pytest
 from django_pgjobs import JobContext, schedule
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.definitions.schedules.slots import Defaults, ScheduledSlot, build_firing
-from django_pgjobs.maintenance.cron.due import Missed
+from django_pgjobs.maintenance.cron.due import MissedTimes
 from django_pgjobs.store.schedules import fire_slots
 from django_pgjobs.worker.attempts import build_context
 from tests import factories
@@ -42,7 +42,7 @@ def test_a_manual_run_has_no_scheduled_time():
 
 
 def test_a_collapsed_job_lists_the_missed_times():
-    missed = Missed(tuple(HOURS[:2]), is_all=False)
+    missed = MissedTimes(tuple(HOURS[:2]), is_all=False)
     firing = build_firing(1, "daily", HOURS[3], None, DEFAULTS, missed=missed)
 
     slot = slot_of(firing.meta)

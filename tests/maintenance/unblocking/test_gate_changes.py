@@ -74,10 +74,10 @@ def test_it_does_not_look_at_jobs_that_only_wait(connection, watch, monkeypatch)
     enqueue_many(noop.using(after=parent).prepare() for parent in parents)
     watch()
     looked_at = []
-    unblock = gate_changes.unblock_waiting
+    unblock = gate_changes.unblock_at_gates
     monkeypatch.setattr(
         gate_changes,
-        "unblock_waiting",
+        "unblock_at_gates",
         lambda connection, gates: looked_at.extend(gates) or unblock(connection, gates),
     )
 

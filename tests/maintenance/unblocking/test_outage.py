@@ -55,7 +55,7 @@ class Site:
 
     def fail(self, job):
         ending = UnsuccessfulEnding(id=job.id, fence_token=job.fence_token, outcome=Outcome.FAILED)
-        ending = self.outcome_counter.judge(job, ending)
+        ending = self.outcome_counter.add_breaker_and_budget(job, ending)
         assert end_attempts(self.connection, [ending], worker_id=factories.WORKER, **BACKOFF)
         return ending
 

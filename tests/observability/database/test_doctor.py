@@ -131,8 +131,8 @@ def impatient(monkeypatch):
     """Lower the doctor's thresholds to zero."""
     for name in ("LONGEST_IDLE", "LONGEST_BLOCK"):
         monkeypatch.setattr(server_checks, name, timedelta(0))
-    monkeypatch.setattr(server_checks, "MOST_WAL", 0)
-    monkeypatch.setattr(table_checks, "MOST_DEAD_ROWS", 0)
+    monkeypatch.setattr(server_checks, "MAX_RETAINED_WAL", 0)
+    monkeypatch.setattr(table_checks, "MAX_DEAD_ROWS", 0)
     # The statistics may still count the live rows of earlier tests.
     monkeypatch.setattr(table_checks, "_DEAD_FOR_EACH", 0)
 

@@ -33,7 +33,7 @@ SETTINGS = {
 @pytest.fixture
 def server(monkeypatch):
     """Return a small server with our tables, where a horizon of ten transactions is too old."""
-    monkeypatch.setattr(server_checks, "OLD_HORIZON", 10)
+    monkeypatch.setattr(server_checks, "MAX_HORIZON_AGE", 10)
     with PostgresServer.ephemeral(settings=SETTINGS) as server:
         with session(server) as connection:
             for text in read_migrations():

@@ -231,7 +231,7 @@ def test_a_capped_keys_pending_job_hides_no_other_tenants(site, opted_in, fields
 
 
 def test_the_many_keys_of_paused_tenants_hide_no_other_tenants(site, opted_in, monkeypatch):
-    monkeypatch.setattr(lateness, "GATES_EACH", 2)
+    monkeypatch.setattr(lateness, "MAX_GATES_PER_KIND", 2)
     for tenant in (6, 7):
         LimitOverride.objects.create(gate=f"limit bank/tenant {tenant}", concurrency=0)
         for key in range(7):

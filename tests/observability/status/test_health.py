@@ -296,7 +296,7 @@ def test_history_without_its_partition(running):
     health = read_health(running, get_settings())
 
     (problem,) = health.problems
-    assert health.strays == {"jobs_completed": 1, "job_attempts": 0}
+    assert health.default_rows == {"jobs_completed": 1, "job_attempts": 0}
     assert "jobs_completed" in problem.text
 
 

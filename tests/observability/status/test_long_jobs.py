@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import JobContext, job
-from django_pgjobs.definitions.attempts.cursors import move_cursor
+from django_pgjobs.definitions.attempts.cursors import store_cursor
 from django_pgjobs.store.finish import report_progress
 from tests import factories
 from tests.observability.backlogs import (
@@ -49,7 +49,7 @@ def report(site, run, value):
 
 
 def checkpoint(site, run, value):
-    move_cursor(run.pk, run.fence_token, value)
+    store_cursor(run.pk, run.fence_token, value)
 
 
 @pytest.mark.parametrize("advance", [report, checkpoint])

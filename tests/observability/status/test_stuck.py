@@ -17,7 +17,7 @@ from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE, fingerpr
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.observability.samples import read_samples_from
 from django_pgjobs.observability.status import lateness
-from django_pgjobs.observability.status.causes import fold
+from django_pgjobs.observability.status.causes import fold_symptoms
 from django_pgjobs.observability.status.health import read_problems_of_tenants
 from django_pgjobs.observability.status.problems import Problem
 from tests import factories
@@ -118,7 +118,7 @@ class TestBlockedJobs:
         assert "bad data" in problem.detail
 
     def test_are_found_behind_more_gates_than_are_visited(self, site, monkeypatch):
-        monkeypatch.setattr(lateness, "GATES_EACH", 2)
+        monkeypatch.setattr(lateness, "MAX_GATES_PER_KIND", 2)
         factories.LimitFactory()
         blocked("group 0/z")
         for key in "abcd":
@@ -396,6 +396,6 @@ def test_missing_maintenance_comes_before_its_effects(connection):
 def test_problems_that_cause_each_other_are_not_lost():
     causes = {"a": "b", "b": "c", "c": "b"}
 
-    (root,) = fold(Problem(key, key=key, cause=cause) for key, cause in causes.items())
+    (root,) = fold_symptoms(Problem(key, key=key, cause=cause) for key, cause in causes.items())
 
     assert (root.key, len(root.consequences)) == ("b", 2)

@@ -10,7 +10,7 @@ from django.db import connection, transaction
 from django_pgjobs import enqueue_batch, enqueue_many, signals
 from django_pgjobs.exceptions import EnqueueError
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.producer.gates.unblocking import cancel_late_children, unblock_waiting
+from django_pgjobs.producer.gates.unblocking import cancel_late_children, unblock_at_gates
 from django_pgjobs.store.children import request_cancellation
 from tests.app.jobs import noop
 from tests.factories import cancelled_job, completed_job, pending_job, running_job
@@ -39,7 +39,7 @@ def test_one_call_cancels_a_chain_and_unblocks_what_follows_each_link(cancellati
     grandchild = dependent_of(child)
     cleanups = [dependent_of(parent, "end"), dependent_of(grandchild, "failure")]
 
-    unblocked = unblock_waiting(connection, {f"job {parent.id}": 0})
+    unblocked = unblock_at_gates(connection, {f"job {parent.id}": 0})
 
     assert (pending_ids(), unblocked.queues) == (ids(cleanups), Counter(default=2))
     assert endings() == {
@@ -53,7 +53,7 @@ def test_the_jobs_behind_an_unneeded_fallback_are_unneeded_too(db):
     parent = completed_job()
     dependent_of(dependent_of(parent, "failure"))
 
-    unblock_waiting(connection, {f"job {parent.id}": 0})
+    unblock_at_gates(connection, {f"job {parent.id}": 0})
 
     assert [reason for reason, _ in endings().values()] == ["unneeded"] * 2
 
@@ -63,7 +63,7 @@ def test_cancelling_a_superseded_job_unblocks_its_group(cancellations):
     new = noop.using(idempotency_key="k", group="g").enqueue()
     ActiveJob.objects.filter(pk=new.id).update(status="blocked", held_by="group 0/g")
 
-    assert unblock_waiting(connection, {"key superseded": 0}).queues == Counter(default=1)
+    assert unblock_at_gates(connection, {"key superseded": 0}).queues == Counter(default=1)
     assert endings() == {old.id: ("superseded", new.id)}
     assert cancellations == {old.id: "superseded"}
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.producer.keys.duplicates import (
-    adds,
-    are_relevant,
-    supersedes,
-    to_change,
-    yields_to,
+    duplicates_to_change,
+    has_conflict,
+    inserts_new_job,
+    protected_duplicates,
+    supersedes_duplicates,
 )
 from django_pgjobs.store.keys import Duplicate
 from tests.app.jobs import noop
@@ -45,20 +45,23 @@ def test_the_states_decide_which_jobs_change_and_whether_one_is_added(
 ):
     job, found = request(options), duplicates(states)
 
-    assert (to_change(job, found), adds(job, found)) == (duplicates(changed), is_added)
+    assert (duplicates_to_change(job, found), inserts_new_job(job, found)) == (
+        duplicates(changed),
+        is_added,
+    )
 
 
 @pytest.mark.parametrize("state", ["running", "started"])
 def test_skipping_protects_a_started_job_unless_it_is_already_superseded(state):
     found = duplicates("waiting finished") + duplicates(state, is_superseded=True)
 
-    assert supersedes(request(SKIP), found)
-    assert not supersedes(request(SKIP), found + duplicates(state))
+    assert supersedes_duplicates(request(SKIP), found)
+    assert not supersedes_duplicates(request(SKIP), found + duplicates(state))
 
 
 @pytest.mark.parametrize("state", ["running", "started", "finished"])
 def test_a_started_job_counts_even_if_it_only_shares_the_key(state):
     found = duplicates(state)
 
-    assert are_relevant(found)
-    assert yields_to(request(SKIP), found) == found
+    assert has_conflict(found)
+    assert protected_duplicates(request(SKIP), found) == found

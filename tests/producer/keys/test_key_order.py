@@ -316,7 +316,7 @@ def test_a_locked_record_is_awaited_for_the_callers_lock_timeout(connection):
 
 
 def test_jobs_keep_their_times_when_a_call_is_split(db, monkeypatch):
-    monkeypatch.setattr("django_pgjobs.producer.keys.key_order.INSERT_AT_MOST", 1)
+    monkeypatch.setattr("django_pgjobs.producer.keys.key_order.MAX_JOBS_PER_INSERT", 1)
     tomorrow = server_now() + timedelta(days=1)
 
     enqueue_many(

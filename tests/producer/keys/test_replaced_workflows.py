@@ -10,7 +10,7 @@ from django.db import connection
 from django_pgjobs import Cancel, JobContext, enqueue_batch, enqueue_many, get_job
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.producer.keys.succession import take_over
+from django_pgjobs.producer.keys.succession import take_over_from_superseded
 from django_pgjobs.store.keys import Duplicate
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
@@ -318,7 +318,9 @@ def test_a_duplicate_that_failed_during_the_call_stays_a_parent(payroll):
     fallback = noop.using(after_failed=[failed, noop.enqueue()]).enqueue()
     run_jobs()
     added = noop.enqueue()
-    take_over(connection, added, [Duplicate(1, one.id, "finished") for one in (failed, fallback)])
+    take_over_from_superseded(
+        connection, added, [Duplicate(1, one.id, "finished") for one in (failed, fallback)]
+    )
     run_jobs()
 
     assert added.status == "completed"

@@ -176,8 +176,8 @@ def test_the_preview_says_whether_cancelling_a_successor_starts_a_hook(export):
     with running():
         old.cancel()
         new = export.enqueue("new")
-        _, early_notes = forecasts.plan_cancel([[new.id]])
-    _, late_notes = forecasts.plan_cancel([[new.id]])
+        _, early_notes = forecasts.forecast_cancel([[new.id]])
+    _, late_notes = forecasts.forecast_cancel([[new.id]])
 
     assert dict(early_notes) == {}
     assert dict(late_notes) == {new.id: forecasts.STARTS_HOOK}

@@ -16,7 +16,7 @@ from django_pgjobs.administration.operations import cancel
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.producer.inserting import COPY_FROM
+from django_pgjobs.producer.inserting import MIN_JOBS_FOR_COPY
 from django_pgjobs.store.children import request_cancellation
 from django_pgjobs.testing import advance, make_job, run_jobs
 from tests.app.jobs import noop
@@ -102,9 +102,11 @@ class TestUntilFinished:
     def test_a_large_bulk_insert_finds_duplicates_among_jobs_without_keys(self, db, sync):
         ids = [sync.enqueue(7).id, sync.enqueue(8).id]
 
-        jobs = enqueue_many([noop.prepare()] * COPY_FROM + [sync.prepare(7), sync.prepare(8)])
+        jobs = enqueue_many(
+            [noop.prepare()] * MIN_JOBS_FOR_COPY + [sync.prepare(7), sync.prepare(8)]
+        )
 
-        assert [job.id for job in jobs[COPY_FROM:]] == ids
+        assert [job.id for job in jobs[MIN_JOBS_FOR_COPY:]] == ids
 
     def test_a_bulk_insert_finds_a_duplicate_whose_key_a_dependent_shares(self, db, sync):
         holder = sync.enqueue(7)

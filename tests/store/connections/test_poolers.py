@@ -148,7 +148,13 @@ def connect_to_listen():
 
 def new_listener():
     session = Session("default", "pgjobs test")
-    return Listener(session=session, channel="news", wake=print, random=Random(1), is_hosted=True)
+    return Listener(
+        session=session,
+        channel="news",
+        wake=print,
+        random=Random(1),
+        uses_heartbeat_connection=True,
+    )
 
 
 def listens():
@@ -209,7 +215,7 @@ def test_listen_is_not_repeated_in_another_session_after_a_change_of_mode(behind
         client("pgbouncer").execute("SET pool_mode = 'transaction'")
         read_clock(pooled)
         with client().transaction():
-            listener._hosted._check_at = 0
+            listener._heartbeat_receiver._check_at = 0
             listener.listen_on(pooled, 0)
 
             assert session_state(client()) == {}

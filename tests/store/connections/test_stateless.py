@@ -12,7 +12,7 @@ from psycopg import errors
 
 from django_pgjobs.store.connections.sessions import Session, SessionOptions, connect
 from django_pgjobs.store.connections.stateless import execute_together
-from django_pgjobs.store.gates.admission import Entry, admit_by_limits
+from django_pgjobs.store.gates.admission import GateRequest, admit_by_limits
 from tests import factories
 from tests.fixtures.pgbouncer import session_state
 from tests.store.calls import claim_jobs, complete
@@ -94,7 +94,7 @@ def test_a_failure_that_only_the_commit_shows_is_raised(pooled, connection):
 
 
 def ask(connection):
-    return admit_by_limits(connection, [Entry(1, 1, "limit bank")])
+    return admit_by_limits(connection, [GateRequest(1, 1, "limit bank")])
 
 
 @pytest.mark.parametrize("run", [claim_jobs, ask])

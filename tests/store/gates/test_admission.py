@@ -12,7 +12,7 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import UnsuccessfulEnding
 from django_pgjobs.store.gates import admission, unblocking
 from django_pgjobs.store.gates import admission as gates
-from django_pgjobs.store.gates.admission import Entry, Refusal
+from django_pgjobs.store.gates.admission import GateRequest, Refusal
 from tests import factories
 from tests.factories import WORKER, running_job
 from tests.store import rows
@@ -26,13 +26,13 @@ RATE = {"at_a_time": None, "per_period": 1, "period": HOUR}
 
 
 def refusals(*jobs, gates=(BANK,), cost=1, now=PAST):
-    entries = [Entry(job.id, job.fence_token, gate, cost) for job in jobs for gate in gates]
+    entries = [GateRequest(job.id, job.fence_token, gate, cost) for job in jobs for gate in gates]
     return admission.admit_by_limits(connection.connection, entries, now=now)
 
 
 def reserve(job, waits_for=SHOP):
     """Reject a job that has both limits, and return what it has reserved."""
-    entries = [Entry(job.id, job.fence_token, gate, 2) for gate in (BANK, SHOP)]
+    entries = [GateRequest(job.id, job.fence_token, gate, 2) for gate in (BANK, SHOP)]
     admission.reserve_limits(connection, entries, {job.id: Refusal(job.id, waits_for)})
     return select("gate, cost", "pgjobs_reserved(now())")
 
@@ -190,8 +190,8 @@ def test_a_report_of_exhaustion_continues_only_a_streak_that_has_not_expired():
     assert hours == [("exhausted bank", 4), ("exhausted shop", 2)]
 
 
-def entry(job, gate=BANK, token=None) -> Entry:
-    return Entry(job.id, token or job.fence_token, gate)
+def entry(job, gate=BANK, token=None) -> GateRequest:
+    return GateRequest(job.id, token or job.fence_token, gate)
 
 
 @pytest.mark.parametrize(
@@ -220,7 +220,7 @@ def test_a_claim_of_any_size_takes_no_more_than_1024_locks(connect):
         f"AND pid = {connection.info.backend_pid}"
     )
     with connection.transaction():
-        entries = [Entry(1, 1, f"limit x/{number}") for number in range(10_000)]
+        entries = [GateRequest(1, 1, f"limit x/{number}") for number in range(10_000)]
         gates.admit_by_limits(connection, entries)
 
         assert other.execute(locks).fetchone() == (1024,)
@@ -232,7 +232,9 @@ def test_a_permit_takes_up_the_cost_of_its_job(connection):
     factories.LimitFactory(at_a_time=3)
     costly, other = factories.running_job(), factories.running_job()
 
-    assert not gates.admit_by_limits(connection, [Entry(costly.id, costly.fence_token, BANK, 3)])
+    assert not gates.admit_by_limits(
+        connection, [GateRequest(costly.id, costly.fence_token, BANK, 3)]
+    )
 
     assert rows.ids(gates.admit_by_limits(connection, [entry(other)])) == [other.id]
 
@@ -281,7 +283,7 @@ def test_a_job_that_costs_more_than_its_limit_uses_only_one_period(connection):
     factories.LimitFactory(at_a_time=None, per_period=3)
     job = factories.running_job()
 
-    assert not gates.admit_by_limits(connection, [Entry(job.id, job.fence_token, BANK, 9)])
+    assert not gates.admit_by_limits(connection, [GateRequest(job.id, job.fence_token, BANK, 9)])
     assert rows.select("cost", "limit_uses") == [3]
 
 

@@ -12,7 +12,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.store.claim import find_work_left
 from django_pgjobs.store.execute import execute
 from django_pgjobs.store.gates import admission, unblocking
-from django_pgjobs.store.gates.admission import Entry
+from django_pgjobs.store.gates.admission import GateRequest
 from django_pgjobs.store.monitoring.gates import find_job_ahead
 from django_pgjobs.store.monitoring.stuck import list_blocked_jobs
 from tests import factories
@@ -43,7 +43,7 @@ def claim():
 
 def admit(job, *gates, cost=1, now=PAST):
     """Return the gate at which a claimed job is blocked, or None if it starts."""
-    entries = [Entry(job.id, job.fence_token, gate, cost) for gate in gates or [BANK]]
+    entries = [GateRequest(job.id, job.fence_token, gate, cost) for gate in gates or [BANK]]
     refusals = admission.admit_by_limits(connection.connection, entries, now=now)
     if not refusals:
         return None
@@ -71,7 +71,7 @@ class TestTickets:
         blocked(tenant_id=1)
         unblock()
         jobs = {"urgent": running_job(tenant_id=tenant, priority=9), "unblocked": claim()[0]}
-        entries = [Entry(job.id, job.fence_token, BANK) for job in jobs.values()]
+        entries = [GateRequest(job.id, job.fence_token, BANK) for job in jobs.values()]
 
         refusals = admission.admit_by_limits(connection.connection, entries, now=PAST)
 
@@ -184,7 +184,7 @@ class TestSeveralLimits:
         LimitFactory(at_a_time=2), LimitFactory(name=name)
         keys = [f"limit {name}/{key}{number}" for number in (1, 1, 1, 2)]
         entries = [
-            Entry(job.id, job.fence_token, gate)
+            GateRequest(job.id, job.fence_token, gate)
             for job, own in [(running_job(), own) for own in keys]
             for gate in (BANK, own)
         ]
@@ -201,7 +201,9 @@ class TestSeveralLimits:
     def test_a_new_backlog_sends_on_only_its_first_job(self):
         LimitFactory(at_a_time=0), LimitFactory(name="shop")
         jobs = running_job(), running_job()
-        entries = [Entry(job.id, job.fence_token, gate) for job in jobs for gate in (BANK, SHOP)]
+        entries = [
+            GateRequest(job.id, job.fence_token, gate) for job in jobs for gate in (BANK, SHOP)
+        ]
         refusals = admission.admit_by_limits(connection.connection, entries, now=PAST)
         tokens = [job.fence_token for job in jobs]
         admission.block_jobs(connection, refusals, tokens, worker_id=WORKER)
@@ -237,7 +239,7 @@ class TestSeveralLimits:
         LimitFactory(), LimitFactory(name="shop")
         job = running_job(held_cost=1)
         rows.add_reservation(job.id)
-        entries = [Entry(job.id, job.fence_token, gate) for gate in (BANK, SHOP)]
+        entries = [GateRequest(job.id, job.fence_token, gate) for gate in (BANK, SHOP)]
 
         admission.reserve_limits(
             connection, entries, {job.id: admission.Refusal(job.id, waits_for)}
@@ -333,7 +335,9 @@ class TestCostlyJobs:
 @pytest.mark.parametrize("refunded", [[0], [1], [2], [0, 2]], ids=str)
 def test_a_refund_is_as_if_the_job_had_never_paid(gap, refunded):
     rate(10)
-    entries = [Entry(job.id, job.fence_token, BANK, 3) for job in [running_job() for _ in "abc"]]
+    entries = [
+        GateRequest(job.id, job.fence_token, BANK, 3) for job in [running_job() for _ in "abc"]
+    ]
     for number, entry in enumerate(entries):
         admission.admit_by_limits(connection.connection, [entry], now=PAST + number * gap)
     payments = [entry.payment for entry in entries]

@@ -225,7 +225,7 @@ def test_only_the_first_starving_job_of_a_line_reserves_its_other_limits():
         rows.add_reservation(job.id)
 
     for jobs in ([first, second], [second], [first]):
-        entries = [admission.Entry(job.id, job.fence_token, BANK) for job in jobs]
+        entries = [admission.GateRequest(job.id, job.fence_token, BANK) for job in jobs]
         refusals = {job.id: admission.Refusal(job.id, SHOP) for job in jobs}
         admission.reserve_limits(connection, entries, refusals)
 

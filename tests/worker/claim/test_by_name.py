@@ -177,7 +177,7 @@ def prefetching(connection, new_worker):
         worker.claim(1)
         # The pool keeps moving.
         worker.database_worker.in_flight.remove(worker.database_worker.in_flight.all()[:1])
-        worker._capacity.loads["threads"].moved_at = inf
+        worker._capacity.loads["threads"].last_progress_at = inf
         return worker
 
     return prefetching
@@ -441,7 +441,7 @@ def test_one_stuck_handler_in_the_spare_thread_does_not_stop_the_worker():
     worker = Worker(options_of(is_concurrency_default=True), mixed_registry())
     pools = worker._pools._pools
     pools[SPARE]._abandoned.add(1)
-    StuckHandlers(pools, worker.stop, worker.stop)._check(pools[SPARE])
+    StuckHandlers(pools, worker.stop, worker.stop)._report_if_mostly_stuck(pools[SPARE])
 
     assert not worker.is_stopping
 

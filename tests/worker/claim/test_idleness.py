@@ -50,7 +50,7 @@ def test_a_worker_that_does_not_listen_is_never_marked(clock):
     idle = IdleBackoff(timedelta(seconds=5), listens=False)
 
     clock[0] += 60
-    idle.note_unsure()
+    idle.note_mark_unknown()
 
     assert not idle.should_mark(ONE)
     assert not idle.is_marked
@@ -110,7 +110,7 @@ def test_polling_resumes_only_when_a_queue_is_added_to_the_mark(clock):
 
 def test_after_an_error_the_mark_is_unknown(clock):
     idle = IdleBackoff(timedelta(seconds=5))
-    idle.note_unsure()
+    idle.note_mark_unknown()
     clock[0] += IDLE_AFTER + 0.001
 
     assert idle.is_marked_for(ONE)
@@ -197,7 +197,7 @@ def test_a_short_poll_interval_bounds_the_first_wait(clock):
 
 def test_polling_resumes_when_a_lost_mark_is_written_again(clock):
     idle = IdleBackoff(timedelta(seconds=5))
-    idle.note_unsure()
+    idle.note_mark_unknown()
     assert idle.is_marked
     assert not idle.is_marked_for(frozenset())
 

@@ -22,7 +22,7 @@ def poller(connection):
     context = SimpleNamespace(
         session=SimpleNamespace(connection=connection),
         order=QueueOrder({"default": 1}),
-        stretch=lambda seconds: seconds,
+        stretch_for_latency=lambda seconds: seconds,
     )
     return Poller(context=context, discovers_queues=False)
 

@@ -77,7 +77,7 @@ def test_a_site_without_tenants_leaves_its_spare_threads_free(new_worker):
 
 def test_a_tenant_waits_for_a_pool_that_is_moving(occupied):
     worker = occupied()
-    worker._capacity.loads["threads"].moved_at = inf
+    worker._capacity.loads["threads"].last_progress_at = inf
     pending_jobs(1, job_name="export", tenant_id=2)
 
     assert worker.claim() == []

@@ -14,7 +14,7 @@ from django_pgjobs.definitions.attempts.context import captured_log
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import JobStatus, Outcome
-from django_pgjobs.store.finish import EndedJob, Recorded, Success, UnsuccessfulEnding
+from django_pgjobs.store.finish import EndedJob, RecordedSuccess, Success, UnsuccessfulEnding
 from django_pgjobs.worker.finish.reports import ReportThread
 from django_pgjobs.worker.run.log_capture import LogCapture
 from tests.fixtures.workers import PATIENCE
@@ -139,7 +139,7 @@ def expect(reports, count, outcome=FAILURE, *, payload="{}", started_at=0.0, is_
         (FAILURE, "{}"),
         (Success(7, 99, None), FILE_MARK),
         (Success(7, 99, None), "x" * 2**20),
-        (Recorded(7, 99), "x" * 2**20),
+        (RecordedSuccess(7, 99), "x" * 2**20),
     ],
     ids=["traceback", "file", "arguments", "atomic"],
 )

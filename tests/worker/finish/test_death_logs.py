@@ -12,7 +12,7 @@ import sentry_sdk
 from django_pgjobs import signals
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.maintenance.reaper import Reaper
-from django_pgjobs.states import EXPECTED, JobStatus
+from django_pgjobs.states import EXPECTED_FINGERPRINT, JobStatus
 from django_pgjobs.store.finish import EndedJob
 from django_pgjobs.store.maintenance.upkeep import ReapedAttempt
 from django_pgjobs.testing import advance, run_jobs
@@ -51,7 +51,9 @@ def test_a_death_by_an_expired_lease_is_an_error(caplog):
 def test_a_death_is_logged_with_its_error_unless_that_is_expected(caplog, is_expected, level):
     caplog.set_level(logging.INFO, "django_pgjobs.worker")
     attempt, error = started(), ValueError()
-    ending = replace(classify(attempt, error), fingerprint=EXPECTED if is_expected else None)
+    ending = replace(
+        classify(attempt, error), fingerprint=EXPECTED_FINGERPRINT if is_expected else None
+    )
     decide(attempt, ending, error)
 
     attempt.report(EndedJob(attempt.job.id, "dead", None, "failed"))
@@ -107,7 +109,7 @@ class TestSentry:
         [
             ("dead", OSError(), None, 1),
             ("dead", None, None, 1),
-            ("dead", None, EXPECTED, 0),
+            ("dead", None, EXPECTED_FINGERPRINT, 0),
             ("failed", OSError(), None, 0),
             ("cancelled", OSError(), None, 0),
         ],

@@ -11,9 +11,9 @@ from django.db import Error, connections
 from django.db.backends.signals import connection_created
 
 from django_pgjobs.conf import get_settings
-from django_pgjobs.definitions.arguments.payloads import unkept_reason
+from django_pgjobs.definitions.arguments.payloads import not_stored_reason
 from django_pgjobs.definitions.attempts.output import Section
-from django_pgjobs.definitions.retries import may_succeed
+from django_pgjobs.definitions.retries import is_retryable
 from django_pgjobs.management.preflight import wait_for_schema
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome
@@ -145,7 +145,7 @@ class TestARowThatAlwaysEndsTheConnection:
         finish(attempts, successes(attempts))
 
         bad, good = results(attempts)
-        assert "database" in unkept_reason(bad)
+        assert "database" in not_stored_reason(bad)
         assert good == 7
 
     def test_it_is_given_up_if_that_does_not_help(self, attempts, sabotage, code):
@@ -187,7 +187,7 @@ def test_the_error_is_retried_on_a_connection_that_no_worker_watches(tables):
         other.cursor().execute(as_statement(fatal("42000")))
 
     assert is_unavailable(end.value)
-    assert may_succeed(end.value)
+    assert is_retryable(end.value)
 
 
 class Understatement(Proxy):

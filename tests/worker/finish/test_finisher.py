@@ -8,13 +8,13 @@ import pytest
 from psycopg import errors
 
 from django_pgjobs import enqueue_batch, operations, signals
-from django_pgjobs.definitions.arguments.payloads import unkept_reason
+from django_pgjobs.definitions.arguments.payloads import not_stored_reason
 from django_pgjobs.definitions.attempts.output import START, Output
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.states import EXPECTED, Outcome
+from django_pgjobs.states import EXPECTED_FINGERPRINT, Outcome
 from django_pgjobs.store.connections.sessions import Session
-from django_pgjobs.store.finish import Recorded, Success, UnsuccessfulEnding
+from django_pgjobs.store.finish import RecordedSuccess, Success, UnsuccessfulEnding
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import PoolLoad
 from django_pgjobs.worker.run.atomic import run_atomically
@@ -75,7 +75,7 @@ def test_a_result_that_the_server_rejects_leaves_a_note_and_the_success(connecti
     )
 
     jobs = CompletedJob.objects.in_bulk()
-    assert "database" in unkept_reason(jobs[refused.job.id].result)
+    assert "database" in not_stored_reason(jobs[refused.job.id].result)
     assert (jobs[refused.job.id].status, jobs[kept.job.id].result) == ("completed", 7)
 
 
@@ -270,7 +270,7 @@ def test_dependents_that_a_late_cancellation_reaches_are_announced(finisher, con
 
 def test_an_expected_error_does_not_count_as_a_death(finisher, start):
     attempt = start(max_attempts=1)
-    finisher.submit(attempt, ending_of(attempt, fingerprint=EXPECTED))
+    finisher.submit(attempt, ending_of(attempt, fingerprint=EXPECTED_FINGERPRINT))
 
     finisher.take_step()
 
@@ -333,7 +333,7 @@ def test_an_outcome_is_kept_while_the_history_is_locked(connection, finisher, st
 def test_atomic_and_ordinary_successes_share_a_batch(connection, finisher, start):
     atomic, ordinary = start(), start()
     complete(connection, atomic.job)
-    finisher.submit(atomic, Recorded(*atomic.key))
+    finisher.submit(atomic, RecordedSuccess(*atomic.key))
     finisher.submit(ordinary, Success(*ordinary.key, None))
 
     finisher.take_step()
@@ -344,7 +344,7 @@ def test_atomic_and_ordinary_successes_share_a_batch(connection, finisher, start
 def test_attempts_are_measured_by_what_happened_to_them(connection, finisher, start):
     endings = {
         "cancelled": {"is_suspension": True},
-        "failed": {"retries_call": True},
+        "failed": {"retries_without_counting": True},
         "snoozed": {},
         "suspended": {"is_suspension": True},
     }

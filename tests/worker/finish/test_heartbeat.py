@@ -72,7 +72,7 @@ def heartbeat(tables, in_flight, unwanted, queues, worker):
         release="b41f9c2",
         measurements=Measurements(),
         on_drain=worker.drains.append,
-        on_unwanted=unwanted.append,
+        on_lost_or_cancelled=unwanted.append,
         on_isolation=worker.isolated.set,
         is_told_to_stop=worker.stopping.is_set,
         random=Random(1),

@@ -18,7 +18,7 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import Breaker
 from django_pgjobs.schema.faults import Fault
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.finish import Recorded, Success
+from django_pgjobs.store.finish import RecordedSuccess, Success
 from django_pgjobs.worker.finish import outcome_counter as outcome_counter_module
 from django_pgjobs.worker.finish.outcome_counter import OutcomeCounter
 from tests import factories
@@ -86,7 +86,7 @@ def test_a_job_that_has_no_breaker_any_more_leaves_the_old_one(connection):
 
 def test_outcomes_are_counted_and_written_once(connection, outcome_counter):
     outcome_counter.note([(claimed("pay"), Success(1, 1, None))])
-    outcome_counter.note([(claimed("pay"), Recorded(1, 1))])
+    outcome_counter.note([(claimed("pay"), RecordedSuccess(1, 1))])
     outcome_counter.note([(claimed("pay"), ending())])
     outcome_counter.note([(claimed("pay"), ending(Outcome.TIMEOUT))])
 
@@ -137,7 +137,7 @@ def test_jobs_without_breaker_and_budget_cost_nothing(connection):
 
     outcome_counter.exchange(None)
 
-    assert outcome_counter.judge(claimed("ship"), ending()) == ending()
+    assert outcome_counter.add_breaker_and_budget(claimed("ship"), ending()) == ending()
 
 
 @pytest.fixture
@@ -204,14 +204,14 @@ def test_counts_that_could_not_be_written_are_written_later(connection, connect,
 
 
 def test_within_its_budget_a_retry_waits_as_usual(outcome_counter):
-    assert outcome_counter.judge(claimed("pay"), ending()).spread == timedelta(0)
+    assert outcome_counter.add_breaker_and_budget(claimed("pay"), ending()).spread == timedelta(0)
 
 
 def test_beyond_its_budget_a_retry_waits_longer_and_is_not_lost(outcome_counter):
     for _ in range(3):
         outcome_counter.note([(claimed("pay"), ending())])
 
-    delayed = outcome_counter.judge(claimed("pay"), ending())
+    delayed = outcome_counter.add_breaker_and_budget(claimed("pay"), ending())
 
     assert delayed.spread == 3 * MINUTE
     assert (delayed.outcome, delayed.may_retry) == (Outcome.FAILED, True)
@@ -224,12 +224,12 @@ def test_successes_of_all_workers_are_in_the_budget(connection, registry, outcom
     other.exchange_if_due(connection)
     for _ in range(5):
         outcome_counter.note([(claimed("pay"), ending())])
-    alone = outcome_counter.judge(claimed("pay"), ending()).spread
+    alone = outcome_counter.add_breaker_and_budget(claimed("pay"), ending()).spread
 
     outcome_counter.exchange_if_due(connection)
 
     assert alone > timedelta(0)
-    assert outcome_counter.judge(claimed("pay"), ending()).spread == timedelta(0)
+    assert outcome_counter.add_breaker_and_budget(claimed("pay"), ending()).spread == timedelta(0)
 
 
 @pytest.mark.parametrize("outcome", [ending(Outcome.SNOOZED), ending(may_retry=False)], ids=str)
@@ -237,7 +237,7 @@ def test_the_budget_delays_only_retries(outcome_counter, outcome):
     for _ in range(9):
         outcome_counter.note([(claimed("pay"), ending())])
 
-    assert outcome_counter.judge(claimed("pay"), outcome) == outcome
+    assert outcome_counter.add_breaker_and_budget(claimed("pay"), outcome) == outcome
 
 
 @pytest.mark.parametrize(
@@ -267,7 +267,7 @@ def test_failures_from_before_an_operator_action_do_not_undo_it(
     ("outcome", "counted"),
     [
         (ending(fault=Fault.EVENT), (1, 0)),
-        (ending(Outcome.SNOOZED, successful_calls=2, retries_call=True), (2, 1)),
+        (ending(Outcome.SNOOZED, successful_calls=2, retries_without_counting=True), (2, 1)),
     ],
     ids=["refusal", "steps"],
 )
@@ -286,7 +286,10 @@ def test_stored_retries_and_successful_steps_are_in_the_budget(connection, outco
     outcome_counter.note([(claimed("pay"), ending())] * 3)
     outcome_counter.exchange(connection)
 
-    assert outcome_counter.judge(claimed("pay"), ending(successful_calls=4)).spread == MINUTE
+    assert (
+        outcome_counter.add_breaker_and_budget(claimed("pay"), ending(successful_calls=4)).spread
+        == MINUTE
+    )
 
 
 def test_a_budget_recovers_without_further_outcomes(connection, outcome_counter):
@@ -296,7 +299,7 @@ def test_a_budget_recovers_without_further_outcomes(connection, outcome_counter)
 
     outcome_counter.exchange(connection)
 
-    assert outcome_counter.judge(claimed("pay"), ending()).spread == timedelta(0)
+    assert outcome_counter.add_breaker_and_budget(claimed("pay"), ending()).spread == timedelta(0)
 
 
 def test_a_probe_counts_for_its_key_and_its_breaker_even_after_an_error(
@@ -327,7 +330,7 @@ def test_a_former_name_shares_the_budget_even_before_an_exchange(registry, outco
         [(claimed("send"), ending())] * 3 + [(claimed("post"), Success(1, 1, None))] * 4
     )
 
-    assert outcome_counter.judge(claimed("send"), ending()).spread == MINUTE
+    assert outcome_counter.add_breaker_and_budget(claimed("send"), ending()).spread == MINUTE
 
 
 def test_a_budget_does_not_use_the_period_of_the_breaker(connection, registry, outcome_counter):
@@ -338,7 +341,7 @@ def test_a_budget_does_not_use_the_period_of_the_breaker(connection, registry, o
 
     outcome_counter.exchange(connection)
 
-    assert outcome_counter.judge(claimed("post"), ending()).spread > timedelta(0)
+    assert outcome_counter.add_breaker_and_budget(claimed("post"), ending()).spread > timedelta(0)
 
 
 def test_a_worker_opens_a_failing_key_and_changes_no_other_breaker(

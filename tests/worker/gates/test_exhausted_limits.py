@@ -27,7 +27,7 @@ from django_pgjobs.store.gates.admission import exhaust_limits, find_exhausted
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, build_context
 from django_pgjobs.worker.capacity import Capacity
-from django_pgjobs.worker.claim.chores import ExhaustionWatch
+from django_pgjobs.worker.claim.chores import ExhaustedLimitChecker
 from tests import factories
 from tests.fixtures.workers import wait_until
 from tests.observability.backlogs import health_of
@@ -316,7 +316,7 @@ class TestWorkers:
         capacity = Capacity({"threads": 0}, [])
         in_flight = AttemptsInFlight(capacity.loads)
         in_flight.add([attempt])
-        watch = ExhaustionWatch(in_flight, capacity)
+        watch = ExhaustedLimitChecker(in_flight, capacity)
         watch.note([attempt])
 
         report(connection, reporter)

@@ -7,7 +7,7 @@ import pytest
 from django_pgjobs import Limit, operations
 from django_pgjobs.store.execute import execute
 from django_pgjobs.worker.attempts import Phase
-from django_pgjobs.worker.run.outcomes.end_attempt import end
+from django_pgjobs.worker.run.outcomes.end_attempt import end_from_outside
 from django_pgjobs.worker.stages.limits import refund
 from tests.factories import pending_job, pending_jobs
 from tests.store.rows import select
@@ -50,7 +50,7 @@ def test_a_job_that_is_given_back_is_refunded_unless_it_began(worker, has_begun,
         operations.cancel([job.id])
         worker.database_worker.heartbeat.check_now([attempt])
 
-    end([attempt])
+    end_from_outside([attempt])
     worker.database_worker.finisher.take_step()
 
     assert spent() == has_begun
@@ -69,7 +69,7 @@ def test_a_retried_write_refunds_nothing_more(worker, connection):
 def test_a_locked_limit_does_not_keep_a_job_from_being_requeued(worker, connection, monkeypatch):
     monkeypatch.setattr("django_pgjobs.store.gates.admission._REFUND_LOCK_TIMEOUT", "1ms")
     pending_job()
-    end(worker.claim())
+    end_from_outside(worker.claim())
 
     with connection.transaction():
         execute(connection, "gates/lock_gates", {"gates": ["limit llm"], "timeout": "1s"})

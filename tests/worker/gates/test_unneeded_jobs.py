@@ -8,7 +8,7 @@ import pytest
 from django.utils import timezone
 
 from django_pgjobs import enqueue_batch, operations
-from django_pgjobs.admin.gates.batch_pages import BatchLine
+from django_pgjobs.admin.gates.batch_pages import BatchSummary
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.store.gates.batches import keep_members
 from django_pgjobs.store.gates.dependencies import keep_parents
@@ -60,7 +60,7 @@ def test_it_stays_neutral_when_it_leaves_the_history(worker, removal):
     assert (progress.total, progress.cancelled, progress.unneeded) == (3, 1, 1)
     assert progress_shown(batch).state == "done"
     (row,) = list_batches(worker.connection, {batch.id: timezone.now() - HOUR}, counted=10)
-    assert BatchLine(row).failed == 0
+    assert BatchSummary(row).failed == 0
 
 
 def test_it_does_not_come_back_with_another_parent(worker):

@@ -9,7 +9,7 @@ from django_pgjobs import Limit
 from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.operations import change_limit
 from django_pgjobs.store.claim import find_work_left
-from django_pgjobs.store.gates.admission import Entry, admit_by_limits
+from django_pgjobs.store.gates.admission import GateRequest, admit_by_limits
 from django_pgjobs.store.gates.unblocking import unblock_limits
 from django_pgjobs.store.monitoring.lists import list_limits
 from django_pgjobs.testing import advance, run_jobs
@@ -44,7 +44,7 @@ def nearly_used():
 
 def is_admitted(cost):
     job = factories.running_job()
-    entry = Entry(job.id, job.fence_token, BANK, cost)
+    entry = GateRequest(job.id, job.fence_token, BANK, cost)
     return not admit_by_limits(connection.connection, [entry], now=PAST)
 
 

@@ -262,7 +262,7 @@ def test_an_attempt_interrupted_before_it_starts_has_an_outcome(make_loop):
     # All in one turn of the loop, so that the task has not had its first step.
     def turn():
         loop.pool.submit([attempt])
-        loop.pool._fill()
+        loop.pool._fill_free_slots()
         loop.pool._interrupt(attempt)
 
     loop.pool.call(turn)
@@ -278,7 +278,7 @@ def test_a_task_cancelled_before_it_starts_is_requeued(make_loop):
 
     def turn():
         loop.pool.submit([attempt])
-        loop.pool._fill()
+        loop.pool._fill_free_slots()
         task, _ = loop.pool._running[attempt]
         task.cancel()
 

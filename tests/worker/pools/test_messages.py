@@ -10,7 +10,7 @@ import pytest
 from django_pgjobs.schema.faults import Fault
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import ClaimedJob
-from django_pgjobs.store.finish import Recorded, Success, UnsuccessfulEnding
+from django_pgjobs.store.finish import RecordedSuccess, Success, UnsuccessfulEnding
 from django_pgjobs.store.job_rows import RateLimitPayment, UrlBreaker
 from django_pgjobs.worker.pools.messages import Done, Ready, decode, encode
 from tests.store.rows import PAST
@@ -53,7 +53,7 @@ ENDING = UnsuccessfulEnding(
         Ready(),
         Done(Success(7, 99, None), 0.5, 1, False),
         Done(Success(7, 99, '{"$": "Ending"}'), None, 2**40, False),
-        Done(Recorded(7, 99), 0.5, 1, False),
+        Done(RecordedSuccess(7, 99), 0.5, 1, False),
         Done(ENDING, 0.5, 1, False),
     ],
 )

@@ -26,7 +26,7 @@ from django_pgjobs.worker.pools import factory, stuck_handlers
 from django_pgjobs.worker.pools.stuck_handlers import StuckHandlers
 from django_pgjobs.worker.run.stopping.halts import Halted
 from django_pgjobs.worker.run.stopping.origins import is_fenced
-from django_pgjobs.worker.run.stopping.sharing import share_nothing
+from django_pgjobs.worker.run.stopping.sharing import skip_shared_search
 from django_pgjobs.worker.watchdog import run_in_thread
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.attempts import chunk_of, new_attempt
@@ -86,7 +86,7 @@ class Pools:
             JobDefinition(name="tests.job", function=function, chunk=2, timeout=False)
         )
         chunk = chunk_of(*[{"pool": pool, "stopping": self.stopping}] * 2)
-        share_nothing(chunk[0].context)
+        skip_shared_search(chunk[0].context)
         self.group.submit(chunk[:1])
         assert self.started.wait(PATIENCE)
         return chunk
@@ -370,7 +370,7 @@ class TestGracePeriodThatEndsDuringTheCleanup:
 
         def snooze():
             pools.registry.add(JobDefinition(name="tests.job", function=handler, timeout=0.01))
-            share_nothing((attempt := new_attempt(pool=pool)).context)
+            skip_shared_search((attempt := new_attempt(pool=pool)).context)
             pools.group.submit([attempt])
             assert pools.started.wait(PATIENCE)
             return attempt
@@ -412,12 +412,12 @@ class TestGracePeriodThatEndsDuringTheCleanup:
         assert attempt.outcome.outcome == "timeout"
 
 
-@pytest.mark.parametrize(("seconds", "spared_until"), [(0, 0), (12, 24), (50, 60)])
-def test_receivers_get_back_the_time_of_a_cleanup(monkeypatch, seconds, spared_until):
+@pytest.mark.parametrize(("seconds", "not_abandoned_before"), [(0, 0), (12, 24), (50, 60)])
+def test_receivers_get_back_the_time_of_a_cleanup(monkeypatch, seconds, not_abandoned_before):
     attempt, now = new_attempt(), [0]
     monkeypatch.setattr("django_pgjobs.worker.attempts.monotonic", lambda: now[0])
 
     with attempt.cleaning_up():
         now[0] = seconds
 
-    assert attempt.spared_until == spared_until
+    assert attempt.not_abandoned_before == not_abandoned_before

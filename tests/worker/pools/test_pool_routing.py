@@ -6,7 +6,7 @@ import pytest
 
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import SUSPECT_AFTER
-from django_pgjobs.worker.pools.pool import Routing, pools_wanted
+from django_pgjobs.worker.pools.pool import Routing, list_needed_pools
 from tests.worker.attempts import chunked, plain
 from tests.worker.child_jobs import command
 from tests.worker.registries import coroutine, registry_of
@@ -28,7 +28,7 @@ def test_a_job_runs_in_its_declared_pool_or_one_that_suits_it(function, options,
     registry = registry_of(function, **options)
 
     assert Routing(registry, default, POOLS).pool_of(function.__name__) == pool
-    assert pools_wanted(registry, default) == {"threads", pool}
+    assert list_needed_pools(registry, default) == {"threads", pool}
 
 
 @pytest.mark.parametrize(
@@ -56,10 +56,10 @@ def test_a_queue_has_the_pools_of_its_jobs(queue, expected):
 def test_processes_are_occasional_if_only_commands_use_them(settings, default, pools):
     settings.PGJOBS = {"ISOLATE_COMMANDS": True}
 
-    assert Routing(registry_of(plain, command), default, POOLS).occasional_pools() == pools
+    assert Routing(registry_of(plain, command), default, POOLS).command_only_pools() == pools
 
 
 def test_an_unknown_job_is_requeued_by_a_thread_and_needs_no_process():
     routing = Routing(Registry(), "processes", POOLS)
 
-    assert (routing.pool_of("unknown"), routing.occasional_pools()) == ("threads", set())
+    assert (routing.pool_of("unknown"), routing.command_only_pools()) == ("threads", set())

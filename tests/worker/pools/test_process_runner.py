@@ -235,7 +235,7 @@ def test_a_cancelled_handler_is_killed_after_the_grace_period(slot):
 def test_a_cancellation_waits_for_a_step_but_a_hard_time_limit_does_not(slot):
     process = slot.prepare()
     attempt, outcome = slot.hang("shielded")
-    slot.runner._note(attempt, TimeLimits(soft=None, hard=3600))
+    slot.runner._handle_message(attempt, TimeLimits(soft=None, hard=3600))
     mark_cancelled(attempt.context)
     slot.runner.interrupt(attempt)
     wait_until(lambda: process.shielded_at, "the process reports the step")

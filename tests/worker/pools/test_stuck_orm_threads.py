@@ -78,7 +78,7 @@ def cancel(loop, attempt):
 
 
 def force_stop(loop, attempt):
-    end_attempt.end([attempt])
+    end_attempt.end_from_outside([attempt])
     loop.outcomes(1)
     loop.pool.force_stop(attempt)
 

@@ -18,7 +18,7 @@ from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.store import handlers
 from django_pgjobs.store.connections import poolers
 from django_pgjobs.store.connections.stateless import warn_of_unusable_function
-from django_pgjobs.store.finish import Recorded, Success
+from django_pgjobs.store.finish import RecordedSuccess, Success
 from django_pgjobs.store.sql.plans import function_name
 from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
@@ -75,7 +75,7 @@ def test_effect_and_success_commit_together(run):
     outcome = run(handler, batch_id=rows.add_batch())
 
     job = CompletedJob.objects.get()
-    assert outcome == Recorded(job.id, job.fence_token, job.batch_id)
+    assert outcome == RecordedSuccess(job.id, job.fence_token, job.batch_id)
     assert (job.status, job.result) == (JobStatus.COMPLETED, {"ok": True})
     assert Group.objects.count() == 1
 
@@ -127,7 +127,7 @@ def test_a_commit_hook_that_raises_leaves_the_job_completed(run, caplog, error):
         signals.job_finished.disconnect(receive)
 
     job = CompletedJob.objects.get()
-    assert outcome == Recorded(job.id, job.fence_token)
+    assert outcome == RecordedSuccess(job.id, job.fence_token)
     assert reported == [Outcome.COMPLETED]
     (hook_error,) = caplog.records
     assert (hook_error.levelname, hook_error.exc_info[1]) == ("ERROR", error)
@@ -174,7 +174,7 @@ def test_a_success_is_recorded_again_if_its_partition_was_being_attached(run):
     with connections["default"].execute_wrapper(fail_twice):
         outcome = run(handler)
 
-    assert (type(outcome), failures) == (Recorded, [])
+    assert (type(outcome), failures) == (RecordedSuccess, [])
     assert Group.objects.count() == 1
 
 
@@ -182,7 +182,7 @@ def test_a_handler_without_a_query_is_recorded(run):
     def handler():
         return 7
 
-    assert isinstance(run(handler), Recorded)
+    assert isinstance(run(handler), RecordedSuccess)
     assert CompletedJob.objects.get().result == 7
 
 
@@ -281,7 +281,7 @@ class TestCachedPlan:
 
         # Autovacuum may invalidate a plan at any time.
         for _ in range(5):
-            assert isinstance(run(handler), Recorded)
+            assert isinstance(run(handler), RecordedSuccess)
 
         assert counts[0] > 0 == min(counts)
 
@@ -289,7 +289,7 @@ class TestCachedPlan:
         monkeypatch.setitem(connections["default"].settings_dict, "CONN_MAX_AGE", 0)
         monkeypatch.setattr(poolers, "_pooled", set())
 
-        assert isinstance(run(writer()), Recorded)
+        assert isinstance(run(writer()), RecordedSuccess)
         assert sent == [False]
 
     def test_a_deferred_trigger_has_the_handlers_planner_settings(self, run, sent):
@@ -297,7 +297,7 @@ class TestCachedPlan:
             with connections["default"].cursor() as cursor:
                 cursor.execute(DEFERRED_TRIGGER)
 
-        assert isinstance(run(handler), Recorded)
+        assert isinstance(run(handler), RecordedSuccess)
         assert (sent, Group.objects.get().name) == ([True], "force_custom_plan on")
 
     def test_a_missing_function_is_tried_once(self, run, sent, connection, caplog):
@@ -327,7 +327,7 @@ class TestCachedPlan:
 
     def test_a_missing_grant_on_a_table_leaves_the_plan_on(self, run, sent):
         assert run(writer("refused", role="pg_read_all_data")).outcome is Outcome.FAILED
-        assert isinstance(run(writer()), Recorded)
+        assert isinstance(run(writer()), RecordedSuccess)
 
         assert (sent, Group.objects.count()) == ([True, False, True], 1)
 

@@ -15,7 +15,11 @@ from django.db import connections, transaction
 from django.utils import timezone, translation
 
 from django_pgjobs import Backoff, Cancel, JobContext, Retry, Snooze, signals
-from django_pgjobs.definitions.arguments.payloads import decode_value, encode_unkept, unkept_reason
+from django_pgjobs.definitions.arguments.payloads import (
+    decode_value,
+    encode_unkept,
+    not_stored_reason,
+)
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import InvalidPayload
@@ -318,7 +322,7 @@ def test_an_unstorable_result_stores_the_reason_and_still_succeeds(
     with caplog.at_level(logging.ERROR):
         outcome = run(handler)
 
-    stored_reason = unkept_reason(json.loads(outcome.result))
+    stored_reason = not_stored_reason(json.loads(outcome.result))
     assert re.search(reason, stored_reason)
     assert decode_value(outcome.result) is None
     assert stored_reason in caplog.text

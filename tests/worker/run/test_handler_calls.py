@@ -20,8 +20,8 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.run.execution import AsyncExecution
-from django_pgjobs.worker.run.outcomes.end_attempt import end
-from django_pgjobs.worker.run.outcomes.reporting import cancel_lost
+from django_pgjobs.worker.run.outcomes.end_attempt import end_from_outside
+from django_pgjobs.worker.run.outcomes.reporting import mark_lease_lost
 from django_pgjobs.worker.run.stopping.origins import is_fenced
 from tests import factories
 from tests.fixtures.workers import wait_until
@@ -95,7 +95,7 @@ class TestStart:
 
     def test_a_job_that_is_requeued_just_before_its_start_does_not_run(self, call, receive):
         chunk, ran = chunk_of({}, {}), []
-        receive(signals.job_started, lambda context: end(chunk))
+        receive(signals.job_started, lambda context: end_from_outside(chunk))
 
         def handler(jobs):
             ran.extend(jobs)
@@ -106,7 +106,7 @@ class TestStart:
     def test_a_job_that_has_ended_while_it_waited_sends_no_signal(self, call, receive):
         started = []
         receive(signals.job_started, started.append)
-        end([attempt := new_attempt()])
+        end_from_outside([attempt := new_attempt()])
 
         assert call(plain, attempt) == started == []
 
@@ -280,7 +280,7 @@ def test_a_call_counts_toward_the_run_time_that_prefetching_uses(call):
 def test_a_job_is_fenced_if_its_lease_turns_out_lost_after_it_has_returned(call):
     call(plain, attempt := new_attempt())
 
-    cancel_lost(attempt, StopReason.LEASE_LOST)
+    mark_lease_lost(attempt, StopReason.LEASE_LOST)
 
     wait_until(lambda: is_fenced(attempt.context), "its leftovers are ended")
 

@@ -14,7 +14,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.outcomes import Cancel, Snooze, Suspended
 from django_pgjobs.store.finish import (
-    Recorded,
+    RecordedSuccess,
     complete_jobs,
 )
 from django_pgjobs.store.handlers import read_receipt
@@ -50,7 +50,7 @@ def assert_completed(level):
 
 
 def test_a_job_whose_row_is_unchanged_completes_in_its_transaction(running, level):
-    assert isinstance(running.job(), Recorded)
+    assert isinstance(running.job(), RecordedSuccess)
     assert_completed(level)
 
 

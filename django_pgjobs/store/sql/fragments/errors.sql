@@ -6,7 +6,7 @@ substr(encode(sha256(convert_to(@cause, 'UTF8')), 'hex'), 1, 16)
 -- for_name(stem, job): a fingerprint that many jobs share, narrowed to those with this job's name.
 (@stem || substr(@fingerprint_of(@job.job_name), 1, 6))
 
--- expected(): the fingerprint of a job that died of an expected error, as in states.EXPECTED.
+-- expected(): the fingerprint of a job that died of an expected error, as in states.EXPECTED_FINGERPRINT.
 'expected'
 
 -- poison_pill(): the error class of a job that kept crashing its process.

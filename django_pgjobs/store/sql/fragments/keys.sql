@@ -23,7 +23,7 @@ coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former
 -- superseded_gate(): gate_names.SUPERSEDED.
 (@KEY_GATE || 'superseded')
 
--- names_of(name, aliases): an array of all names of a job, the current one first. See producer.keys.former_names.all_aliases.
+-- names_of(name, aliases): an array of all names of a job, the current one first. See producer.keys.former_names.job_aliases_json.
 coalesce(nullif(ARRAY(SELECT jsonb_array_elements_text(@aliases -> @name)), '{}'), ARRAY[@name])
 
 -- index_entry(tenant, name, key): the `id` and `meta` of the job that has a key in the unique index, and whether it `is_expired`.

@@ -8,7 +8,7 @@ three parts:
    It closes a connection that had an error, or whose session is *spoiled*: unfit for another job,
    as after ``SET search_path``. With ``CONN_MAX_AGE = 0`` it closes every connection, but reuse.py
    may keep the session.
-2. ``cut_off`` runs when an attempt is interrupted. It ends that attempt's queries and
+2. ``end_database_work`` runs when an attempt is interrupted. It ends that attempt's queries and
    transactions. It also *fences* the attempt, after which its queries raise LeaseLost.
 3. ``QueryMonitor`` sees each query of a job, and notes what the other two need: whether the query
    spoils the session, and which attempt uses the connection (its *origin*). It also prefixes the
@@ -46,14 +46,14 @@ from ..outcomes.reporting import errors_logged, log
 from ..stopping.origins import Origin, check_not_fenced, fence
 from .other_threads import ConnectionCheck, may_serve_jobs
 from .reuse import (
+    changes_session_state,
     close_idle_sessions,
     forbid_reuse,
     install_driver,
     is_stateless,
     keep_alive_once,
     keep_session,
-    leaves_state,
-    outlasts_reset,
+    sets_custom_parameter,
 )
 from .watch import detect_pgpool, label_query, label_transaction, may_use_replica, watch_connection
 
@@ -225,7 +225,7 @@ def _note_failover(connection: BaseDatabaseWrapper) -> None:
         drain()
 
 
-def cut_off(job: JobContext) -> None:
+def end_database_work(job: JobContext) -> None:
     """Refuse an attempt's further queries, cancel its running ones, and roll back its transaction.
 
     Safe in any thread. Without this, a stuck handler would keep its locks, and the server would
@@ -342,7 +342,7 @@ class QueryMonitor:
         if job is None or _uses_test_session(connection):
             return execute(sql, params, many, context)
         # Refuse the query before it overwrites pgjobs_origin. Another job may be using this
-        # connection, and cut_off() would no longer find it for that job.
+        # connection, and end_database_work() would no longer find it for that job.
         check_not_fenced(job)
         if isinstance(sql, str):
             _note_session_state(connection, sql, params, job)
@@ -360,7 +360,8 @@ class QueryMonitor:
         try:
             connection.pgjobs_is_querying = True
             connection.pgjobs_origin = Origin(job.id, job._fence_token)
-            # Check again, so that a concurrent cut_off() either sees this query or prevents it.
+            # Check again, so that a concurrent end_database_work() either sees this query or
+            # prevents it.
             check_not_fenced(job)
             return execute(sql, params, many, context)
         except Error as error:
@@ -383,11 +384,11 @@ def _note_session_state(
     if is_stateless(query, params):
         return
     # A custom parameter, such as app.tenant_id, survives even the reset before a reuse.
-    sets_parameter = outlasts_reset(query)
+    sets_parameter = sets_custom_parameter(query)
     if sets_parameter:
         forbid_reuse(connection)
     # Other state, such as a SET or an advisory lock, stays until the session is reset or closed.
-    if leaves_state(query) and not _sets_schema_itself(connection):
+    if changes_session_state(query) and not _sets_schema_itself(connection):
         connection.close_at = _SPOILED
         connection.pgjobs_changed_session = connection.connection  # type: ignore[attr-defined]
         if sets_parameter and _thread.is_shared:

@@ -20,7 +20,7 @@ from django.dispatch import receiver
 
 from ....definitions.attempts.context import running_job
 from ....store.outages import is_unavailable
-from .reuse import leaves_state
+from .reuse import changes_session_state
 
 
 class _ThreadState(threading.local):
@@ -38,7 +38,7 @@ _thread: Final = _ThreadState()
 _jobs: Final = _JobCounter()
 
 
-def note_job() -> None:
+def note_job_started() -> None:
     """Make every connection due for a check."""
     _jobs.started += 1
 
@@ -111,7 +111,7 @@ class ConnectionCheck:
     def execute(self, execute: Callable[..., Any], sql: Any, *args: Any) -> Any:
         """Execute a query, and note what it reveals about the session."""
         if not self._has_session_state and isinstance(sql, str):
-            self._has_session_state = leaves_state(sql)
+            self._has_session_state = changes_session_state(sql)
         try:
             return execute(sql, *args)
         except Error as error:

@@ -27,7 +27,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.adapt import AdaptersMap
 from psycopg.pq import ExecStatus, TransactionStatus
 
-from ....adapters.psycopg import REUSE, renew
+from ....adapters.psycopg import REUSE, move_to_new_connection
 from ....conf import get_settings, get_shards
 from ....definitions.attempts.timeouts import monotonic
 from ....store.connections.inherited import track
@@ -95,7 +95,7 @@ class _Session:
     def start_reset(self) -> None:
         """Move to a new psycopg connection, and start resetting the session. Does not wait."""
         # The old connection now looks closed to Django, and to any cursor that the job has kept.
-        self.connection = renew(self.connection, AdaptersMap(self._adapters))
+        self.connection = move_to_new_connection(self.connection, AdaptersMap(self._adapters))
         # Register it, so that a forked child detaches from its socket.
         track(self.connection)
         for name, value in self._attributes.items():
@@ -273,15 +273,15 @@ def _can_reset(connection: psycopg.Connection[Any]) -> bool:
     return can_reset
 
 
-def start_reusing(watch: DeadlineWatch) -> None:
+def start_reusing_sessions(watch: DeadlineWatch) -> None:
     """Reuse sessions if the settings allow it. The timer thread ``watch`` closes the idle ones."""
-    stop_reusing()
+    stop_reusing_sessions()
     # REUSE.holds: this version of psycopg has the internals that reuse needs.
     if get_settings().reuse_connections and REUSE.holds:
         _idle.watch = watch
 
 
-def stop_reusing() -> None:
+def stop_reusing_sessions() -> None:
     """Close the idle sessions, and keep no more."""
     _idle.watch = None
     _idle.close()
@@ -350,7 +350,7 @@ def forbid_reuse(wrapper: BaseDatabaseWrapper) -> None:
 # Recognize the queries after which a session must not serve another job.
 
 
-def outlasts_reset(query: str) -> bool:
+def sets_custom_parameter(query: str) -> bool:
     """Return whether a query may set a custom parameter, such as ``app.tenant_id``.
 
     ``DISCARD ALL`` doesn't remove such a parameter. It then reads as an empty string instead of
@@ -359,7 +359,7 @@ def outlasts_reset(query: str) -> bool:
     return _SETS_CUSTOM_PARAMETER.search(query.lower()) is not None
 
 
-def leaves_state(query: str) -> bool:
+def changes_session_state(query: str) -> bool:
     """Return whether a query changes session state that outlives its transaction."""
     if any(_SETS_STATE.match(part) for part in query.split(";")):
         return True
@@ -371,7 +371,7 @@ def leaves_state(query: str) -> bool:
 
 
 def is_stateless(query: str, params: object) -> bool:
-    """Return whether neither ``outlasts_reset`` nor ``leaves_state`` applies to a query.
+    """Return whether a query neither sets a custom parameter nor changes the session's state.
 
     Like psycopg, this caches only short queries with parameters. One without parameters has its
     values in its text, which may be a secret and is unlikely to repeat.
@@ -383,7 +383,7 @@ def is_stateless(query: str, params: object) -> bool:
 
 
 def _is_stateless(query: str) -> bool:
-    return not (outlasts_reset(query) or leaves_state(query))
+    return not (sets_custom_parameter(query) or changes_session_state(query))
 
 
 _is_stateless_cached: Final = lru_cache(_CACHED_QUERIES)(_is_stateless)

@@ -30,12 +30,12 @@ import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.pq import TransactionStatus
 
-from ....adapters.psycopg import bounded
+from ....adapters.psycopg import with_response_timeout
 from ....conf import get_shards
 from ....definitions.attempts.context import running_job
 from ....store.connections.pgpool import PGPOOL_COMMENT, is_pgpool, may_be_proxied
 from ....store.connections.poolers import is_behind_pooler, is_direct
-from ....store.connections.sessions import SessionOptions, connect_beside
+from ....store.connections.sessions import SessionOptions, connect_separately
 from ....store.handlers import cancel_orphaned_query, end_orphaned_session, is_session_working
 from ....store.monitoring.jobs import job_query_comment
 from ....store.outages import LONGEST_OUTAGE, is_unavailable
@@ -132,7 +132,7 @@ class _WatchedWait:
         self._was_missing = False
         # gen is psycopg's generator that does the I/O. bounded() calls _is_lost at each interval
         # without a response, and closes the connection if that returns True.
-        watched = bounded(connection, gen, self._interval_seconds, self._is_lost)
+        watched = with_response_timeout(connection, gen, self._interval_seconds, self._is_lost)
         was_open = not connection.closed
         try:
             return self._wait(connection, watched, *args, **options)
@@ -206,7 +206,7 @@ class _WatchedWait:
     @contextmanager
     def _connect_inspector(self, comment: str | None) -> Iterator[_SessionLookup]:
         """Open another connection, from which to inspect or end the watched session."""
-        with connect_beside(self._alias) as inspector, inspector.transaction():
+        with connect_separately(self._alias) as inspector, inspector.transaction():
             # After SET ROLE, a session may be unable to see or signal those of its login role.
             inspector.execute("SET LOCAL ROLE NONE")
             if is_direct(inspector):

@@ -24,7 +24,7 @@ from ....conf import get_settings
 from ....definitions.attempts.chunk_splits import Split, Verdict, halve, read_split, take_samples
 from ....definitions.attempts.chunks import ChunkedJob
 from ....definitions.attempts.context import is_final_error
-from ....definitions.attempts.free_retries import UNSAMPLED, count_retry, slowdown
+from ....definitions.attempts.free_retries import UNSAMPLED, minimum_retry_delay, next_free_retry
 from ....definitions.retries import backoff_bounds, longest_backoff
 from ....outcomes import Retry
 from ....states import FAILURES, Outcome
@@ -93,18 +93,18 @@ def _requeue_with_samples(failure: UnsuccessfulEnding, failed: list[JobId]) -> U
     ending = _requeue_in_part(failure, delay, split)
     # Report one failure to the circuit breaker, because this call may be its probe. A failure for
     # each job would open the breaker.
-    return replace(ending, retries_call=failure.id == failed[0])
+    return replace(ending, retries_without_counting=failure.id == failed[0])
 
 
 def _retry_together(
     attempt: Attempt, failure: UnsuccessfulEnding, split: Split
 ) -> UnsuccessfulEnding:
     """Retry jobs in one call, because the service may be down."""
-    retry = count_retry(attempt.context, UNSAMPLED)
+    retry = next_free_retry(attempt.context, UNSAMPLED)
     # While the samples have yet to run, a limited number of retries don't count as attempts. The
     # ending's ``outages`` field stores how many there have been.
     if attempt.job.verdict == Verdict.UNTRIED and retry.is_allowed:
-        delay = max(failure.delay or timedelta(0), slowdown(retry.number, after=0))
+        delay = max(failure.delay or timedelta(0), minimum_retry_delay(retry.number, after=0))
         return replace(_requeue_in_part(failure, delay, split), outages=retry.counts)
     failure = replace(failure, split=split.as_json())
     if failure.delay is not None or attempt.definition is None:

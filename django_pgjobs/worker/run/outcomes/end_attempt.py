@@ -49,11 +49,12 @@ from .reporting import asend, log, prepare_report, send
 #: Seconds that an interrupted handler's thread gets to send the signals before another one does.
 _RETURN_WITHIN: Final = 0.5
 
-#: Seconds that ``end`` waits for signal receivers before it submits the outcomes anyway.
+#: Seconds that ``end_from_outside`` waits for signal receivers before it submits the outcomes
+#: anyway.
 _RECEIVE_WITHIN: Final = 5.0
 
 
-def end(
+def end_from_outside(
     attempts: Sequence[Attempt],
     outcome_of: Callable[[Attempt], AttemptOutcome] = requeued,
     error: BaseException | None = None,
@@ -99,7 +100,7 @@ def apply_chunk_outcome(attempt: Attempt) -> bool:
     own_outcome = attempt.context.outcome if isinstance(attempt.context, ChunkedJob) else None
     if own_outcome is not None and attempt.outcome is None:
         if isinstance(own_outcome, Completion):
-            decide(attempt, success(attempt, own_outcome.result))
+            decide(attempt, build_success(attempt, own_outcome.result))
         else:
             decide(attempt, classify(attempt, own_outcome), own_outcome)
     return attempt.outcome is not None
@@ -126,13 +127,13 @@ def decide(attempt: Attempt, outcome: AttemptOutcome, error: BaseException | Non
         attempt.phase = Phase.DECIDED
 
 
-def success(attempt: Attempt, result: Any) -> Success:
+def build_success(attempt: Attempt, result: Any) -> Success:
     """Return the outcome of an attempt whose handler returned ``result``. Never raises."""
     job = attempt.job
     outcome = Success(job.id, job.fence_token, None)
-    outcome.has_done_all = _has_run_to_end(attempt)
+    outcome.has_finished_work = _has_run_to_end(attempt)
     # With PGJOBS["EXACT_OUTCOMES"], finished work counts even if the job was cancelled meanwhile.
-    outcome.overrides_cancellation = outcome.has_done_all and has_exact_outcomes()
+    outcome.overrides_cancellation = outcome.has_finished_work and has_exact_outcomes()
     outcome.has_replaced_itself = attempt.context._has_replaced_itself  # noqa: SLF001
     try:
         if result is not None:

@@ -3,7 +3,7 @@
 ``classify`` turns a handler's exception into an ending. The other public functions cover attempts
 that the worker ends itself. The outcome ``RELEASED`` requeues a job without counting the attempt.
 
-A *free retry* is any retry that doesn't count as an attempt. ``count_retry`` numbers them by
+A *free retry* is any retry that doesn't count as an attempt. ``next_free_retry`` numbers them by
 cause, so that they can be limited or slowed down. An ending stores those counts in ``outages``.
 """
 
@@ -33,20 +33,20 @@ from ....definitions.attempts.errors import (
     storable,
 )
 from ....definitions.attempts.faults import extended_attempts, find_fault
-from ....definitions.attempts.free_retries import UNBUILT, count_retry, slowdown
+from ....definitions.attempts.free_retries import UNBUILT, minimum_retry_delay, next_free_retry
 from ....definitions.attempts.refusals import describe_unbuilt, with_restart_advice
-from ....definitions.attempts.shutdowns import is_caused_by_shutdown, wait_for_shutdown
+from ....definitions.attempts.shutdowns import is_caused_by_shutdown, wait_for_stop_signal
 from ....definitions.attempts.stderr import message_without_arguments, with_stderr
 from ....definitions.definition import JobDefinition
-from ....definitions.gates.exhaustion import LimitExhausted, exhaustion_in
+from ....definitions.gates.exhaustion import LimitExhausted, find_limit_exhausted
 from ....definitions.pools import ASYNC
 from ....definitions.registry import registry
 from ....definitions.retries import (
     Backoff,
     backoff_bounds,
     chosen_delay,
+    is_retryable,
     longest_backoff,
-    may_succeed,
 )
 from ....exceptions import (
     EncryptionKeyMissing,
@@ -57,16 +57,16 @@ from ....exceptions import (
     ProcessDied,
     StorageUnavailable,
 )
-from ....outcomes import Cancel, Expired, Postponed, Retry, Snooze, Suspended, suspension_in
+from ....outcomes import Cancel, Expired, Postponed, Retry, Snooze, Suspended, find_suspension
 from ....schema.gate_names import LIMIT
-from ....states import EXPIRED, FAILURES, Outcome
+from ....states import EXPIRED_FINGERPRINT, FAILURES, Outcome
 from ....store.finish import UnsuccessfulEnding
-from ....store.migrations import awaited_migration
+from ....store.migrations import find_missing_migration
 from ...attempts import Attempt
 from .chunk_failures import isolate_failure
 from .reporting import log
 from .step_failures import add_handler_frames
-from .uncounted_attempts import may_repeat, uncounted, uncounted_after_shutdown
+from .uncounted_attempts import may_repeat, uncounted_after_shutdown, uncounted_if_outage
 
 #: A job that this process can't run, because it lacks the code, a key, a migration or the
 #: job's files, is requeued with a delay that grows by this much with each claim.
@@ -106,7 +106,7 @@ def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     """Return the ending for an exception: first the special kinds, then an ordinary failure."""
     job_id, fence_token = attempt.key
     # A workflow's suspension or an exhausted limit may be wrapped in an exception group.
-    error = suspension_in(error) or exhaustion_in(error) or error
+    error = find_suspension(error) or find_limit_exhausted(error) or error
     match error:
         case LimitExhausted():
             return _limit_exhausted(attempt, error)
@@ -119,10 +119,10 @@ def _classify(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
                 outcome=Outcome.CANCELLED,
                 error_class=class_path(error),
                 error_message=error_message_text(error),
-                fingerprint=EXPIRED if isinstance(error, Expired) else None,
+                fingerprint=EXPIRED_FINGERPRINT if isinstance(error, Expired) else None,
             )
         case EncryptionKeyMissing() | NewerPayload():
-            return for_newer_code(attempt, class_path(error), str(error))
+            return requeue_for_newer_code(attempt, class_path(error), str(error))
         case StorageUnavailable():
             return _requeue_until_storage_works(attempt, error)
     ending = _if_arguments_not_rebuilt(attempt, error)
@@ -175,8 +175,8 @@ def _with_free_retry(
     attempt: Attempt, ending: UnsuccessfulEnding, cause: str
 ) -> UnsuccessfulEnding:
     """Count a free retry, and lengthen its delay if the job has had many."""
-    retry = count_retry(attempt.context, cause)
-    delay = max(ending.delay or timedelta(0), slowdown(retry.number))
+    retry = next_free_retry(attempt.context, cause)
+    delay = max(ending.delay or timedelta(0), minimum_retry_delay(retry.number))
     return replace(ending, delay=delay, outages=retry.counts)
 
 
@@ -190,8 +190,8 @@ def _limit_exhausted(attempt: Attempt, error: LimitExhausted) -> UnsuccessfulEnd
     if own_gate is None:
         message = "The job reports limit %r as exhausted. Add it to its limits: id=%s name=%s"
         log(logging.WARNING, message, name, job.id, job.job_name)
-    retry = count_retry(attempt.context, "exhausted")
-    delay = slowdown(
+    retry = next_free_retry(attempt.context, "exhausted")
+    delay = minimum_retry_delay(
         retry.number, after=_USUAL_EXHAUSTIONS, base=duration, cap=_MAX_EXHAUSTION_DELAY
     )
     cause = "" if error.__cause__ is None else f" {error_message_text(error.__cause__)}"
@@ -237,7 +237,7 @@ def _failed(attempt: Attempt, error: BaseException) -> UnsuccessfulEnding:
     if isinstance(error, TypeError) and (mismatch := definition.find_argument_error(arguments)):
         return _requeue_until_upcast(attempt, class_path(mismatch), str(mismatch))
     backoff = definition.backoff if isinstance(definition.backoff, Backoff) else None
-    may_retry = not is_final_error(attempt.context, error) and may_succeed(
+    may_retry = not is_final_error(attempt.context, error) and is_retryable(
         error, retry_on=definition.retry_on, discard_on=definition.discard_on
     )
     failure = UnsuccessfulEnding(
@@ -268,9 +268,9 @@ def _uncounted_if_blameless(
         failure = _with_probe_delay(attempt, definition, failure)
     if isinstance(error, Retry):
         return failure
-    if may_repeat(attempt, failure) and (migration := awaited_migration(error_chain(error))):
+    if may_repeat(attempt, failure) and (migration := find_missing_migration(error_chain(error))):
         return _requeue_until_migrated(attempt, failure, migration)
-    return uncounted(attempt, failure, error)
+    return uncounted_if_outage(attempt, failure, error)
 
 
 def _requeue_until_storage_works(
@@ -282,7 +282,7 @@ def _requeue_until_storage_works(
     if get_settings().payload_storage is None:
         # A worker with newer settings can take the job over.
         return ending
-    return replace(ending, outages=count_retry(attempt.context, STORAGE_OUTAGE).counts)
+    return replace(ending, outages=next_free_retry(attempt.context, STORAGE_OUTAGE).counts)
 
 
 def _requeue_until_upcast(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
@@ -308,7 +308,7 @@ def _if_arguments_not_rebuilt(attempt: Attempt, error: BaseException) -> Unsucce
         return None
     job = attempt.job
     problem = describe_unbuilt(error)
-    retry = count_retry(attempt.context, UNBUILT)
+    retry = next_free_retry(attempt.context, UNBUILT)
     if not retry.is_allowed and get_settings().exact_types:
         return UnsuccessfulEnding(
             id=job.id,
@@ -320,7 +320,7 @@ def _if_arguments_not_rebuilt(attempt: Attempt, error: BaseException) -> Unsucce
             traceback=format_traceback(error),
             fingerprint=_fingerprint(definition, error),
         )
-    if retry.is_first_excess:
+    if retry.is_first_over_limit:
         message = (
             "The job's arguments still can't be rebuilt after %s retries, and it is requeued "
             "without limit. With PGJOBS['EXACT_TYPES'], it would be dead now, and could be "
@@ -349,11 +349,11 @@ def _with_probe_delay(
 
     A failed probe doesn't count as an attempt, so the job's usual backoff would never grow.
     """
-    retry = count_retry(attempt.context, "breaker")
+    retry = next_free_retry(attempt.context, "breaker")
     attempt_number = attempt.context.attempt
     # Only the database knows whether a failure was a probe's. So retry.number includes every
     # failure. Subtracting the earlier attempts leaves those that weren't counted as one.
-    minimum_delay = slowdown(retry.number - (attempt_number - 1))
+    minimum_delay = minimum_retry_delay(retry.number - (attempt_number - 1))
     usual_delay = failure.delay
     if usual_delay is None:
         usual_delay = longest_backoff(*backoff_bounds(definition.backoff), attempt_number)
@@ -368,7 +368,7 @@ def _requeue_until_migrated(
 
     The number of such retries is limited, because the error may have another cause.
     """
-    retry = count_retry(attempt.context, "unmigrated")
+    retry = next_free_retry(attempt.context, "unmigrated")
     if not retry.is_allowed:
         return failure
     error = MigrationPending(f"A query failed while the migration {migration} was unapplied.")
@@ -424,7 +424,7 @@ def requeued(
     return _with_free_retry(attempt, _with_error(ending, error), "requeued")
 
 
-def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
+def requeue_for_newer_code(attempt: Attempt, error_class: str, problem: str) -> UnsuccessfulEnding:
     """Requeue a job that needs newer code or settings, as happens during a deploy.
 
     The attempt is not counted. ``problem`` is a sentence that says what this process lacks.
@@ -453,7 +453,7 @@ def _requeue_unrunnable(attempt: Attempt, error_class: str, problem: str) -> Uns
     )
 
 
-def stopped_at(attempt: Attempt, error: BaseException, stack: str) -> UnsuccessfulEnding:
+def ending_with_stack(attempt: Attempt, error: BaseException, stack: str) -> UnsuccessfulEnding:
     """Return the ending of a handler that was stopped from outside, with its ``stack``.
 
     The handler didn't raise ``error``, so the stack is stored in place of a traceback.
@@ -483,8 +483,8 @@ def process_died(
         stack: The stack that the process wrote when it crashed. May be empty.
         is_first: Whether this was the process's first job, so no other job can be the cause.
     """
-    wait_for_shutdown(attempt.context, error)
-    ending = replace(stopped_at(attempt, error, stack), outcome=Outcome.LOST)
+    wait_for_stop_signal(attempt.context, error)
+    ending = replace(ending_with_stack(attempt, error, stack), outcome=Outcome.LOST)
     if is_caused_by_shutdown(attempt.context, error):
         return uncounted_after_shutdown(attempt, ending)
     if not (attempt.is_suspect and is_first):

@@ -29,7 +29,7 @@ from ....definitions.definition import JobDefinition
 from ....outcomes import Retry
 from ....sentry import find_reporter
 from ....sentry.marks import IS_REPORTED
-from ....states import EXPECTED, FAILURES, FINAL, JobStatus, Outcome
+from ....states import EXPECTED_FINGERPRINT, FAILURES, FINAL, JobStatus, Outcome
 from ....store.execute import WorkerId
 from ....store.finish import AttemptOutcome, EndedJob, UnsuccessfulEnding
 from ....store.maintenance.upkeep import ReapedAttempt
@@ -106,7 +106,7 @@ def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> N
         "worker_id": context.worker_id,
         "outcome": str(outcome),
     }
-    if was_interrupted(attempt, stored):
+    if is_dead_from_interruption(attempt, stored):
         extra |= _tell_sentry(attempt, error=None, stored=stored)
         message = "A job with max_attempts=1 was interrupted and will not run again. id=%s name=%s"
         log(logging.ERROR, message, context.id, context.name, extra=extra)
@@ -119,7 +119,7 @@ def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> N
         return
     # isinstance() would read the error's __class__, which the project can override.
     is_error = outcome in FAILURES and not issubclass(type(error), Retry)
-    if is_expected(attempt.outcome):
+    if is_expected_failure(attempt.outcome):
         is_dead = False
         is_error = False
     if is_dead:
@@ -145,21 +145,21 @@ def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> N
     )
 
 
-def is_report(record: logging.LogRecord) -> bool:
+def is_outcome_log_record(record: logging.LogRecord) -> bool:
     """Return whether ``report`` has logged this record."""
     return record.name == logger.name and hasattr(record, "outcome")
 
 
-def is_expected(outcome: AttemptOutcome | None) -> bool:
+def is_expected_failure(outcome: AttemptOutcome | None) -> bool:
     """Return whether an attempt has failed with an error that should alert no one."""
-    return isinstance(outcome, UnsuccessfulEnding) and outcome.fingerprint == EXPECTED
+    return isinstance(outcome, UnsuccessfulEnding) and outcome.fingerprint == EXPECTED_FINGERPRINT
 
 
 def _is_step_failure(outcome: AttemptOutcome | None) -> bool:
     return isinstance(outcome, UnsuccessfulEnding) and outcome.is_step_failure
 
 
-def was_interrupted(attempt: Attempt, stored: EndedJob) -> bool:
+def is_dead_from_interruption(attempt: Attempt, stored: EndedJob) -> bool:
     """Return whether a requeue has made a job dead, because its only attempt had started."""
     return stored.status == JobStatus.DEAD and attempt.is_requeued
 
@@ -172,7 +172,7 @@ def _tell_sentry(
         job = attempt.job
         is_dead = stored.status == JobStatus.DEAD
         with errors_logged(_SENTRY_FAILED):
-            if is_dead and error is None and not is_expected(attempt.outcome):
+            if is_dead and error is None and not is_expected_failure(attempt.outcome):
                 cause = "it was interrupted" if attempt.is_requeued else "its last attempt failed"
                 reporter.note_loss(job.id, job.job_name, job.queue_name, cause)
             reporter.note_end(attempt.context, error, is_dead=is_dead)
@@ -191,7 +191,7 @@ def send(signal: Signal, sender: object, **named: Any) -> None:
         signal.send_robust(sender, **named)
 
 
-def cancel_lost(attempt: Attempt, reason: StopReason) -> None:
+def mark_lease_lost(attempt: Attempt, reason: StopReason) -> None:
     """Mark an attempt whose lease this worker has lost as cancelled, and send ``lease_lost``."""
     # end_leftovers is set once the handler has returned. It ends the subprocesses, tasks and
     # queries that the handler has left running.

@@ -6,7 +6,7 @@ import traceback
 from types import TracebackType
 
 from ....definitions.attempts.errors import WORKER_FRAME_PATHS
-from ....outcomes import suspension_in
+from ....outcomes import find_suspension
 
 
 def add_handler_frames(step_error: BaseException, error: BaseException) -> None:
@@ -16,7 +16,7 @@ def add_handler_frames(step_error: BaseException, error: BaseException) -> None:
     handler's frames. The error of the step's last try is raised there. Adding the frames gives
     both the same fingerprint, and so puts them in the same error group.
     """
-    suspension = suspension_in(error) or error
+    suspension = find_suspension(error) or error
     step_frames = {frame for frame, _ in traceback.walk_tb(step_error.__traceback__)}
     for frame, line in reversed(list(traceback.walk_tb(suspension.__traceback__))):
         is_worker_frame = frame.f_code.co_filename.startswith(WORKER_FRAME_PATHS)

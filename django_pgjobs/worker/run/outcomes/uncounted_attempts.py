@@ -17,7 +17,7 @@ from django.db import connections
 
 from ....definitions.attempts.denials import NoChildProcess, classify_denial
 from ....definitions.attempts.errors import MAX_MESSAGE, class_path, error_chain, storable
-from ....definitions.attempts.free_retries import SHUTDOWN, count_retry
+from ....definitions.attempts.free_retries import SHUTDOWN, next_free_retry
 from ....exceptions import JobInterrupted, JobTimeout
 from ....states import Outcome
 from ....store.finish import UnsuccessfulEnding
@@ -33,14 +33,14 @@ _LONGEST_DELAY: Final = 30
 _PROCESS_DELAY: Final = 15
 
 
-def uncounted(
+def uncounted_if_outage(
     attempt: Attempt, failure: UnsuccessfulEnding, error: BaseException
 ) -> UnsuccessfulEnding:
     """Return an ending that requeues the job after an outage, or else ``failure`` unchanged."""
     outage = next((cause for cause in error_chain(error) if _is_outage(cause, attempt)), None)
     if (retry_cause := _free_retry_cause(attempt, failure, error, outage)) is None:
         return failure
-    retry = count_retry(attempt.context, retry_cause)
+    retry = next_free_retry(attempt.context, retry_cause)
     if not retry.is_allowed:
         return failure
     message = (
@@ -70,10 +70,10 @@ def _with_connection_error(failure: UnsuccessfulEnding, outage: Exception) -> Un
     )
 
 
-def without_process(attempt: Attempt) -> UnsuccessfulEnding:
+def requeue_without_process(attempt: Attempt) -> UnsuccessfulEnding:
     """Return an ending that requeues a job for which no process could be started."""
     job_id, fence_token = attempt.key
-    retry = count_retry(attempt.context, "processless")
+    retry = next_free_retry(attempt.context, "processless")
     return UnsuccessfulEnding(
         id=job_id,
         fence_token=fence_token,
@@ -86,8 +86,11 @@ def without_process(attempt: Attempt) -> UnsuccessfulEnding:
 
 
 def uncounted_after_shutdown(attempt: Attempt, failure: UnsuccessfulEnding) -> UnsuccessfulEnding:
-    """Like ``uncounted``, after a stop signal. ``retry_on`` and ``discard_on`` don't apply."""
-    retry = count_retry(attempt.context, SHUTDOWN)
+    """Like ``uncounted_if_outage``, after a stop signal.
+
+    ``retry_on`` and ``discard_on`` don't apply.
+    """
+    retry = next_free_retry(attempt.context, SHUTDOWN)
     if attempt.runs_once or not retry.is_allowed:
         return failure
     return replace(

@@ -44,9 +44,9 @@ from ...attempts import Attempt
 from ...process_changes import once, patch
 from ...project_code import is_our_code, is_project_code
 from ...watchdog import StallDetector, VitalThread, run_in_thread
-from ..executors import cancel_late_calls
+from ..executors import cancel_queued_calls_if_timed_out
 from .interrupts import Interrupt
-from .programs import kill_programs, waits_ended
+from .programs import kill_programs, killing_programs_if_awaited
 from .trace_hooks import TraceHook
 
 #: Seconds that the timer thread sleeps at most, so that a later deadline need not wake it.
@@ -97,7 +97,7 @@ class Deadline:
         self._alarm = Alarm(self._on_alarm)
         self._follow_up_alarms: list[Alarm] = []
         self._trace_hooks: list[TraceHook] = []
-        self.has_passed = False
+        self.has_expired = False
 
     def start(self, seconds: float, timeout_extension: TimeoutExtension) -> None:
         """Start the timer, with a limit that progress extends. Entering the block restarts it."""
@@ -134,7 +134,7 @@ class Deadline:
     def __exit__(self, *error: object) -> None:
         with self._lock:
             self._thread_id = None
-        if self.has_passed:
+        if self.has_expired:
             _expired_deadlines.pop(threading.get_ident(), None)
             while self._trace_hooks:
                 self._trace_hooks.pop().remove()
@@ -167,7 +167,7 @@ class Deadline:
         with self._lock:
             if (thread_id := self._thread_id) is None:
                 return
-            self.has_passed, self._expired_at = True, monotonic()
+            self.has_expired, self._expired_at = True, monotonic()
             _expired_deadlines[thread_id] = self
         run_in_thread(self._send, self._build_interrupt(thread_id))
 
@@ -349,14 +349,16 @@ class SlotTimer:
             watch,
             None,
             is_wanted=lambda: not self._attempt.handler_context._is_cut_short,
-            around=lambda thread_id: waits_ended(self._attempt.handler_context),
+            around=lambda thread_id: killing_programs_if_awaited(self._attempt.handler_context),
             follow_ups=(
                 # Halfway through the grace period, kill the attempt's subprocesses and cancel its
                 # queued executor calls. That frees a handler that is only waiting for them.
                 (grace / 2, lambda: run_in_thread(kill_programs, self._attempt.handler_context)),
                 (
                     grace / 2,
-                    lambda: run_in_thread(cancel_late_calls, self._attempt.handler_context),
+                    lambda: run_in_thread(
+                        cancel_queued_calls_if_timed_out, self._attempt.handler_context
+                    ),
                 ),
                 (grace, lambda: run_in_thread(on_overdue, self._attempt)),
             ),

@@ -222,7 +222,7 @@ def halt(job: JobContext) -> None:
             VitalThread(repeat, name="pgjobs-halt").start()
 
 
-async def end_calls(job: JobContext) -> None:
+async def halt_leftover_calls(job: JobContext) -> None:
     """Halt the calls that an interrupted async handler has left, after the grace period.
 
     After a timeout this waits for them, so that the retry doesn't run beside them.

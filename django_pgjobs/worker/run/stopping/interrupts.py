@@ -60,7 +60,7 @@ from ...frames import Frame, frames_of_thread, own_frames
 from ...project_code import is_project_code
 from ...watchdog import run_in_thread
 from . import safe_points
-from .library_calls import LOOK_EVERY, LibraryCall, is_import, is_in_futile_wait
+from .library_calls import SAMPLE_EVERY, LibraryCall, is_import, is_in_futile_wait
 from .trace_hooks import TraceHook, without_trace_hook
 
 #: Seconds that an exception waits for cleanup code, which may be what hangs.
@@ -150,7 +150,7 @@ class Interrupt:
         """Inspect the thread until the exception is raised or unwanted, then remove the hook."""
         try:
             while not self.try_to_deliver():
-                sleep(LOOK_EVERY)
+                sleep(SAMPLE_EVERY)
         finally:
             self._stop_pending()
             self.trace_hook.remove()

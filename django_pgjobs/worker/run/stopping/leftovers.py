@@ -4,8 +4,8 @@ These *leftovers* are its subprocesses (*programs*), asyncio tasks, calls that a
 executor, queries and transactions. Whatever other jobs can reach is *shared*, and keeps running:
 see sharing.py. To *fence* an attempt is to refuse its further queries and programs (origins.py).
 
-Every early end of an attempt goes through ``leftovers_ended``, whether its handler has returned or
-not.
+Every early end of an attempt goes through ``ending_leftovers_after``, whether its handler has
+returned or not.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from typing import Any, Final
 
 from ....definitions.attempts.context import JobContext
 from ...watchdog import run_in_thread
-from ..connections.cleanup import cut_off
-from ..executors import cancel_late_calls
+from ..connections.cleanup import end_database_work
+from ..executors import cancel_queued_calls_if_timed_out
 from ..outcomes.reporting import errors_logged, log_in_thread
 from .origins import fence, started_by
-from .programs import awaited_programs_killed, has_programs_in_group, kill_programs
+from .programs import has_programs_in_group, kill_programs, killing_awaited_programs
 from .sharing import find_shared
 
 #: Seconds that cancelled tasks get to clean up before their queries are refused.
@@ -34,7 +34,7 @@ _CLEANUP_FAILED: Final = "Could not end what an attempt has started"
 
 
 @contextmanager
-def leftovers_ended(job: JobContext) -> Iterator[None]:
+def ending_leftovers_after(job: JobContext) -> Iterator[None]:
     """End an attempt's leftovers after the block. Safe in any thread, and may take seconds.
 
     A handler that is still running must get its outcome in the block, before it sees its programs
@@ -42,21 +42,22 @@ def leftovers_ended(job: JobContext) -> Iterator[None]:
     """
     with errors_logged(_CLEANUP_FAILED):
         try:
-            with awaited_programs_killed(job):
+            with killing_awaited_programs(job):
                 yield
                 # Fence the handler now, because it would keep running during the slow search for
-                # shared objects. cut_off() fences its tasks, once the shared ones are known.
+                # shared objects. end_database_work() fences its tasks, once the shared ones are
+                # known.
                 fence(job, with_tasks=False)
         finally:
             cancel_tasks(job)
-            cut_off(job)
+            end_database_work(job)
             kill_programs(job)
-            cancel_late_calls(job)
+            cancel_queued_calls_if_timed_out(job)
 
 
 def end_leftovers(job: JobContext) -> None:
     """End the leftovers of a handler that has returned."""
-    with leftovers_ended(job):
+    with ending_leftovers_after(job):
         pass
 
 

@@ -21,7 +21,7 @@ from .safe_points import is_recursing, is_sleeping
 
 #: Seconds between samples of a thread's stack. If two in a row find the same stack, the thread is
 #: taken to be waiting.
-LOOK_EVERY: Final = 0.05
+SAMPLE_EVERY: Final = 0.05
 
 #: The functions that wait for a subprocess. They are matched by name and not by code object,
 #: because Sentry replaces methods of Popen with wrappers.
@@ -59,7 +59,7 @@ class LibraryCall:
 
     def is_overdue(self) -> bool:
         """Return whether the call has used up its time."""
-        return (self._sample_count - self._longest_wait) * LOOK_EVERY > self.patience
+        return (self._sample_count - self._longest_wait) * SAMPLE_EVERY > self.patience
 
     def is_looping(self, frame: FrameType) -> bool:
         """Return whether a frame is about to repeat what it did ``patience`` seconds ago."""

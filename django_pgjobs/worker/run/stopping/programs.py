@@ -82,23 +82,23 @@ def kill_programs(job: JobContext) -> None:
 
 def kill_awaited_programs(job: JobContext) -> None:
     """Kill only an attempt's awaited programs. This skips the slow search for shared ones."""
-    _kill(job, _awaited(job))
+    _kill(job, _awaited_programs(job))
 
 
-def awaited_programs_killed(job: JobContext) -> AbstractContextManager[None]:
+def killing_awaited_programs(job: JobContext) -> AbstractContextManager[None]:
     """Suspend the programs that an attempt waits for, and kill them after the block."""
-    return _suspend_then_kill(job, _awaited(job))
+    return _suspend_then_kill(job, _awaited_programs(job))
 
 
 @contextmanager
-def waits_ended(job: JobContext) -> Iterator[None]:
+def killing_programs_if_awaited(job: JobContext) -> Iterator[None]:
     """If an attempt has awaited programs, suspend them, and kill its programs after the block.
 
     The caller sends the handler its exception in the block. Python delivers it only when the
     handler's blocking wait returns, which the kill brings about. If the attempt has no awaited
     program, nothing is killed.
     """
-    with _suspend_then_kill(job, awaited := _awaited(job)):
+    with _suspend_then_kill(job, awaited := _awaited_programs(job)):
         yield
     if awaited:
         kill_programs(job)
@@ -118,7 +118,7 @@ def _live_pid(program: Any) -> int | None:
     return None
 
 
-def _awaited(job: JobContext) -> list[Any]:
+def _awaited_programs(job: JobContext) -> list[Any]:
     """Return an attempt's running programs whose exit their starting thread is waiting for."""
     return [
         program

@@ -201,7 +201,7 @@ def find_shared(job: JobContext) -> Mapping[int, Any]:
     return {} if id(job) in _last_in_process else _searches.find()
 
 
-def share_nothing(job: JobContext) -> None:
+def skip_shared_search(job: JobContext) -> None:
     """Skip the search for this job, because no other follows it in this process.
 
     The process might exit before a search has ended.

@@ -18,7 +18,11 @@ from psycopg.types.string import TextLoader
 
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.run.connections import reuse as connection_reuse
-from django_pgjobs.worker.run.connections.reuse import outlasts_reset, start_reusing, stop_reusing
+from django_pgjobs.worker.run.connections.reuse import (
+    sets_custom_parameter,
+    start_reusing_sessions,
+    stop_reusing_sessions,
+)
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.chaos.proxy import Proxy
 from tests.fixtures.pgbouncer import session_state
@@ -52,9 +56,9 @@ def watch(database, monkeypatch):
     for name in ("_SWEEP_EVERY", "_MAX_AGE", "_TRUSTED_FOR", "_RESET_WITHIN"):
         monkeypatch.setattr(connection_reuse, name, 600.0)
     watch = DeadlineWatch()
-    start_reusing(watch)
+    start_reusing_sessions(watch)
     yield watch
-    stop_reusing()
+    stop_reusing_sessions()
     watch.stop()
 
 
@@ -229,7 +233,7 @@ def test_a_custom_parameter_is_null_in_the_next_job(new_slot, statement):
     ],
 )
 def test_only_custom_parameters_outlast_a_reset(statement, outlasts):
-    assert outlasts_reset(statement) is outlasts
+    assert sets_custom_parameter(statement) is outlasts
 
 
 @pytest.mark.skipif(not hasattr(socket, "TCP_KEEPIDLE"), reason="It needs Linux.")
@@ -374,14 +378,14 @@ def test_an_unused_session_is_closed(new_slot, monkeypatch, connect, reason):
     last = [result(run(session)) for _ in range(3)][-1]
 
     if reason == "stopped":
-        stop_reusing()
+        stop_reusing_sessions()
 
     wait_until(lambda: observer.execute(IS_OPEN, [last]).fetchone() == (0,), "it is closed")
 
 
 def test_reuse_can_be_turned_off(new_slot, watch, settings):
     settings.PGJOBS = {"REUSE_CONNECTIONS": False}
-    start_reusing(watch)
+    start_reusing_sessions(watch)
     run = new_slot()
 
     assert result(run(session)) != result(run(session))

@@ -16,7 +16,7 @@ from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.exceptions import LeaseLost
 from django_pgjobs.worker.run.connections import cleanup as connection_cleanup
 from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
-from django_pgjobs.worker.run.connections.reuse import is_stateless, leaves_state
+from django_pgjobs.worker.run.connections.reuse import changes_session_state, is_stateless
 from tests.fixtures.workers import wait_until
 
 
@@ -138,7 +138,7 @@ def test_a_connection_is_watched_once(kept):
     ],
 )
 def test_state_that_outlives_a_transaction_is_recognized(query):
-    assert leaves_state(query)
+    assert changes_session_state(query)
 
 
 def test_session_state_does_not_leak_into_the_next_job(as_handler):
@@ -194,7 +194,7 @@ def test_session_state_does_not_leak_through_a_connection_pool(pooled, clean):
     ],
 )
 def test_transaction_scoped_state_causes_no_reconnect(query):
-    assert not leaves_state(query)
+    assert not changes_session_state(query)
 
 
 def test_a_cached_query_spoils_the_session_of_each_job(as_handler):
@@ -276,11 +276,11 @@ def test_a_refused_query_does_not_hide_whose_lock_a_shared_session_holds(as_hand
 
     contextvars.copy_context().run(query, holder, "SELECT pg_advisory_lock(7)")
     pid = kept.connection.info.backend_pid
-    connection_cleanup.cut_off(ended)
+    connection_cleanup.end_database_work(ended)
     with pytest.raises(LeaseLost):
         contextvars.copy_context().run(query, ended, "SELECT 1")
 
-    connection_cleanup.cut_off(holder)
+    connection_cleanup.end_database_work(holder)
 
     with psycopg.connect(**kept.get_connection_params(), autocommit=True) as other:
         locks = "SELECT FROM pg_locks WHERE locktype = 'advisory' AND pid = %s"

@@ -10,7 +10,7 @@ from django.db import connections
 
 from django_pgjobs import Limit, LimitExhausted, Snooze
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
-from django_pgjobs.outbox.deadlines import postponed
+from django_pgjobs.outbox.deadlines import out_of_time_outcome
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import migrations
 from django_pgjobs.store.finish import UnsuccessfulEnding, end_attempts
@@ -164,7 +164,7 @@ def test_failures_under_an_open_breaker_slow_down(declare, repeat, handler, stat
 
 
 def test_an_event_that_is_always_postponed_slows_down(declare, repeat):
-    declare(name="tests.postponed")(postponed).enqueue()
+    declare(name="tests.postponed")(out_of_time_outcome).enqueue()
 
     assert repeat(13) == GROWING
     assert last_attempt().error_class == "builtins.TimeoutError"

@@ -35,14 +35,19 @@ from django_pgjobs.exceptions import (
 )
 from django_pgjobs.states import FREE_SHUTDOWNS, Outcome
 from django_pgjobs.worker.attempts import Phase
-from django_pgjobs.worker.run.outcomes.end_attempt import decide, end, send_signals, success
+from django_pgjobs.worker.run.outcomes.end_attempt import (
+    build_success,
+    decide,
+    end_from_outside,
+    send_signals,
+)
 from django_pgjobs.worker.run.outcomes.failures import (
     classify,
     killed_after_cancel,
     process_died,
     requeued,
 )
-from django_pgjobs.worker.run.outcomes.reporting import cancel_lost
+from django_pgjobs.worker.run.outcomes.reporting import mark_lease_lost
 from django_pgjobs.worker.run.outcomes.system_exit import is_success
 from django_pgjobs.worker.run.outcomes.uncounted_attempts import uncounted_after_shutdown
 from tests.worker.attempts import chunk_of, chunked, new_attempt, plain, started, with_context
@@ -56,10 +61,10 @@ def test_the_first_outcome_is_submitted_once():
     attempt, recorded = started(), []
     attempt.record = lambda attempt, outcome: recorded.append(outcome.outcome)
 
-    decide(attempt, success(attempt, None))
+    decide(attempt, build_success(attempt, None))
     decide(attempt, requeued(attempt))
 
-    assert [end([attempt]), end([attempt])] == [True, False]
+    assert [end_from_outside([attempt]), end_from_outside([attempt])] == [True, False]
     assert recorded == [Outcome.COMPLETED]
 
 
@@ -68,7 +73,7 @@ def test_a_shutdown_requeues_only_the_jobs_of_a_chunk_that_have_no_outcome():
     chunk[0].context.complete()
     chunk[1].context.end(Cancel("Not needed."))
 
-    end(chunk)
+    end_from_outside(chunk)
 
     assert [one.outcome.outcome for one in chunk] == ["completed", "cancelled", "released"]
 
@@ -84,7 +89,7 @@ def test_an_isolated_worker_requeues_a_job_that_may_have_returned_early(
     attempt = started(function, chunk)
     tell_to_stop(attempt.context, StopReason.ISOLATED)
 
-    decide(attempt, success(attempt, None))
+    decide(attempt, build_success(attempt, None))
 
     assert attempt.outcome.outcome == outcome
 
@@ -102,7 +107,7 @@ def test_with_exact_outcomes_only_a_handler_that_saw_the_stop_may_have_returned_
     if has_looked:
         assert attempt.context.is_cancelled
 
-    decide(attempt, success(attempt, None))
+    decide(attempt, build_success(attempt, None))
 
     assert attempt.outcome.outcome == outcome
 
@@ -115,7 +120,7 @@ def test_a_chunk_whose_handler_saw_the_stop_of_one_job_is_requeued_as_a_whole(se
     assert chunk[0].context.is_cancelled
 
     for attempt in chunk:
-        decide(attempt, success(attempt, None))
+        decide(attempt, build_success(attempt, None))
 
     assert [one.outcome.outcome for one in chunk] == ["released", "released"]
 
@@ -126,7 +131,7 @@ def test_the_committed_receipt_of_an_atomic_job_stands_in_an_isolated_worker(set
     attempt.definition = JobDefinition(name="tests.job", function=plain, atomic=True)
     tell_to_stop(attempt.context, StopReason.ISOLATED)
 
-    decide(attempt, success(attempt, None))
+    decide(attempt, build_success(attempt, None))
 
     assert attempt.outcome.outcome == "completed"
 
@@ -243,13 +248,13 @@ def test_job_failed_is_sent_for_a_failure_that_is_recorded(heard, error, number,
     tell_to_stop(attempt.context, reason)
 
     with settled():
-        end([attempt], partial(classify, error=raised), raised)
+        end_from_outside([attempt], partial(classify, error=raised), raised)
 
     assert heard == expected
 
 
 def test_an_unstarted_job_sends_no_signal_and_uses_no_free_retry(heard):
-    end([attempt := new_attempt()])
+    end_from_outside([attempt := new_attempt()])
 
     assert (heard, attempt.outcome.outages) == ([], None)
 
@@ -271,7 +276,7 @@ def test_a_cancellation_after_an_atomic_commit_does_not_change_the_signal(heard)
     attempt.definition = JobDefinition(name="tests.job", function=plain, atomic=True)
     tell_to_stop(attempt.context, StopReason.CANCELLED)
 
-    decide(attempt, success(attempt, None))
+    decide(attempt, build_success(attempt, None))
     send_signals([attempt])
 
     assert heard == [("finished", "completed", False)]
@@ -320,8 +325,8 @@ def test_a_lost_lease_is_handled_once(on_signal):
 
     on_signal(signals.lease_lost, note)
     with settled():
-        cancel_lost(attempt, StopReason.LEASE_LOST)
-        cancel_lost(attempt, StopReason.LEASE_LOST)
+        mark_lease_lost(attempt, StopReason.LEASE_LOST)
+        mark_lease_lost(attempt, StopReason.LEASE_LOST)
 
     assert (cleaned, sent) == ([attempt.context], [attempt.job.id])
 
@@ -433,7 +438,7 @@ def test_only_finished_work_overrides_a_cancellation(heard, settings, is_exact, 
     attempt.context._is_cut_short = is_late
     tell_to_stop(attempt.context, StopReason.CANCELLED)
 
-    decide(attempt, success(attempt, None))
+    decide(attempt, build_success(attempt, None))
     send_signals([attempt])
 
     assert heard == [("finished", outcome, False)]
@@ -447,7 +452,7 @@ def test_each_job_of_an_interrupted_chunk_sends_its_own_error_and_duration(on_si
     on_signal(signals.job_finished, lambda error, duration, **_: sent.append((error, duration)))
 
     with settled():
-        end(chunk, error=(shared := JobInterrupted("Stopped.")))
+        end_from_outside(chunk, error=(shared := JobInterrupted("Stopped.")))
 
     assert sent == [(own, 1), (shared, 2)]
 
@@ -470,7 +475,7 @@ class TestTasksOfOtherFrameworks:
         settings.PGJOBS = {"EXACT_OUTCOMES": False}
         tell_to_stop(task.context, reason)
 
-        decide(task, success(task, None))
+        decide(task, build_success(task, None))
         send_signals([task])
 
         assert heard == [("finished", "completed", False)]

@@ -10,7 +10,7 @@ from django.db import connection
 from django.db.migrations.recorder import MigrationRecorder
 
 from django_pgjobs import job
-from django_pgjobs.definitions.arguments.payloads import unkept_reason
+from django_pgjobs.definitions.arguments.payloads import not_stored_reason
 from django_pgjobs.migrations._origin import FROM_0_3
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.testing import run_jobs
@@ -32,7 +32,7 @@ def test_the_setting_changes_only_the_stored_form(db, settings, capsys, choice, 
     run_jobs()
 
     assert CompletedJob.objects.get().result == stored
-    assert unkept_reason(stored) is None
+    assert not_stored_reason(stored) is None
     assert enqueued.result == (1, 2)
     call_command("pgjobs_show", enqueued.id, "--json")
     assert json.loads(capsys.readouterr().out)["result"] == PAIR

@@ -14,7 +14,7 @@ from django_pgjobs import operations
 from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.models import CompletedJob, JobAttempt
 from django_pgjobs.worker.pools.stuck_handlers import StuckHandlers
-from django_pgjobs.worker.run.executors import track_calls
+from django_pgjobs.worker.run.executors import track_executor_calls
 from django_pgjobs.worker.run.stopping.leftovers import end_leftovers
 from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.attempts import new_attempt
@@ -87,7 +87,7 @@ def test_a_force_stop_ends_only_its_own_coroutine(declare, worker, messages):
 
 @pytest.fixture
 def attempt():
-    track_calls()
+    track_executor_calls()
     return new_attempt(-1)
 
 

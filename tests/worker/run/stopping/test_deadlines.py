@@ -200,7 +200,7 @@ def test_a_block_that_ends_in_time_is_left_alone(watch):
     with Deadline(watch, 60.0) as deadline:
         pass
 
-    assert not deadline.has_passed
+    assert not deadline.has_expired
 
 
 def test_a_deadline_that_passes_after_the_block_raises_nothing(watch):
@@ -210,7 +210,7 @@ def test_a_deadline_that_passes_after_the_block_raises_nothing(watch):
     deadline.expire()
 
     spin(1000)
-    assert not deadline.has_passed
+    assert not deadline.has_expired
 
 
 def test_a_timeout_that_is_on_its_way_when_the_block_ends_is_dropped(watch):

@@ -26,15 +26,15 @@ from django_pgjobs.worker.run.connections.cleanup import (
     clean_connections,
     close_connections,
 )
-from django_pgjobs.worker.run.executors import track_calls
+from django_pgjobs.worker.run.executors import track_executor_calls
 from django_pgjobs.worker.run.slots import repair_slot
 from django_pgjobs.worker.run.stopping import leftovers, programs
-from django_pgjobs.worker.run.stopping.halts import HaltableExecutor, Halted, end_calls
+from django_pgjobs.worker.run.stopping.halts import HaltableExecutor, Halted, halt_leftover_calls
 from django_pgjobs.worker.run.stopping.interrupts import release_logging_locks
 from django_pgjobs.worker.run.stopping.leftovers import aend_leftovers, end_leftovers
 from django_pgjobs.worker.run.stopping.origins import create_task, fence, is_fenced
 from django_pgjobs.worker.run.stopping.programs import kill_awaited_programs, track_programs
-from django_pgjobs.worker.run.stopping.sharing import share_nothing
+from django_pgjobs.worker.run.stopping.sharing import skip_shared_search
 from tests.fixtures.workers import PATIENCE, ROOT, wait_until
 from tests.worker.attempts import new_attempt
 from tests.worker.slots import configure, query
@@ -52,9 +52,9 @@ def context_of(fence_token):
 
 @pytest.fixture
 def job():
-    track_calls()
+    track_executor_calls()
     track_programs()
-    share_nothing(job := context_of(1))
+    skip_shared_search(job := context_of(1))
     return job
 
 
@@ -84,7 +84,7 @@ def test_a_handler_is_woken_by_killing_only_the_program_that_it_waits_for(job, b
         return awaited.returncode, other.returncode
 
     codes = background(call_as, job, handler)
-    wait_until(lambda: programs._awaited(job), "the handler waits")
+    wait_until(lambda: programs._awaited_programs(job), "the handler waits")
     kill_awaited_programs(job)
 
     assert codes.result(PATIENCE) == (-signal.SIGKILL, 0)
@@ -242,7 +242,7 @@ def test_a_call_in_another_thread_is_halted_after_the_grace_period(job, settings
             os.sched_yield()
 
     async def end(call):
-        await end_calls(job)
+        await halt_leftover_calls(job)
         return await asyncio.to_thread(call.exception, PATIENCE)
 
     with kind(1) as executor:

@@ -55,7 +55,7 @@ def test_an_attempt_does_not_get_the_timeout_of_the_one_before(watch):
         gate.set()
         catch_up(watch)
 
-    assert not deadline.has_passed
+    assert not deadline.has_expired
 
 
 def test_a_timer_that_has_fired_serves_no_other_attempt(watch):
