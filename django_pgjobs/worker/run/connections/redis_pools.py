@@ -6,6 +6,9 @@ would open a connection, which only the garbage collector closes.
 Only its connection pools are shared, because they are thread-safe. The backend stays the job's
 own, with whatever the job sets on it. Other backends share nothing: async jobs would read each
 other's Memcached replies.
+
+Pools that no job has asked for lately are replaced. A NAT gateway or a load balancer may have
+forgotten their idle connections, and the next job's first command would fail.
 """
 
 from __future__ import annotations
@@ -14,6 +17,7 @@ import threading
 from collections.abc import Callable
 from contextvars import ContextVar
 from functools import partial, wraps
+from time import monotonic
 from typing import Any, Final, NamedTuple
 
 from django.core.cache import BaseCache, CacheHandler
@@ -22,12 +26,16 @@ from django.core.cache.backends.redis import RedisCache
 from ....adapters.django import REDIS_POOLS, take_redis_pools_from
 from ...process_changes import once, patch
 
+#: Well below the idle timeouts of the clouds' gateways, which are about four minutes or more.
+_MAX_IDLE_SECONDS: Final = 60
+
 
 class _Shared(NamedTuple):
-    """The pools of one alias, and the servers and options that they were created with."""
+    """The pools of one alias, their servers and options, and when a job last asked for them."""
 
     configuration: object
     pools: dict[int, Any]
+    used_at: float
 
 
 _active: Final[ContextVar[dict[str, _Shared]]] = ContextVar("pgjobs_redis_pools")
@@ -69,7 +77,11 @@ def _with_active_pools(create: Callable[..., BaseCache]) -> Callable[..., BaseCa
 
 def _find_pools(by_alias: dict[str, _Shared], alias: str, configuration: object) -> dict[int, Any]:
     shared = by_alias.get(alias)
-    if shared is None or shared.configuration != configuration:
-        shared = _Shared(configuration, {})
-        by_alias[alias] = shared
-    return shared.pools
+    now = monotonic()
+    is_recent = shared is not None and now - shared.used_at < _MAX_IDLE_SECONDS
+    if shared and is_recent and shared.configuration == configuration:
+        pools = shared.pools
+    else:
+        pools = {}
+    by_alias[alias] = _Shared(configuration, pools, now)
+    return pools

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tempfile
+from itertools import count
 from threading import Barrier, Event
 
 import pytest
@@ -14,6 +15,7 @@ pytest.importorskip("redis")
 
 from django_pgjobs import get_job
 from django_pgjobs.testing import run_jobs
+from django_pgjobs.worker.run.connections import redis_pools
 from tests.fixtures.workers import PATIENCE
 from tests.tour.comparison import redis_server
 from tests.worker.in_process import wait_for_all, worker
@@ -85,6 +87,18 @@ def test_a_connection_is_shared_until_a_job_times_out(db, declare, identify):
 
     first, second, last = (get_job(handle.id).result for handle in handles)
     assert first == second != last
+
+
+@pytest.mark.parametrize(("pause", "connections"), [(50, 1), (70, 3)])
+def test_a_connection_is_not_reused_after_an_idle_minute(
+    db, monkeypatch, identify, pause, connections
+):
+    monkeypatch.setattr(redis_pools, "monotonic", count(step=pause).__next__)
+    handles = [identify.enqueue() for _ in range(3)]
+
+    run_jobs()
+
+    assert len({get_job(handle.id).result for handle in handles}) == connections
 
 
 def test_a_subclass_shares_nothing(db, settings, backend, identify):
