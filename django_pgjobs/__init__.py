@@ -73,6 +73,6 @@ __all__ = [
     "tenant_number",
 ]
 
-__version__ = "0.14.2"
+__version__ = "0.14.3"
 
 _moved_modules.install()

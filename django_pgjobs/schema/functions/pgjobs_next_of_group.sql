@@ -1,6 +1,8 @@
 -- The job whose turn it is in a group: the one that has started, or else the first in commit order.
 --
--- It passes over a job that is not due, or that waits for other jobs. The planner inlines it.
+-- It passes over a job that is not due, or that waits for other jobs. A successor that waits for its
+-- predecessor's on_failure hook keeps its position: a hook has no group, so the two can't deadlock.
+-- The planner inlines this function.
 CREATE FUNCTION pgjobs_next_of_group(group_gate text) RETURNS TABLE (job_id bigint, place bigint)
 LANGUAGE sql STABLE AS $$
     SELECT job_places.job_id, job_places.place
@@ -8,7 +10,7 @@ LANGUAGE sql STABLE AS $$
     WHERE job_places.gate = group_gate
         AND (
             SELECT (status <> 'scheduled' OR scheduled_at <= statement_timestamp())
-                AND coalesce(held_by, '') !~ '^(job|batch) '
+                AND CASE WHEN @is_parent_gate(held_by) THEN @waits_for_hook(jobs_active) ELSE true END
             FROM jobs_active
             WHERE id = job_places.job_id
         )

@@ -181,3 +181,38 @@ def test_the_preview_says_whether_cancelling_a_successor_starts_a_hook(export):
 
     assert dict(early_notes) == {}
     assert dict(late_notes) == {new.id: forecasts.STARTS_HOOK}
+
+
+class TestInAGroup:
+    @pytest.fixture
+    def report(self, declare, done):
+        @declare(name="report")
+        def report():
+            done.append("report")
+
+        return report.using(group="account")
+
+    def test_the_successor_keeps_its_position_while_it_waits(self, export, report, done):
+        restart(export.using(group="account"))
+        report.enqueue()
+        assert not run_jobs()
+        run_hooks()
+
+        assert done == ["cleaned", "new", "report"]
+
+    def test_cancelling_the_successor_lets_the_group_go_on(self, export, report, done):
+        new, _ = restart(export.using(group="account"))
+        report.enqueue()
+        assert not run_jobs()
+        new.cancel()
+        run_jobs()
+
+        assert done == ["report"]
+
+    def test_a_job_that_waits_for_a_parent_is_still_passed_over(self, export, report, done):
+        new, _ = restart(export)
+        noop.using(group="account", after=new).enqueue()
+        report.enqueue()
+        run_jobs()
+
+        assert done == ["report"]

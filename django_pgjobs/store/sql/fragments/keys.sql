@@ -81,17 +81,33 @@ ARRAY(
         AND (SELECT @predecessor_of(waiter) FROM jobs_active AS waiter WHERE waiter.id = edge.job_id) = @id
 )
 
--- awaited_hook(job): the id of the unfinished on_failure hook of `job.predecessor_id`, or null.
--- Once the predecessor is deleted, its outcome is saved in all of its dependencies, so each would look like a hook.
+-- hooks_of_parents(id): `parent_id` and `hook_id` of each on_failure hook that a job's parents have enqueued since.
+-- Once a parent is deleted, its outcome is saved in all of its dependencies, so each would look like a hook.
 (
-    SELECT max(hook.job_id)
+    SELECT own.parent_id, hook.job_id AS hook_id
     FROM job_dependencies AS own
     JOIN job_dependencies AS hook ON hook.parent_id = own.parent_id AND hook.job_id > own.job_id
-    WHERE own.job_id = @job.id
-        AND own.parent_id = @job.predecessor_id
+    WHERE own.job_id = @id
         AND own.status IS NULL
         AND @is_hook(hook)
-        AND @is_unfinished(hook.job_id)
+)
+
+-- awaited_hook(job): the id of the unfinished on_failure hook of `job.predecessor_id`, or null.
+(
+    SELECT max(found.hook_id)
+    FROM @hooks_of_parents(@job.id) AS found
+    WHERE found.parent_id = @job.predecessor_id
+        AND @is_unfinished(found.hook_id)
+)
+
+-- waits_for_hook(job): whether a job that is blocked at a parent's gate waits there for its awaited_hook.
+-- An ordinary parent is older than the job, which saves the lookup.
+(
+    @parent_of_gate(@job.held_by) > @job.id
+    AND EXISTS (
+        SELECT FROM @hooks_of_parents(@job.id) AS found
+        WHERE found.hook_id = @parent_of_gate(@job.held_by)
+    )
 )
 
 -- standby_with_key(tenant, name, key, gate): the id of the newest job with a key that is_standing_by, or null.
